@@ -3,6 +3,6 @@
 Invariants:
 * Messages for people go to stderr, and data for programs to stdout.
 * Nothing from the hub is trusted without a signature, unless it is only displayed.
-* A document's version number is saved on this machine before the document is sent.
-* A command that exits early reports what continues without it.
+* A signed document's version number is saved locally before it is sent, so it is never reused.
+* A command that exits early (timeout, Ctrl-C) reports which changes still take effect.
 """

@@ -31,9 +31,8 @@ def _cached_names(ctx: click.Context) -> CompletionNames:
 
 def _machines(ctx: click.Context) -> Iterable[str]:
     home = layout.labs_dir(os.environ)
-    name = ctx.params.get("name") or state.default_lab_name(
-        contexts.selected_context_name(contexts.load()), home
-    )
+    name = ctx.params.get("name")
+    name = name or state.default_lab_name(contexts.selected_context_name(contexts.load()), home)
     lab = state.load_lab(str(name), home)
     return [machine.name for machine in lab.machines] if lab else ()
 

@@ -26,48 +26,48 @@ from edge.services import firewalls
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
 
-CERTIFICATE_EXPIRY_WARNING = 14 * DAY  # the hub renews long before this
-MAX_LISTED_ITEMS = 5
+CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
+MAX_LISTED = 5
 
 
 class DoctorInput(Struct, frozen=True, kw_only=True):
-    """Everything `doctor` collected. What it could not collect is None or empty."""
+    """The fleet state that `edgectl doctor` checks. Unavailable values are None or empty."""
 
     now: float
     operator: str
     key_ends_at: float | None
-    """When this machine's operator key expires; None if the root key does not trust it."""
+    """When this machine's operator key expires; None if the fleet does not trust the key."""
     certificate_ends_at: float | None = None
     hubs: tuple[HubRow, ...] = ()
     """The hub instances that share a database."""
     hub_clock: float | None = None
     hub_asks_for: str = ""
-    """Data that a restored hub is recovering; it makes no decisions until then."""
+    """The data that a restored hub is still recovering from the devices; "" if none."""
     are_hub_keys_backed_up: bool = True
-    """Whether the trust document holds the hub's keys, in case its disk is lost."""
+    """Whether the hub's keys have an encrypted backup, in case the hub's disk is lost."""
     broker_problem: str = ""
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     left_behind: tuple[LeftBehindVolume, ...] = ()
     detached: tuple[str, ...] = ()
-    """Image volumes that are unused after a rename or the creation of a new volume."""
+    """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
     alerts: tuple[AlertRow, ...] = ()
     maintenance: Mapping[str, float] = field(default_factory=dict)
-    """Site under maintenance → end time."""
+    """Maps each site in maintenance to the time when its maintenance ends."""
     events: tuple[Event, ...] = ()
     counters: Mapping[str, int] = field(default_factory=dict)
     """Counts of the hub's rejections, by kind and reason."""
     missing_secrets: tuple[str, ...] = ()
     unsealed_secrets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Secret → devices that lack its newest version."""
+    """Maps each secret to the devices that lack its newest version."""
     refused_logins: Mapping[str, str] = field(default_factory=dict)
-    """Registry → its error, if it rejects the fleet's login."""
+    """Maps each registry that rejects the fleet's login to its error message."""
     voters: tuple[VoterStatus, ...] = ()
-    """For each site that has voters, or has ``strict`` replicas but no voters."""
+    """The quorum status of each site that has a quorum, or needs one for ``strict`` replicas."""
     documents: tuple[str, ...] = ()
-    """Warnings about documents that the hub served or withheld."""
+    """Warnings about signed documents from the hub that are invalid, outdated or missing."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
-    """Deployment → why an unchanged next revision would be refused."""
+    """Maps each deployment that could not be deployed again as it is to the reason."""
 
 
 def run_checks(snapshot: DoctorInput) -> tuple[Finding, ...]:
@@ -91,7 +91,7 @@ def _certificate(fleet: DoctorInput) -> Iterator[Finding]:
     if ends is None:
         return
     text = f"hub certificate expires in {_format_days(ends - fleet.now)}"
-    if ends <= fleet.now + CERTIFICATE_EXPIRY_WARNING:
+    if ends <= fleet.now + CERTIFICATE_WARNING_SECONDS:
         advice = "check the hub's log: it should have renewed the certificate"
         yield warning_finding("certificate", text, advice)
     else:
@@ -125,7 +125,7 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
     if abs(skew) > CLOCK_SKEW_MAX:
         side = "ahead of" if skew > 0 else "behind"
         text = f"the hub's clock is {abs(skew):.0f} s {side} this machine's"
-        yield warning_finding("clock", text, f"on the machine that is wrong: {CLOCK_SYNC_COMMAND}")
+        yield warning_finding("clock", text, f"where the clock is wrong, run: {CLOCK_SYNC_COMMAND}")
     else:
         yield passed_finding("clock", "the clocks of the hub and this machine are in sync")
 
@@ -133,9 +133,8 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
     messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
     if messages and MQTT5_REQUIRED_MESSAGE in messages[-1]:
-        yield problem_finding(
-            "broker", MQTT5_REQUIRED_MESSAGE, "edge-hub broker FOLDER --for PRODUCT"
-        )
+        advice = "edge-hub broker FOLDER --for PRODUCT"
+        yield problem_finding("broker", MQTT5_REQUIRED_MESSAGE, advice)
     elif fleet.broker_problem:
         advice = "start the broker or the hub that runs it; workloads keep running"
         yield problem_finding("broker", fleet.broker_problem, advice)
@@ -145,40 +144,38 @@ def _broker(fleet: DoctorInput) -> Iterator[Finding]:
 
 def broker_test_to_finding(check: BrokerCheck) -> Finding:
     """Convert the result of one of the hub's broker tests to a finding."""
-    make_finding = {"ok": passed_finding, "problem": problem_finding}.get(
-        check.level, warning_finding
-    )
-    return make_finding("broker", check.text, check.advice)
+    finding = {"ok": passed_finding, "problem": problem_finding}.get(check.level, warning_finding)
+    return finding("broker", check.text, check.advice)
 
 
 def _documents(fleet: DoctorInput) -> Iterator[Finding]:
     advice = (
-        "redeploy the deployments and set the secrets that a removed operator signed; "
-        "after a hub restore, the rest is recovered from the devices"
+        "if a removed operator signed it, deploy or set it again; "
+        "after a hub restore, wait for the hub to recover it from the devices"
     )
-    for text in fleet.documents[:MAX_LISTED_ITEMS]:
+    for text in fleet.documents[:MAX_LISTED]:
         yield warning_finding("documents", text, advice)
 
 
 ADVICE_BY_DEVICE_STATE = {
     "offline": "check the device's power and network; run edge-node status on the device",
-    "dead": "check the device's power and network; movable replicas have failed over",
+    "dead": "check the device's power and network; its replicas failed over where possible",
     "partitioned": "check the network between the device and its neighbours",
-    "cut from hub": "check the device's uplink; it keeps running but gets no updates",
-    "relayed": "check the device's uplink; it keeps running but gets no updates",
+    "cut from hub": "check the device's uplink; its replicas keep running but get no updates",
+    "relayed": "check the device's uplink; its replicas keep running but get no updates",
     "pending": "edgectl node approve NAME, if you recognise the device",
     "leaving": "the device has handed over its replicas and rejoins when edge-node starts",
     "drained": "edgectl node uncordon NAME, when the device should run replicas again",
     "cordoned": "edgectl node uncordon NAME, when the device should accept new replicas",
 }
-"""Device state that causes a warning → advice."""
+"""The advice for each device state that `edgectl doctor` warns about."""
 
 
 def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
     for state, next_step in ADVICE_BY_DEVICE_STATE.items():
         matching = [row.name for row in fleet.nodes if row.state == state]
         if matching:
-            names = " ".join(matching) if len(matching) <= MAX_LISTED_ITEMS else "NAME"
+            names = " ".join(matching) if len(matching) <= MAX_LISTED else "NAME"
             advice = next_step.replace("NAME", names)
             yield warning_finding("devices", f"{_list_names(matching)} {state}", advice)
     members = [row for row in fleet.nodes if row.state != "revoked"]
@@ -197,50 +194,43 @@ def _nodes(fleet: DoctorInput) -> Iterator[Finding]:
 def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices that cannot run containers, each with its own reason."""
     not_ready = [row for row in fleet.nodes if row.state == "not ready"]
-    for row in not_ready[:MAX_LISTED_ITEMS]:
-        yield problem_finding(
-            "devices",
-            f"{row.name} is not ready: {row.reason}",
-            "fix the reported problem on the device",
-        )
+    for row in not_ready[:MAX_LISTED]:
+        text = f"{row.name} is not ready: {row.reason}"
+        yield problem_finding("devices", text, "fix the reported problem on the device")
 
 
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices on which another firewall drops container traffic."""
-    for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED_ITEMS]:
+    for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED]:
         text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
-        yield problem_finding(
-            "devices", text, f"on it: {firewalls.allow_containers_command(row.firewall)}"
-        )
+        command = firewalls.allow_containers_command(row.firewall)
+        yield problem_finding("devices", text, f"on {row.name}: {command}")
 
 
 def _disks(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices with a full disk, where replicas may fail at any time."""
     full = [(row.name, tables.disk_warning(row)) for row in fleet.nodes]
-    for name, what in [each for each in full if each[1]][:MAX_LISTED_ITEMS]:
-        yield problem_finding(
-            "devices", f"{name}: {what}", health_rules.low_disk_space_advice(name)
-        )
+    for name, what in [each for each in full if each[1]][:MAX_LISTED]:
+        advice = health_rules.low_disk_space_advice(name)
+        yield problem_finding("devices", f"{name}: {what}", advice)
 
 
 def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the hub's alerts, which also cover problems that show only over time."""
     # `_volumes` reports the current state; an alert outlasts its cause.
     alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
-    for alert in alerts[:MAX_LISTED_ITEMS]:
+    for alert in alerts[:MAX_LISTED]:
         text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
         yield warning_finding("alerts", text, alert.advice)
-    if len(alerts) > MAX_LISTED_ITEMS:
-        yield warning_finding(
-            "alerts", f"and {len(alerts) - MAX_LISTED_ITEMS} more", "edgectl alerts"
-        )
+    if len(alerts) > MAX_LISTED:
+        yield warning_finding("alerts", f"and {len(alerts) - MAX_LISTED} more", "edgectl alerts")
     for site, until in sorted(fleet.maintenance.items()):
         text = f"silenced at site {site} until {tables.format_time(until)}"
         yield warning_finding("alerts", text, f"edgectl maintenance {site} --end")
 
 
 def _sites(fleet: DoctorInput) -> Iterator[Finding]:
-    """Report sites with more devices than a site's failover plan can hold."""
+    """Report sites that have more devices than failover supports per site."""
     sites: dict[str, list[NodeRow]] = {}
     for row in fleet.nodes:
         if row.state not in {"revoked", "pending"} and row.schema:
@@ -254,9 +244,7 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"site {site}: {excess}, so their replicas cannot fail over"
         advice = f"enrol some devices at another site: {limit} devices is the limit per site"
         if limit < FAILOVER_PLAN_DEVICES_MAX:
-            advice = (
-                f"upgrade edge-node on {_list_names(old)}: it supports {limit} devices per site"
-            )
+            advice = f"upgrade edge-node on {_list_names(old)}: its limit is {limit} devices a site"
         yield warning_finding("sites", text, advice)
 
 
@@ -277,14 +265,14 @@ def extract_suggested_command(text: str, default: str) -> str:
 
 def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     unhealthy = [row for row in fleet.replicas if not row.healthy]
-    for row in unhealthy[:MAX_LISTED_ITEMS]:
+    for row in unhealthy[:MAX_LISTED]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
         text = f"{name}{place} {row.state}: {row.reason or 'not healthy'}"
         advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
         yield problem_finding("replicas", text, extract_suggested_command(row.reason, advice))
-    if len(unhealthy) > MAX_LISTED_ITEMS:
-        text = f"and {len(unhealthy) - MAX_LISTED_ITEMS} more that are not healthy"
+    if len(unhealthy) > MAX_LISTED:
+        text = f"and {len(unhealthy) - MAX_LISTED} more that are not healthy"
         yield problem_finding("replicas", text, "edgectl ps")
     if not unhealthy:
         count = pluralise(len(fleet.replicas), "replica")
@@ -292,11 +280,11 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
-    for volume in fleet.left_behind[:MAX_LISTED_ITEMS]:
+    for volume in fleet.left_behind[:MAX_LISTED]:
         remove = f"`edgectl volumes remove {volume.name}` deletes the volume if it is not needed"
         yield problem_finding("volumes", f"{volume.summary}; {remove}", volume.command)
-    if len(fleet.left_behind) > MAX_LISTED_ITEMS:
-        text = f"and {len(fleet.left_behind) - MAX_LISTED_ITEMS} more volumes that were left behind"
+    if len(fleet.left_behind) > MAX_LISTED:
+        text = f"and {len(fleet.left_behind) - MAX_LISTED} more volumes that were left behind"
         yield problem_finding("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
@@ -306,22 +294,22 @@ def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     refused = sorted(fleet.would_be_refused.items())
-    for name, why in refused[:MAX_LISTED_ITEMS]:
+    for name, why in refused[:MAX_LISTED]:
         text = f"{name} keeps running, but its next revision would be refused: {why}"
         advice = f"fix this before you deploy {name} again; new devices cannot run it until then"
         yield warning_finding("deployments", text, advice)
-    if len(refused) > MAX_LISTED_ITEMS:
-        names = _list_names(name for name, _ in refused[MAX_LISTED_ITEMS:])
+    if len(refused) > MAX_LISTED:
+        names = _list_names(name for name, _ in refused[MAX_LISTED:])
         text = f"the next revision of {names} would also be refused"
         yield warning_finding("deployments", text, "edgectl plan FILE shows the reason")
 
 
 DROPPED_EVENTS_COUNTER = "event: too-many"
-"""Counts events dropped because a device sent too many; this is not a fault."""
+"""The hub's counter of events dropped by its rate limit, which `doctor` does not report."""
 
 
 REVOKED_DEVICE_REJECTION = "revoked"
-"""The rejection reason for messages from a revoked device, which are expected."""
+"""The hub's reason for rejecting a revoked device's messages, which `doctor` ignores."""
 
 
 def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
@@ -337,18 +325,17 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
         return
     refused = (each.text for each in fleet.events if each.kind == "refused")
     last = [text for text in refused if not text.startswith(f"{REVOKED_DEVICE_REJECTION}:")][-1:]
-    text = f"{sum(counts.values())} since the hub started ({_list_names(counts)})"
+    text = f"{sum(counts.values())} messages rejected since the hub started ({_list_names(counts)})"
     suffix = "".join(f", the last: {each}" for each in last)
-    yield warning_finding(
-        "refusals", text + suffix, "find the sender of the rejected messages with edgectl events"
-    )
+    advice = "find the sender of the rejected messages with edgectl events"
+    yield warning_finding("refusals", text + suffix, advice)
 
 
 def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
     for name in fleet.missing_secrets:
         yield problem_finding("secrets", *health_rules.diagnose_missing_secret(name))
     for name, devices in sorted(fleet.unsealed_secrets.items()):
-        text = f"{name} is not sealed to {_list_names(devices)}"
+        text = f"secret {name} was not delivered to {_list_names(devices)}"
         yield problem_finding("secrets", text, "edgectl secret sync")
 
 
@@ -363,11 +350,13 @@ def _voters(fleet: DoctorInput) -> Iterator[Finding]:
         site, advice = voting.site, f"edgectl site voters {voting.site}"
         offline = sorted(set(voting.voters) - online)
         if not voting.version:
-            text = f"site {site} has no voters, so its strict-failover replicas do not run"
+            text = (
+                f"site {site} has no voters (quorum), so replicas with strict failover cannot run"
+            )
             yield problem_finding("voters", text, f"{advice} --set N1,N2,N3")
         elif len(voting.voters) - len(offline) < voting.majority:
             text = f"site {site}: {_list_names(offline)} unreachable"
-            yield warning_finding("voters", f"{text}, {voting.majority} needed for a lease", advice)
+            yield warning_finding("voters", f"{text}; quorum needs {voting.majority}", advice)
         for gone in voting.gone:
             text = f"site {site}: voter {gone} is not an approved device of the site"
             yield warning_finding("voters", text, f"{advice} --remove {gone}")
@@ -398,7 +387,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
 
 
 def _list_names(names: Iterable[str]) -> str:
-    return join_truncated(sorted(names), MAX_LISTED_ITEMS)
+    return join_truncated(sorted(names), MAX_LISTED)
 
 
 def _format_days(seconds: float) -> str:

@@ -16,27 +16,25 @@ from edge.ctl.output import live, terminal
 
 Row = TypeVar("Row")
 RowFetcher = Callable[[str, float], tuple[Sequence[Row] | None, str]]
-"""Takes an ETag and seconds to wait; returns rows (None if unchanged) and ETag."""
+"""A long poll: takes an ETag and a timeout, returns the rows (None if unchanged) and an ETag."""
 WATCH_IGNORED_FIELDS = frozenset({"last_seen"})
 """Fields whose changes ``--watch`` ignores."""
-WATCH_OPTION = click.option(
-    "--watch", "-w", "is_watched", is_flag=True, help="Watch for changes until Ctrl-C."
-)
+WATCH_OPTION = click.option("--watch", "-w", "is_watched", is_flag=True, help="Watch for changes.")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ListCommandCallbacks(Generic[Row]):
+class ListCommand(Generic[Row]):
     """The callbacks of a list command: fetch its rows, and format them as JSON or a table."""
 
     fetch: RowFetcher[Row]
     data: Callable[[Row], Mapping[str, Any]]
     table: Callable[[Sequence[Row]], str]
-    """Formats a header line and one line for each row."""
+    """Formats the rows as a table: a header line, and then exactly one line for each row."""
     key: tuple[str, ...]
     """The fields that identify a row."""
 
 
-def show(opts: GlobalOptions, listing: ListCommandCallbacks[Row], *, is_watched: bool) -> None:
+def show(opts: GlobalOptions, listing: ListCommand[Row], *, is_watched: bool) -> None:
     """Print the rows, then keep printing changes if ``is_watched``."""
     if is_watched:
         _watch(opts, listing)
@@ -57,7 +55,7 @@ def diff_row_keys(
     return changed, [key for key in before if key not in after]
 
 
-def _watch(opts: GlobalOptions, listing: ListCommandCallbacks[Row]) -> None:
+def _watch(opts: GlobalOptions, listing: ListCommand[Row]) -> None:
     from edge.ctl.deploy.watch import LONG_POLL_SECONDS, REDRAW_INTERVAL, LongPoller
 
     watch = LongPoller(listing.fetch, None)
@@ -77,7 +75,7 @@ def _watch(opts: GlobalOptions, listing: ListCommandCallbacks[Row]) -> None:
 class _ChangeLog(Generic[Row]):
     """Prints each row to stdout when it is new or changed."""
 
-    def __init__(self, opts: GlobalOptions, listing: ListCommandCallbacks[Row]) -> None:
+    def __init__(self, opts: GlobalOptions, listing: ListCommand[Row]) -> None:
         self._opts = opts
         self._listing = listing
         self._seen: dict[object, object] | None = None

@@ -23,69 +23,60 @@ from edge.errors import EdgeError, ManifestError, Unreachable
 from edge.install import extras
 
 COMMANDS_PACKAGE = "edge.ctl.commands"
-# Command name → its "module:attribute" and its summary in `--help`.
+# Command name → its "module:attribute" in that package, and its summary in `--help`.
 COMMANDS = {
-    "fleet": (f"{COMMANDS_PACKAGE}.fleet:fleet", "Create a fleet or show its details."),
-    "hub": (f"{COMMANDS_PACKAGE}.hub:hub", "Add a hub to the fleet, or restore one."),
-    "token": (f"{COMMANDS_PACKAGE}.token:token", "Manage join tokens for new devices."),
-    "get": (f"{COMMANDS_PACKAGE}.show:get", "List devices or deployments."),
-    "describe": (f"{COMMANDS_PACKAGE}.describe:describe", "Show a device or deployment in detail."),
-    "ps": (f"{COMMANDS_PACKAGE}.show:ps", "List replicas."),
-    "plan": (f"{COMMANDS_PACKAGE}.plan:plan", "Preview what deploying a manifest would do."),
-    "diff": (f"{COMMANDS_PACKAGE}.plan:diff", "Compare a manifest with what is deployed."),
-    "apply": (f"{COMMANDS_PACKAGE}.apply:apply", "Deploy the changed manifests in a folder."),
-    "pin": (f"{COMMANDS_PACKAGE}.apply:pin", "Promote images from one folder to another."),
-    "show": (f"{COMMANDS_PACKAGE}.apply:show", "Print the manifest of a deployment."),
-    "convert": (f"{COMMANDS_PACKAGE}.convert:convert", "Convert a Compose file to a manifest."),
-    "deploy": (f"{COMMANDS_PACKAGE}.deploy:deploy", "Sign and deploy a manifest."),
-    "rollout": (f"{COMMANDS_PACKAGE}.rollout:rollout", "Watch, pause or roll back a rollout."),
-    "delete": (f"{COMMANDS_PACKAGE}.deploy:delete", "Delete a deployment."),
-    "secret": (f"{COMMANDS_PACKAGE}.secret:secret", "Manage encrypted secrets."),
-    "registry": (f"{COMMANDS_PACKAGE}.registry:registry", "Manage registry logins and mirrors."),
-    "node": (f"{COMMANDS_PACKAGE}.node:node", "Approve, label, cordon, drain or revoke devices."),
-    "site": (f"{COMMANDS_PACKAGE}.site:site", "Manage a site's lease quorum and DNS."),
-    "dashboard": (f"{COMMANDS_PACKAGE}.dashboard:dashboard", "Open the web dashboard."),
-    "logs": (f"{COMMANDS_PACKAGE}.logs:logs", "Print container logs."),
-    "exec": (f"{COMMANDS_PACKAGE}.exec:execute", "Run a command in a container."),
-    "cp": (f"{COMMANDS_PACKAGE}.cp:cp", "Copy files to or from a container or volume."),
-    "volumes": (f"{COMMANDS_PACKAGE}.volumes:manage_volumes", "List, remove or reattach volumes."),
-    "port-forward": (
-        f"{COMMANDS_PACKAGE}.port_forward:port_forward",
-        "Forward a local port to a container.",
-    ),
-    "top": (f"{COMMANDS_PACKAGE}.top:top", "Show resource usage of devices or replicas."),
-    "restart": (f"{COMMANDS_PACKAGE}.restart:restart", "Restart containers."),
-    "run": (f"{COMMANDS_PACKAGE}.run:run", "Run a job now."),
-    "runs": (f"{COMMANDS_PACKAGE}.run:runs", "List job runs and their results."),
-    "events": (f"{COMMANDS_PACKAGE}.events:events", "List events from the hub and devices."),
-    "alerts": (f"{COMMANDS_PACKAGE}.alerts:alerts", "List active alerts."),
-    "maintenance": (f"{COMMANDS_PACKAGE}.maintenance:maintenance", "Silence a site's alerts."),
-    "why": (f"{COMMANDS_PACKAGE}.why:why", "Explain why a replica runs where it does."),
-    "net": (f"{COMMANDS_PACKAGE}.net:net", "List services and test connectivity."),
-    "cost": (f"{COMMANDS_PACKAGE}.cost:cost", "Show network traffic and disk writes."),
-    "doctor": (f"{COMMANDS_PACKAGE}.doctor:doctor", "Diagnose problems and suggest fixes."),
-    "bundle": (f"{COMMANDS_PACKAGE}.bundle:bundle", "Create a support bundle for a bug report."),
-    "context": (f"{COMMANDS_PACKAGE}.context:context", "Manage and switch between fleets."),
-    "key": (f"{COMMANDS_PACKAGE}.key:key", "Create, unlock or lock your operator key."),
-    "operator": (f"{COMMANDS_PACKAGE}.operator:operator", "Manage operators and their access."),
-    "trust": (f"{COMMANDS_PACKAGE}.fleet:trust", "Show the keys that the fleet trusts."),
-    "mqtt": (f"{COMMANDS_PACKAGE}.mqtt:mqtt", "Manage read-only MQTT certificates."),
-    "integrations": (
-        f"{COMMANDS_PACKAGE}.integrations:integrations",
-        "Connect Prometheus or Home Assistant.",
-    ),
-    "image": (f"{COMMANDS_PACKAGE}.image:image", "Build and flash bootable device images."),
-    "simulate": (f"{COMMANDS_PACKAGE}.simulate:simulate", "Test a manifest against failures."),
-    "lab": (f"{COMMANDS_PACKAGE}.lab:lab", "Run a test fleet on this machine."),
-    "completion": (f"{COMMANDS_PACKAGE}.completion:completion", "Print a shell completion script."),
+    "fleet": ("fleet:fleet", "Create a fleet or show its details."),
+    "hub": ("hub:hub", "Add a hub to the fleet, or restore one."),
+    "token": ("token:token", "Manage join tokens for new devices."),
+    "get": ("show:get", "List devices or deployments."),
+    "describe": ("describe:describe", "Show a device or deployment in detail."),
+    "ps": ("show:ps", "List replicas."),
+    "plan": ("plan:plan", "Preview what deploying a manifest would do."),
+    "diff": ("plan:diff", "Compare a manifest with what is deployed."),
+    "apply": ("apply:apply", "Deploy the changed manifests in a folder."),
+    "pin": ("apply:pin", "Pin images to the digests that are healthy in staging."),
+    "show": ("apply:show", "Print the manifest of a deployment."),
+    "convert": ("convert:convert", "Convert a Compose file to a manifest."),
+    "deploy": ("deploy:deploy", "Sign and deploy a manifest."),
+    "rollout": ("rollout:rollout", "Watch, pause or roll back a rollout."),
+    "delete": ("deploy:delete", "Delete a deployment."),
+    "secret": ("secret:secret", "Manage encrypted secrets."),
+    "registry": ("registry:registry", "Manage registry logins and mirrors."),
+    "node": ("node:node", "Approve, label, cordon, drain or revoke devices."),
+    "site": ("site:site", "Manage a site's failover quorum and DNS."),
+    "dashboard": ("dashboard:dashboard", "Open the web dashboard."),
+    "logs": ("logs:logs", "Print container logs."),
+    "exec": ("exec:execute", "Run a command in a container."),
+    "cp": ("cp:cp", "Copy files to or from a container or volume."),
+    "volumes": ("volumes:manage_volumes", "List, remove or reattach volumes."),
+    "port-forward": ("port_forward:port_forward", "Forward a local port to a container."),
+    "top": ("top:top", "Show resource usage of devices or replicas."),
+    "restart": ("restart:restart", "Restart containers."),
+    "run": ("run:run", "Run a job now."),
+    "runs": ("run:runs", "List job runs and their results."),
+    "events": ("events:events", "List events from the hub and devices."),
+    "alerts": ("alerts:alerts", "List active alerts."),
+    "maintenance": ("maintenance:maintenance", "Silence a site's alerts."),
+    "why": ("why:why", "Explain why a replica runs where it does."),
+    "net": ("net:net", "List services and test connectivity."),
+    "cost": ("cost:cost", "Show network traffic and disk writes."),
+    "doctor": ("doctor:doctor", "Diagnose problems and suggest fixes."),
+    "bundle": ("bundle:bundle", "Create a support bundle for a bug report."),
+    "context": ("context:context", "Manage and switch between fleets."),
+    "key": ("key:key", "Create, unlock or lock your operator key."),
+    "operator": ("operator:operator", "Manage operators and their access."),
+    "trust": ("fleet:trust", "Show the keys that the fleet trusts."),
+    "mqtt": ("mqtt:mqtt", "Manage read-only MQTT certificates."),
+    "integrations": ("integrations:integrations", "Connect Prometheus or Home Assistant."),
+    "image": ("image:image", "Build and flash bootable device images."),
+    "simulate": ("simulate:simulate", "Test a manifest against failures."),
+    "lab": ("lab:lab", "Run a test fleet on this machine."),
+    "completion": ("completion:completion", "Print a shell completion script."),
 }
 
 
 class LazyGroup(click.Group):
-    """A click group that imports a command's module only when it is called.
-
-    The method signatures are click's; the context is not needed here.
-    """
+    """A click group that imports a command's module only when the command is called."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:  # noqa: ARG002
         """Return the command names in the order of typical use, as COMMANDS lists them."""
@@ -108,7 +99,7 @@ class LazyGroup(click.Group):
         # Imported objects stay alive, and collecting among them costs a deploy 50 ms.
         gc.disable()
         extras.import_msgspec()
-        command = getattr(importlib.import_module(module), attribute)
+        command = getattr(importlib.import_module(f"{COMMANDS_PACKAGE}.{module}"), attribute)
         gc.freeze()
         gc.enable()
         assert isinstance(command, click.Command)  # noqa: S101 - a typo in COMMANDS
@@ -134,7 +125,10 @@ def cli(ctx: click.Context, context_name: str | None, output_as: str | None) -> 
 
 
 def main(arguments: list[str] | None = None) -> None:
-    """Run a command and exit; with ``arguments``, exit by raising `SystemExit`."""
+    """Run an edgectl command and exit the process.
+
+    If ``arguments`` are given, raise `SystemExit` instead, so that the caller can continue.
+    """
     debug_log.configure(None)
     code = run(lambda: cli.main(arguments, "edgectl", standalone_mode=False))
     for stream in (sys.stdout, sys.stderr):
@@ -176,17 +170,17 @@ def run(command: Callable[[], object]) -> int:
 
 
 def _report_interrupt(error: BaseException) -> int:
-    """Return the exit code for Ctrl-C, or for a prompt without a terminal."""
+    """Report Ctrl-C, or a prompt that failed for lack of a terminal; return the exit code."""
     if isinstance(error.__context__, EOFError) and not sys.stdin.isatty():
         terminal.print_message(f"edgectl: {NO_TERMINAL_ERROR}")
         return ExitCode.FAILURE
-    terminal.print_message("interrupted; changes already submitted continue to be applied")
+    terminal.print_message("interrupted; changes that were already submitted still take effect")
     return ExitCode.INTERRUPTED
 
 
 NO_TERMINAL_ERROR = "cannot prompt without a terminal: confirm with --yes, see --help"
 HUB_DOWN_HINT = "devices keep running without the hub; run `edgectl doctor` to diagnose"
-BUG_HINT = "this is a bug in edgectl, set EDGE_DEBUG=1 for a traceback"
+BUG_HINT = "this is a bug in edgectl; set EDGE_DEBUG=1 for a traceback"
 
 
 def _report(error: Exception, sentence: str = "") -> None:

@@ -6,18 +6,20 @@
 import functools
 import re
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Concatenate, NamedTuple, ParamSpec
+from typing import Any, Concatenate, NamedTuple, ParamSpec, TypeVar
 
 import click
+from click import Context, Parameter
 
 from edge import debug_log
 from edge.ctl.output import terminal
 
-CommandParams = ParamSpec("CommandParams")
+Params = ParamSpec("Params")
 
+ParsedT = TypeVar("ParsedT")
 DURATION_PATTERN = r"(\d{1,9}(?:\.\d{1,6})?)(ms|s|m|h|d|w)"
 SECONDS_PER_UNIT = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}
-TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
+OUTPUT_FORMATS = TABLE, WIDE, JSON, YAML = "table", "wide", "json", "yaml"
 
 
 class GlobalOptions(NamedTuple):
@@ -46,16 +48,14 @@ class GlobalOptions(NamedTuple):
         """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else ``text``."""
         terminal.print_data(self.format_data(data) if self.is_json else text)
 
-    def print_table(
-        self, data: object, titles: Sequence[str], rows: Iterable[Sequence[str]]
-    ) -> None:
+    def print_table(self, data: object, head: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
         """Print ``data`` as JSON or YAML if ``--output`` asks for that, or else a table."""
         from edge.ctl.output import tables
 
-        self.print_result(data, tables.format_table(titles, rows))
+        self.print_result(data, tables.format_table(head, rows))
 
     def format_stream_item(self, value: object) -> str:
-        """Format one item of a stream on one line; in YAML, as a list item."""
+        """Format one item of streamed output as a line of JSON, or as a YAML list item."""
         from edge.ctl.output import tables
 
         return f"{'- ' if self.output == YAML else ''}{tables.to_json_line(value)}"
@@ -70,9 +70,7 @@ class DurationParam(click.ParamType[float]):
         """With ``is_lifetime``, a duration of zero is rejected."""
         self._is_lifetime = is_lifetime
 
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> float:
+    def convert(self, value: object, param: Parameter | None, ctx: Context | None) -> float:
         """Return seconds, or fail with a usage error."""
         if isinstance(value, int | float):
             return float(value)
@@ -89,47 +87,41 @@ DURATION_PARAM = DurationParam()
 LIFETIME_PARAM = DurationParam(is_lifetime=True)
 
 
-class NameParam(click.ParamType[str]):
-    """A valid resource name, such as that of a site."""
+class ParsedParam(click.ParamType[ParsedT]):
+    """A click parameter type whose text is parsed by a function."""
 
-    name = "name"
+    def __init__(self, name: str, parse: Callable[[str], ParsedT]) -> None:
+        """``name`` appears in ``--help``; ``parse`` raises `click.BadParameter` on bad input."""
+        self.name, self._parse = name, parse
 
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> str:
-        """Return the name, or fail with a usage error."""
-        from edge import names  # imported late to keep `--help` fast
-
-        if not names.is_name(str(value)):
-            self.fail(f"{value!r} is not a valid name; use {names.NAME_RULE}", param, ctx)
-        return str(value)
+    def convert(self, value: object, param: Parameter | None, ctx: Context | None) -> ParsedT:  # noqa: ARG002
+        return self._parse(str(value))
 
 
-NAME_PARAM = NameParam()
+def _parse_name(text: str) -> str:
+    from edge import names  # imported late to keep `--help` fast
+
+    if not names.is_name(text):
+        raise click.BadParameter(f"{text!r} is not a valid name; use {names.NAME_RULE}")
+    return text
 
 
-class SelectorParam(click.ParamType[dict[str, str]]):
-    """A label selector such as ``role=sensor,floor=2``."""
-
-    name = "key=value"
-
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> dict[str, str]:
-        """Return the labels, or fail with a usage error."""
-        pairs = [each.partition("=") for each in str(value).split(",")]
-        if not all(key and equals for key, equals, _ in pairs):
-            self.fail(f"{value!r} is not a selector such as role=sensor", param, ctx)
-        return {key: wanted for key, _, wanted in pairs}
+def _parse_selector(text: str) -> dict[str, str]:
+    """Parse a label selector such as ``role=sensor,floor=2``."""
+    pairs = [each.partition("=") for each in text.split(",")]
+    if not all(key and equals for key, equals, _ in pairs):
+        raise click.BadParameter(f"{text!r} is not a selector such as role=sensor")
+    return {key: wanted for key, _, wanted in pairs}
 
 
-SELECTOR_PARAM = SelectorParam()
+NAME_PARAM = ParsedParam("name", _parse_name)
+SELECTOR_PARAM = ParsedParam("key=value", _parse_selector)
 
 
 def make_shell_completer(kind: str) -> Callable[..., list[str]]:
     """Return click's shell completion callback for one kind of name, such as ``nodes``."""
 
-    def ask(ctx: click.Context, _: click.Parameter, prefix: str) -> list[str]:
+    def ask(ctx: Context, _: Parameter, prefix: str) -> list[str]:
         from edge.ctl import complete
 
         return complete.matching_names(kind, ctx, prefix)
@@ -137,16 +129,10 @@ def make_shell_completer(kind: str) -> Callable[..., list[str]]:
     return ask
 
 
-COMPLETE_NODES, COMPLETE_DEPLOYMENTS = (
-    make_shell_completer("nodes"),
-    make_shell_completer("deployments"),
-)
+COMPLETE_NODES = make_shell_completer("nodes")
+COMPLETE_DEPLOYMENTS = make_shell_completer("deployments")
 output_option = click.option(
-    "-o",
-    "--output",
-    "output_as",
-    type=click.Choice([TABLE, WIDE, JSON, YAML]),
-    help="Output format.",
+    "-o", "--output", "output_as", type=click.Choice(OUTPUT_FORMATS), help="Output format."
 )
 log_level_option = click.option(
     "--log-level",
@@ -155,7 +141,7 @@ log_level_option = click.option(
     callback=lambda _ctx, _param, level: debug_log.configure(level) if level else None,
     help=debug_log.LOG_LEVEL_OPTION_HELP,
 )
-"""Takes effect as soon as it is parsed."""
+"""``--log-level``, which configures logging as soon as click parses it."""
 context_option = click.option(
     "--context",
     "context_name",
@@ -165,12 +151,13 @@ context_option = click.option(
 )
 
 
-def with_global_options(
-    command: Callable[Concatenate[GlobalOptions, CommandParams], int | None],
+def global_options(
+    command: Callable[Concatenate[GlobalOptions, Params], int | None],
 ) -> Callable[..., int | None]:
-    """Add ``-o`` and ``--context``, passed as `GlobalOptions` in the first argument.
+    """Add ``-o``, ``--context`` and ``--log-level`` to a click command.
 
-    If the command returns a number, that is the exit code of `edgectl`.
+    The command receives a `GlobalOptions` as its first argument. If it returns a number, that is
+    the exit code of `edgectl`.
     """
 
     @output_option
@@ -178,9 +165,7 @@ def with_global_options(
     @log_level_option
     @click.pass_context
     @functools.wraps(command)
-    def run(
-        ctx: click.Context, /, *args: CommandParams.args, **kwargs: CommandParams.kwargs
-    ) -> int | None:
+    def run(ctx: Context, /, *args: Params.args, **kwargs: Params.kwargs) -> int | None:
         parent = ctx.find_object(GlobalOptions) or GlobalOptions()
         opts = GlobalOptions(
             context=str(name) if (name := kwargs.pop("context_name")) else parent.context,
@@ -191,20 +176,17 @@ def with_global_options(
     return run
 
 
-def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add ``--profile``, ``--without`` and ``--on``, passed as ``compose``."""
+def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add the Compose options (``--profile``, ``--without``, ``--on``) to a click command.
+
+    The command receives them as one argument, ``compose``.
+    """
 
     @click.option(
-        "--profile",
-        "profiles",
-        multiple=True,
-        help="Compose: also include this profile's services; repeatable.",
+        "--profile", "profiles", multiple=True, help="Include a Compose profile; repeatable."
     )
     @click.option(
-        "--without",
-        multiple=True,
-        metavar="SERVICE",
-        help="Compose: exclude this service; repeatable.",
+        "--without", multiple=True, metavar="SERVICE", help="Omit a Compose service; repeatable."
     )
     @click.option(
         "--on",
@@ -212,21 +194,17 @@ def with_compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         default="",
         shell_complete=COMPLETE_NODES,
         metavar="NODE",
-        help="Pin all workloads to this device in the signed deployment.",
+        help="Run all workloads on this device.",
     )
     @functools.wraps(command)
     def run(
-        *args: object,
-        profiles: tuple[str, ...],
-        without: tuple[str, ...],
-        node: str,
-        **kwargs: object,
+        *args: object, profiles: Iterable[str], without: Iterable[str], node: str, **rest: object
     ) -> object:
         from edge.ctl.compose.selection import ComposeOptions
 
-        selection = ComposeOptions(
+        compose = ComposeOptions(
             profiles=frozenset(profiles), without=frozenset(without), node=node
         )
-        return command(*args, compose=selection, **kwargs)
+        return command(*args, compose=compose, **rest)
 
     return run

@@ -9,10 +9,12 @@ from edge import debug_log
 from edge.install import extras
 
 GC_THRESHOLD = 50_000
-"""Objects. At Python's default of 700, collection takes 1/12 of a short command."""
+"""Allocations between garbage collections. Python's default slows a short command by 8 %."""
 THREAD_SWITCH_INTERVAL = 0.0002
-"""Seconds until the importing thread yields to the thread that queries the hub. At
-Python's default of 0.005, a deploy reaches the hub 60 ms later."""
+"""Python's thread switch interval in seconds, shortened so that imports do not block I/O.
+
+With the default of 0.005, a deploy reaches the hub 60 ms later.
+"""
 
 
 def run_command() -> None:
@@ -34,9 +36,7 @@ def _prefetch(args: Sequence[str]) -> None:
         return
     if any(arg.startswith(("--context", "--log-level", "--help", "-h")) for arg in args):
         return
-    if (
-        debug_log.LOG_LEVEL_ENV_VAR in os.environ
-    ):  # the log is not on yet, and would miss this request
+    if debug_log.LOG_LEVEL_ENV_VAR in os.environ:  # logging is not set up yet to record the request
         return
     extras.import_msgspec()
     from edge.ctl.fleet import prefetch

@@ -1,8 +1,8 @@
-"""The command server, which makes short commands start fast while a key is unlocked.
+"""The command server: a preloaded `edgectl` process that makes short commands start faster.
 
-Imports take most of a short command's time, so one preloaded `edgectl` process waits;
-it has no key and knows no fleet. The `client` sends it the arguments, streams, working
-directory and environment, and the `server` forks to run the command. If the two
-processes differ, or anything fails before the fork, the command runs in its own
-process.
+Imports take most of a short command's time. The server does them once and runs while the operator's
+key is unlocked, but holds no key or fleet data itself. The client sends its arguments, streams,
+working directory and environment, and the server forks to run the command. If the two processes
+have different startup settings, or anything fails before the fork, the client runs the command
+itself.
 """

@@ -11,19 +11,19 @@ from collections.abc import Sequence
 
 SOCKET_NAME = "standby.sock"
 FORWARDED_COMMANDS = frozenset({"delete", "deploy", "describe", "diff", "get", "plan", "ps", "why"})
-"""Commands that are used often and start no other programs."""
+"""Commands that the command server runs: they are used often and start no other programs."""
 STARTUP_VARIABLE_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
-"""Variables that a process reads at startup; `agent.start_socket_daemon` passes them on."""
+"""Prefixes of environment variables that only take effect when a process starts."""
 LINUX_NAMESPACES = "cgroup", "mnt", "net", "pid", "user", "uts"
-PER_PROCESS_PATH_PREFIXES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
+OWN_FD_PATH_PREFIXES = b"/dev/fd/", b"/proc/self/", b"/proc/thread-self/"
 """Paths to a process's own open files, as a shell's `<(…)` creates them."""
 UCRED_BYTES = 12
-"""The size of Linux's ``struct ucred``: pid, uid and gid."""
+"""The size of Linux's ``struct ucred`` (pid, uid and gid), which SO_PEERCRED returns."""
 ACCEPTED_REPLY, ACCEPT_TIMEOUT = b"+", 2.0  # seconds; the server may still be loading
 LENGTH_PREFIX_BYTES = 4
 """The size of a request's length prefix."""
 SIGNAL_EXIT_CODE_OFFSET = 128
-"""A shell adds the signal number to this for the exit code."""
+"""By shell convention, a process killed by a signal exits with 128 plus the signal number."""
 
 
 def describe_process_attributes() -> str:
@@ -79,7 +79,7 @@ def _is_same_user(peer: _socket.socket) -> bool:
 
 
 def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
-    """Send the command and its context; return whether the server accepted it."""
+    """Send the arguments, environment and open streams; return whether the server accepted."""
     umask = os.umask(0o77)
     os.umask(umask)
     streams = sys.stdin, sys.stdout, sys.stderr
@@ -92,7 +92,7 @@ def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
         *(key + b"=" + value for key, value in os.environb.items()),
     )
     request = b"\0".join(fields)
-    if any(each in request for each in PER_PROCESS_PATH_PREFIXES) or _has_separate_tty():
+    if any(each in request for each in OWN_FD_PATH_PREFIXES) or _has_separate_tty():
         return False
     cwd = os.open(".", os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     descriptors = b"".join(e.to_bytes(4, sys.byteorder) for e in (0, 1, 2, cwd))
@@ -107,7 +107,7 @@ def _send_request(peer: _socket.socket, arguments: Sequence[str]) -> bool:
 def _has_separate_tty() -> bool:
     """Return whether a passphrase prompt would use a terminal other than stdin.
 
-    Only this process can open that terminal.
+    The command server cannot open that terminal, so the command must run in this process.
     """
     if os.isatty(0):
         return False

@@ -38,8 +38,8 @@ KEY_AGENT_CHECK_INTERVAL = 60.0
 REQUEST_TIMEOUT = 5.0  # seconds
 EXIT_TIMEOUT, EXIT_POLL = 2.0, 0.002  # seconds; the agent replies, then exits
 MAX_REQUEST_BYTES = 4 * MIB
-"""Bytes; Linux limits arguments and environment to about 2 MiB."""
-STDIO_STREAM_COUNT = 3
+"""The size limit of a request. Linux limits arguments and environment to about 2 MiB."""
+STDIO_COUNT = 3
 
 
 class CommandRequest(Struct, frozen=True, kw_only=True):
@@ -74,14 +74,13 @@ def parse_request(data: bytes) -> CommandRequest:
     """Parse a request from `client`; raise `ValueError` if it is malformed."""
     fingerprint, umask, stdin, stdout, stderr, count, *rest = data.split(b"\0")
     size = int(count)
+    variables = (each.partition(b"=") for each in rest[size:])
     return CommandRequest(
         fingerprint=os.fsdecode(fingerprint),
         umask=int(umask),
         streams=tuple(each.decode() for each in (stdin, stdout, stderr)),
         arguments=tuple(map(os.fsdecode, rest[:size])),
-        environment={
-            key: value for key, _, value in (each.partition(b"=") for each in rest[size:])
-        },
+        environment={key: value for key, _, value in variables},
     )
 
 
@@ -128,7 +127,7 @@ def _module_mtimes(known: dict[str, int] | None = None) -> dict[str, int]:
 
 
 def _handle_connection(peer: socket.socket) -> None:
-    """Run one command and send its exit code; never return."""
+    """Run the client's command, send it the exit code, and exit this forked process."""
     code = 1
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
@@ -148,12 +147,10 @@ def _handle_connection(peer: socket.socket) -> None:
 
 
 def _receive(peer: socket.socket) -> tuple[CommandRequest, list[int]] | None:
-    """Return a request and its descriptors, or None if the client must run it."""
-    size, descriptors, _, _ = socket.recv_fds(
-        peer, client.LENGTH_PREFIX_BYTES, STDIO_STREAM_COUNT + 1
-    )
+    """Read a request and its file descriptors; return None if the server cannot run it."""
+    size, descriptors, _, _ = socket.recv_fds(peer, client.LENGTH_PREFIX_BYTES, STDIO_COUNT + 1)
     length = int.from_bytes(size, "big")
-    if len(descriptors) != STDIO_STREAM_COUNT + 1 or length > MAX_REQUEST_BYTES:
+    if len(descriptors) != STDIO_COUNT + 1 or length > MAX_REQUEST_BYTES:
         return None
     data = b""
     while len(data) < length:
@@ -187,9 +184,9 @@ def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
     """Take over the client's streams, directory and environment; run the command and exit."""
     signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    for number, descriptor in enumerate(descriptors[:STDIO_STREAM_COUNT]):
+    for number, descriptor in enumerate(descriptors[:STDIO_COUNT]):
         os.dup2(descriptor, number)
-    os.fchdir(descriptors[STDIO_STREAM_COUNT])
+    os.fchdir(descriptors[STDIO_COUNT])
     for descriptor in descriptors:
         os.close(descriptor)
     os.umask(request.umask)
@@ -197,24 +194,16 @@ def _run_command(request: CommandRequest, descriptors: list[int]) -> None:
     os.environb.update(request.environment)
     time.tzset()
     sys.argv = ["edgectl", *request.arguments]
-    sys.stdin, sys.stdout, sys.stderr = map(
-        _open_stream, range(STDIO_STREAM_COUNT), "rww", request.streams
-    )
+    streams = map(_open_stream, range(STDIO_COUNT), "rww", request.streams)
+    sys.stdin, sys.stdout, sys.stderr = streams
     startup.run_command()
 
 
 def _open_stream(number: int, mode: str, codec: str) -> TextIO:
     """Open a standard stream the way Python does at startup."""
     encoding, errors = codec.split()
-    has_lines = number == STDIO_STREAM_COUNT - 1 or os.isatty(number)
-    stream = open(  # noqa: SIM115 - open until exit
-        number,
-        mode,
-        buffering=1 if has_lines else -1,
-        encoding=encoding,
-        errors=errors,
-        closefd=False,
-    )
+    buffering = 1 if number == STDIO_COUNT - 1 or os.isatty(number) else -1  # 1: by line
+    stream = open(number, mode, buffering, encoding, errors, closefd=False)  # noqa: SIM115
     return cast("TextIO", stream)
 
 

@@ -8,8 +8,8 @@ import click
 from edge.api.alerts import AlertRow
 from edge.ctl import listing
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.listing import ListCommandCallbacks
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.listing import ListCommand
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 
 ALERT_JSON_FIELDS = (
@@ -28,7 +28,7 @@ ALERT_JSON_FIELDS = (
 @click.command()
 @click.option("--all", "-a", "is_all", is_flag=True, help="Include resolved alerts.")
 @listing.WATCH_OPTION
-@with_global_options
+@global_options
 def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
     """List active alerts, with their age and a suggested action."""
     with open_fleet(opts.context) as fleet:
@@ -42,7 +42,7 @@ def alerts(opts: GlobalOptions, *, is_all: bool, is_watched: bool) -> None:
                 terminal.print_message("No active alerts.")
             return rows, etag
 
-        view = ListCommandCallbacks(
+        view = ListCommand(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, ALERT_JSON_FIELDS),
             table=lambda rows: format_alerts(rows, time.time()) if rows or is_watched else "",

@@ -8,16 +8,11 @@ import click
 from edge import files
 from edge.ctl.apply import changeset, export, promotion
 from edge.ctl.apply.folder import read_manifest_folder
-from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_with_1, exit_if_changed
+from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
 from edge.ctl.deploy import data_warnings, evictions, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION_PARAM,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
@@ -26,14 +21,14 @@ from edge.errors import ConfigError
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
-@click.option("--adopt", is_flag=True, help="Take over deployments of another manifest set.")
+@click.option("--adopt", is_flag=True, help="Take over deployments applied from another folder.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to watch each deployment.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
 @EXIT_CODE_OPTION
-@with_global_options
+@global_options
 def apply(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -47,19 +42,20 @@ def apply(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
-    All files are validated before anything is signed. A fleet.toml in FOLDER sets device labels and
-    each site's voters (the quorum for leases). With --prune, deployments that were applied from
-    this folder's set of manifests but are no longer in FOLDER are deleted.
+    All files are validated before anything is signed. An optional fleet.toml in FOLDER sets device
+    labels and each site's quorum voters. --prune deletes the deployments that were applied from
+    this folder earlier and whose manifests are gone.
     """
     manifest_folder = read_manifest_folder(folder)
-    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
+    with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))
         fleet_name = fleet.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):
             raise ConfigError(f"cannot apply {folder} to fleet {fleet_name!r}: {why}")
-        for draft in change.changed_deploys:
+        drafts = change.changed_deploys
+        for draft in drafts:
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge in the Compose file"
             submission.confirm_data_location(draft, is_yes=yes, advice=advice)
@@ -71,28 +67,24 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             terminal.print_message(f"warning: {warning}")
         changeset.confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
-        changeset.watch_deployments(
-            fleet, change.changed_deploys, timeout, allow_unplaced=allow_unplaced
-        )
+        changeset.watch_deployments(fleet, drafts, timeout, allow_unplaced=allow_unplaced)
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
 
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
-@with_global_options
+@global_options
 def pin(opts: GlobalOptions, folder: Path) -> None:
     """Pin FOLDER's images to the digests that are healthy in staging.
 
-    The digests are written to images.lock. Staging is the folder that images_from names
-    in fleet.toml, and --context selects its fleet. Nothing is deployed until you run
-    `edgectl apply FOLDER`.
+    Staging is the manifest folder named by images_from in fleet.toml. Use --context to select the
+    staging fleet. The digests are written to images.lock, and take effect with `edgectl apply
+    FOLDER`.
     """
     with open_fleet(opts.context) as fleet:
         digests = promotion.pin_images(fleet, folder)
     opts.print_table(digests, ("IMAGE", "DIGEST"), sorted(digests.items()))
-    terminal.print_message(
-        f"to deploy these manifests, run `edgectl apply {shlex.quote(str(folder))}`"
-    )
+    terminal.print_message(f"to deploy the images, run `edgectl apply {shlex.quote(str(folder))}`")
 
 
 @click.command("show")
@@ -102,15 +94,14 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
     type=click.Path(path_type=Path, file_okay=False),
     help="Write the manifest and its files to this folder.",
 )
-@with_global_options
+@global_options
 def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("deployment/")
         deployment = fleet.ledger.deployments.get(name)
     if deployment is None:
-        problem = f"cannot show {name!r}: there is no such deployment"
-        raise not_found(f"{problem}; see `edgectl get deployments`")
+        raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
     exported = export.export_manifest(deployment)
     if into is None:
         terminal.print_data(exported.text.rstrip())

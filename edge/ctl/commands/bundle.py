@@ -5,6 +5,7 @@ import platform
 import sys
 import tarfile
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import click
@@ -14,7 +15,7 @@ from msgspec import Struct
 from edge import __version__, files
 from edge.ctl.commands import doctor
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import bundle_fields, scrub, tables, terminal
 from edge.ctl.remote import fanout
 from edge.ctl.remote.fanout import FanoutResult
@@ -23,7 +24,7 @@ from edge.errors import EdgeError, Unreachable
 CONTENTS_FILE = "CONTENTS.txt"
 DEPLOYMENTS_FILE = "deployments.json"
 OMITTED_HUB_FIELDS = ("ca", "box")
-"""Fields of the hub's self-description that are long and not useful."""
+"""Fields of the hub's info that the bundle omits: its CA certificate and its key backup."""
 
 
 class BundleFile(Struct, frozen=True, kw_only=True):
@@ -51,9 +52,9 @@ def bundle() -> None:
     "nodes",
     multiple=True,
     shell_complete=COMPLETE_NODES,
-    help=f"Query this device; repeatable (default: up to {fanout.DEVICES_MAX}).",
+    help=f"Include this device's report; repeatable (default: up to {fanout.DEVICES_MAX} devices).",
 )
-@with_global_options
+@global_options
 def support(opts: GlobalOptions, path: Path | None, nodes: tuple[str, ...]) -> None:
     """Write an archive of diagnostics, with secrets removed.
 
@@ -82,11 +83,8 @@ def _local_files(fleet: Fleet, opts: GlobalOptions) -> Iterator[BundleFile]:
         "trust": fleet.trusted_keys.version,
     }
     yield BundleFile(name="edgectl.json", description="this machine", collect=lambda: machine)
-    yield BundleFile(
-        name="doctor.json",
-        description="output of `edgectl doctor`",
-        collect=lambda: doctor.diagnose(opts),
-    )
+    diagnose = partial(doctor.diagnose, opts)
+    yield BundleFile(name="doctor.json", description="output of `edgectl doctor`", collect=diagnose)
 
 
 def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
@@ -105,7 +103,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         fleet.fetch("deployment/")
         return fleet.ledger.deployments
 
-    hub = fleet.hub
+    hub, reports = fleet.hub, partial(fanout.fetch_device_status_reports, fleet, nodes)
     for name, description, collect in (
         ("hub.json", "the hub's identity and version", hub_info),
         ("nodes.json", "devices: state, hardware, labels, addresses", hub.nodes),
@@ -115,17 +113,16 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("alerts.json", "active and resolved alerts", lambda: hub.list_alerts_if_changed("", 0)[0]),
         ("events.json", "events of the hub and devices", lambda: hub.events().events),
         ("refusals.json", "the hub's rejection counts", hub.get_rejection_counts),
-        (
-            "devices.json",
-            "reports from devices: status, Podman, recent events",
-            lambda: fanout.fetch_device_status_reports(fleet, nodes),
-        ),
+        ("devices.json", "reports from devices: status, Podman, recent events", reports),
     ):
         yield BundleFile(name=name, description=description, collect=collect)
 
 
 def _collect_data(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, object]]:
-    """Yield each file's name and data or error; an unreachable hub is tried once."""
+    """Yield each bundle file's name with its data, or with the error from collecting it.
+
+    Once the hub is found unreachable, the remaining files get that error without another attempt.
+    """
     unreachable = None
     for part in parts:
         try:
@@ -156,9 +153,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.filter_by_allowlist(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
-    lines.append(
-        f"\nFields that may hold a secret or container output show {scrub.REDACTED_PLACEHOLDER}."
-    )
+    lines.append(f"\nPossible secrets and container output show {scrub.REDACTED}.")
     yield CONTENTS_FILE, "\n".join(lines)
 
 

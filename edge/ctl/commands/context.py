@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 import click
 import msgspec
@@ -13,7 +14,7 @@ from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.hub import http_client
 from edge.ctl.hub.api import HubClient
-from edge.ctl.options import GlobalOptions, make_shell_completer, with_global_options
+from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import add_unreachable_hub_hint
 from edge.errors import ConfigError
@@ -25,18 +26,15 @@ def context() -> None:
 
 
 @context.command("list")
-@with_global_options
+@global_options
 def list_contexts(opts: GlobalOptions) -> None:
     """List contexts; * marks the current one."""
     stored = contexts.load()
-    rows = [
+    rows: list[dict[str, Any]] = [
         {"name": name, "current": name == stored.current, "fleet": each.fleet, "hub": each.hub}
         for name, each in sorted(stored.contexts.items())
     ]
-    lines = (
-        ("*" if name == stored.current else "", name, each.fleet, each.hub)
-        for name, each in sorted(stored.contexts.items())
-    )
+    lines = (("*" if e["current"] else "", e["name"], e["fleet"], e["hub"]) for e in rows)
     opts.print_table(rows, ("", "NAME", "FLEET", "HUB"), lines)
 
 
@@ -46,15 +44,13 @@ def use(name: str) -> None:
     """Switch to context NAME."""
     contexts.use(name)
     if (selected := contexts.selected_context_name(contexts.load())) != name:
-        terminal.print_message(
-            f"warning: {contexts.CONTEXT_ENV_VARIABLE}={selected} overrides this; unset it"
-        )
+        terminal.print_message(f"warning: EDGE_CONTEXT={selected} overrides this context; unset it")
         return
     terminal.print_message(f"switched to context {name}")
 
 
 @context.command()
-@with_global_options
+@global_options
 def show(opts: GlobalOptions) -> None:
     """Show the current context and where its files are."""
     name, current = contexts.get(opts.context)
@@ -76,9 +72,10 @@ def show(opts: GlobalOptions) -> None:
 @click.argument("name", shell_complete=make_shell_completer("contexts"))
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 def remove(name: str, *, yes: bool) -> None:
-    """Delete context NAME and its keys.
+    """Delete context NAME and its keys from this machine.
 
-    A fleet cannot be changed any more once its root key is lost.
+    If this is the only copy of the fleet's root key, you can never change the fleet's trusted keys
+    again.
     """
     contexts.get(name)
     if not yes:
@@ -91,21 +88,20 @@ def remove(name: str, *, yes: bool) -> None:
 @click.argument("name")
 @click.option("--fleet", required=True, help="The fleet's name.")
 @click.option("--hub", "url", required=True, metavar="URL", help="https://host:port")
-@click.option("--root", required=True, help="Fingerprint from `edgectl fleet show`.")
+@click.option("--root", required=True, help="Root key fingerprint, from `edgectl fleet show`.")
 def add(name: str, fleet: str, url: str, root: str) -> None:
-    """Add a fleet that was created on another machine.
+    """Add a context for a fleet that was created on another machine.
 
-    Only the fingerprint of the fleet's root key (--root) is trusted. To sign here, create a key
-    with `edgectl key make` and add it with the fleet's root key (`edgectl operator add`).
+    The hub's answers are verified against the fingerprint of the fleet's root key (--root). To
+    deploy from this machine, run `edgectl key make` here, and then `edgectl operator add` on the
+    machine that has the root key.
     """
     if not names.is_name(fleet):
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
     address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     added = Context(fleet=fleet, anchor=root, hub=str(address))
-    with (
-        add_unreachable_hub_hint(),
-        http_client.HubConnection(address, tls.unverified_context()) as connection,
-    ):
+    unverified = tls.unverified_context()
+    with add_unreachable_hub_hint(), http_client.HubConnection(address, unverified) as connection:
         envelopes = HubClient(connection).get_trusted_key_updates(0)
     folder = contexts.create_context(name, added)
     try:
@@ -118,23 +114,20 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
 
 
 def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) -> None:
-    """Create the local trust store from the fleet's key lists, verified by the root key."""
+    """Verify the fleet's lists of trusted keys against its root key, and store them locally."""
     store = trust_store.load(folder, added.fleet, added.anchor)
     for data in envelopes:
         verdict = store.verify_and_store_document(data, time.time())
-        trust_store.require_verified_document(verdict, f"the trust document of {added.hub}")
+        trust_store.require_verified_document(verdict, f"the key list from {added.hub}")
     if store.ledger.trust is None:
-        raise ConfigError(
-            f"cannot add the fleet: hub {added.hub} belongs to no fleet yet; "
-            "run `edgectl hub adopt` first"
-        )
+        raise ConfigError(f"hub {added.hub} belongs to no fleet yet; run `edgectl hub adopt` first")
     store.save()
 
 
 @context.command("insecure-registry")
 @click.argument("registry")
 @click.option("--remove", "is_removal", is_flag=True, help="Require TLS again.")
-@with_global_options
+@global_options
 def insecure_registry(opts: GlobalOptions, registry: str, *, is_removal: bool) -> None:
     """Access REGISTRY (host:port) without TLS.
 

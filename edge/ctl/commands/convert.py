@@ -7,14 +7,14 @@ import click
 
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import manifests
-from edge.ctl.options import GlobalOptions, with_compose_options, with_global_options
+from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal, toml
 
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path))
-@with_compose_options
-@with_global_options
+@compose_options
+@global_options
 def convert(opts: GlobalOptions, *, file: Path, compose: ComposeOptions) -> None:
     """Convert the Compose file FILE and print the manifest.
 
@@ -34,4 +34,4 @@ def convert(opts: GlobalOptions, *, file: Path, compose: ComposeOptions) -> None
         command = f"edgectl secret set {secret} --from-file {source}"
         terminal.print_message(f"the manifest needs the secret {secret}; run: {command}")
     for name in result.files:
-        terminal.print_message(f"save the content of config {name} as the file {name}")
+        terminal.print_message(f"save the content of Compose config {name} in a file of that name")

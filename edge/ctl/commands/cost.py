@@ -5,19 +5,19 @@ import click
 from edge import units
 from edge.api.cost import CostRow, Costs, WorkloadCost
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import COMPLETE_NODES, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 
 SECONDS_PER_MONTH = 30 * units.DAY
 MIN_SECONDS_FOR_ESTIMATE = 10 * units.MINUTE
-"""The shortest measurement to extrapolate from: a device's first minutes are not typical."""
+"""No monthly estimate is shown for less data, because a device's first minutes are atypical."""
 COLUMN_TITLES = ("RECEIVED", "SENT", "TRAFFIC/MONTH", "WRITTEN", "WRITTEN/MONTH")
 
 
 @click.command()
 @click.argument("node", default="", shell_complete=COMPLETE_NODES)
-@with_global_options
+@global_options
 def cost(opts: GlobalOptions, node: str) -> None:
     """Show each device's network traffic and disk writes in the last day.
 
@@ -27,10 +27,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
         costs = fleet.hub.get_traffic_and_disk_writes()
         names = {each.node for each in costs.nodes}
         if node and node not in names:
-            problem = (
-                f"cannot show the traffic and disk writes of {node!r}: there is no such device"
-            )
-            raise not_found(f"{problem}; see `edgectl get nodes`")
+            raise not_found(f"cannot find node {node!r}; see `edgectl get nodes`")
         now = fleet.now()
     rows = [each for each in costs.nodes if node in {"", each.node}]
     if node:
@@ -41,7 +38,7 @@ def cost(opts: GlobalOptions, node: str) -> None:
 
 
 def _format_device(row: CostRow, costs: Costs, now: float) -> str:
-    """Format one device's totals, its workloads, and its traffic by feature."""
+    """Format a device's traffic and disk writes: in total, by workload and by Tutti feature."""
     total = ("device total", *_cells(row, row.measured_for))
     workloads = ((each.workload, *_cells(each, row.measured_for)) for each in row.workloads)
     lines = (total, *workloads)

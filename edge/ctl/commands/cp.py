@@ -7,28 +7,23 @@ from pathlib import Path, PurePosixPath
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, targets, volumes
-from edge.ctl.remote.stream import RemoteSessionStream
+from edge.ctl.remote.stream import DeviceStream
 from edge.remote import bodies
-from edge.remote.bodies import (
-    CopyDestinationInfo,
-    CopyFromContainerRequest,
-    CopyToContainerRequest,
-    CopyVolumeRequest,
-)
+from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
 
-COPY_CONTENTS_PATH_SUFFIXES = ("/.", "/./")
-"""After a folder, these mean its contents, as with `cp` and `docker cp`."""
+FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
+"""A source path with one of these endings copies only the folder's contents, as in `docker cp`."""
 REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 
 
 @click.command()
 @click.argument("source")
 @click.argument("target")
-@with_global_options
+@global_options
 def cp(opts: GlobalOptions, source: str, target: str) -> None:
     """Copy SOURCE to TARGET; one of them is WORKLOAD:/PATH.
 
@@ -40,7 +35,7 @@ def cp(opts: GlobalOptions, source: str, target: str) -> None:
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):
-        raise CommandExit(ExitCode.USAGE, "cannot copy: write one side as WORKLOAD:/PATH")
+        raise CommandExit(ExitCode.USAGE, "cannot copy: exactly one path must be WORKLOAD:/PATH")
     with open_fleet(opts.context) as fleet:
         if start is not None:
             _download(fleet, *start, Path(target))
@@ -49,7 +44,7 @@ def cp(opts: GlobalOptions, source: str, target: str) -> None:
 
 
 def _parse_remote(text: str) -> tuple[str, str] | None:
-    """Return the workload and the path, or None for a local path."""
+    """Split ``WORKLOAD:/PATH`` into its two parts; return None for a local path."""
     match = REMOTE_PATH_PATTERN.fullmatch(text)
     if match is None or Path(text).exists():
         return None
@@ -59,8 +54,8 @@ def _parse_remote(text: str) -> tuple[str, str] | None:
     return match[1], match[2]
 
 
-def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[RemoteSessionStream, str]:
-    """Open the copy's byte stream to the device; also return the remote name for messages."""
+def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStream, str]:
+    """Start a copy to or from a device; return its byte stream and a name to show in messages."""
     if name.startswith(volumes.VOLUME_PATH_PREFIX) and name.count("/") > 1:  # no workload has two
         volume, node = volumes.parse_reference(name)
         if not node:
@@ -68,13 +63,12 @@ def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[RemoteSes
             node = volumes.find_volume(listing, volume).node
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
-        return call_client.open_remote_session(fleet, node, call, copy), f"{volume.title} on {node}"
+        return call_client.open_call(fleet, node, call, copy), f"{volume.title} on {node}"
     row = targets.pick_replica(call_client.candidate_replicas(fleet, name), name)
-    call, body_type = (
-        ("copy-in", CopyToContainerRequest) if is_in else ("copy-out", CopyFromContainerRequest)
-    )
+    call = "copy-in" if is_in else "copy-out"
+    body_type = bodies.CopyToContainerRequest if is_in else bodies.CopyFromContainerRequest
     body = body_type(slot=row.slot, path=path)
-    return call_client.open_remote_session(fleet, row.node, call, body), f"{row.slot} on {row.node}"
+    return call_client.open_call(fleet, row.node, call, body), f"{row.slot} on {row.node}"
 
 
 def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
@@ -84,8 +78,8 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     with stream:
         for skipped in archive.unpack(stream, destination):
             terminal.print_message(f"skipped {skipped}")
-        stream.wait_for_session_end()  # skips the padding of the last tar block
-    terminal.print_message(f"copied {path} of {remote_name} to {destination}")
+        stream.wait_for_end()  # skips the padding of the last tar block
+    terminal.print_message(f"copied {path} from {remote_name} to {destination}")
 
 
 def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
@@ -94,9 +88,9 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
     with stream:
         target = bodies.decode_request_body(stream.take() or b"", CopyDestinationInfo)
         name = source.resolve().name if target.is_folder else PurePosixPath(path).name
-        if source_text.endswith(COPY_CONTENTS_PATH_SUFFIXES) and target.is_folder:
+        if source_text.endswith(FOLDER_CONTENTS_SUFFIXES) and target.is_folder:
             name = "."
         archive.pack(source, name, stream)
         stream.send_eof()
-        stream.wait_for_session_end()
-    terminal.print_message(f"copied {source} to {path} of {remote_name}")
+        stream.wait_for_end()
+    terminal.print_message(f"copied {source} to {path} in {remote_name}")

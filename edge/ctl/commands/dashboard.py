@@ -10,16 +10,16 @@ import click
 from edge import files
 from edge.api.links import LinkScope, LinkWish
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError, RequestError
 from edge.units import DAY
 
 HTTP_NOT_FOUND = 404
 DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
-"""Without one of these, only a text browser could start, taking over the terminal."""
-VIEW_BY_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
-"""The kind of a link → the pages that it shows."""
+"""A browser is opened only if one of these is set; otherwise a text browser might start."""
+PAGES_BY_LINK_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
+"""Maps the kind of a dashboard share link to the pages that the link may show."""
 DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 
 
@@ -34,8 +34,8 @@ DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
 @click.option("--wall", "kind", flag_value="wall", help="Create a wall display link.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the share link (default: wall or phone).")
-@click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the link is valid.")
-@with_global_options
+@click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the share link is valid.")
+@global_options
 def dashboard(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -48,12 +48,11 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Open the web dashboard, and serve it until Ctrl-C.
 
-    Pages are proxied from the hub over edgectl's connection. The login link works once,
-    and only on this machine.
+    edgectl proxies the pages from the hub. The login link works once, and only on this machine.
 
-    --wall and --phone create links to the hub itself, which needs an address and a
-    certificate for its dashboard. A wall link is valid for 365 days and a phone link
-    for 30, unless it is revoked.
+    --wall and --phone instead create a share link for a wall display or a phone. It points directly
+    at the hub, so the hub must be configured with an address and a certificate for its dashboard. A
+    wall link is valid for 365 days and a phone link for 30, unless it is revoked.
     """
     if click.get_current_context().invoked_subcommand:
         return
@@ -66,20 +65,18 @@ def dashboard(  # noqa: PLR0913 - one parameter for each option
 
 
 @dashboard.command("links")
-@with_global_options
+@global_options
 def list_links(opts: GlobalOptions) -> None:
     """List the dashboard's share links for wall displays and phones."""
     with open_fleet(opts.context) as fleet:
         links = fleet.hub.list_dashboard_links()
-    rows = (
-        (each.name, each.shows, each.operator, tables.format_time(each.ends_at)) for each in links
-    )
+    rows = ((row.name, row.shows, row.operator, tables.format_time(row.ends_at)) for row in links)
     opts.print_table(links, ("NAME", "SHOWS", "CREATED BY", "EXPIRES"), rows)
 
 
 @dashboard.command()
 @click.argument("name")
-@with_global_options
+@global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
     """Revoke dashboard share link NAME; anyone using it loses access."""
     with open_fleet(opts.context) as fleet:
@@ -89,9 +86,8 @@ def revoke(opts: GlobalOptions, name: str) -> None:
 
 def _new_link(opts: GlobalOptions, fleet: Fleet, kind: str, name: str, lasts: float) -> None:
     """Create a dashboard share link on the hub and print it."""
-    link = fleet.hub.create_dashboard_link(
-        LinkWish(name=name, shows=VIEW_BY_KIND[kind], lasts=lasts)
-    )
+    request = LinkWish(name=name, shows=PAGES_BY_LINK_KIND[kind], lasts=lasts)
+    link = fleet.hub.create_dashboard_link(request)
     opts.print_result(link, link.url)
     if opts.is_json:
         return
@@ -120,12 +116,14 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
 
 
 def _check_and_unlock(fleet: Fleet) -> None:
-    """Check that the hub has a dashboard, and unlock the key: threads cannot prompt."""
+    """Check that the hub has a dashboard, and unlock the operator's key.
+
+    The key is unlocked now because the proxy's threads cannot prompt for a passphrase.
+    """
     _ = fleet.operator_key  # unlocked from here on
     try:
         fleet.hub.page("/")
     except RequestError as error:
         if error.status != HTTP_NOT_FOUND:
             raise
-        problem = "cannot open the dashboard: this fleet's hub is too old for it"
-        raise ConfigError(f"{problem}; upgrade edge-hub first") from error
+        raise ConfigError("cannot open the dashboard: the hub is too old; upgrade it") from error

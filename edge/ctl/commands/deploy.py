@@ -10,15 +10,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from edge.ctl import options
 from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION_PARAM,
-    GlobalOptions,
-    with_compose_options,
-    with_global_options,
-)
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 
 if TYPE_CHECKING:
@@ -30,14 +25,14 @@ if TYPE_CHECKING:
 @click.option(
     "--timeout",
     type=DURATION_PARAM,
-    help="How long to watch (default: 120s, or the whole rollout).",
+    help="How long to wait (default: 120s, or until a staged rollout ends).",
 )
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
-@with_compose_options
-@with_global_options
+@options.compose_options
+@global_options
 def deploy(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -76,25 +71,23 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         submission.confirm_data_location(draft, is_yes=yes, advice="choose a device with --on NODE")
         submission.confirm_deploy(draft, is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
-        deployment = draft.deployment
+        signed = draft.deployment
         from edge.ctl.deploy import watch
 
-        status = watch.wait_until_deployed(
-            fleet, deployment, timeout, allow_unplaced=allow_unplaced
-        )
+        status = watch.wait_until_deployed(fleet, signed, timeout, allow_unplaced=allow_unplaced)
     if opts.is_json:
         from edge.ctl.output import tables
 
         rows = [tables.replica_to_json(row) for row in status.replicas]
-        result = {"name": deployment.name, "version": deployment.version, "replicas": rows}
+        result = {"name": signed.name, "version": signed.version, "replicas": rows}
         terminal.print_data(opts.format_data(result))
 
 
 @click.command()
-@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
-@click.option("--timeout", type=DURATION_PARAM, default=120.0, help="How long to watch.")
+@click.argument("name", shell_complete=options.COMPLETE_DEPLOYMENTS)
+@click.option("--timeout", type=DURATION_PARAM, default=120.0, help="How long to wait.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-@with_global_options
+@global_options
 def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Delete deployment NAME, and watch until all its replicas are gone.
 
@@ -110,8 +103,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
         deployments = fleet.ledger.deployments
         before = deployments.get(name)
         if before is None:
-            problem = f"cannot delete {name!r}: there is no such deployment"
-            raise not_found(f"{problem}; see `edgectl get deployments`")
+            raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
         effects = drain_status.describe_deletion(before, fleet.hub.replicas(name))
         for line in (*effects, *network_policy.connections_lost_by_delete(deployments, name)):
             terminal.print_message(f"  {line}")

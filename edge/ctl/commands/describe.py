@@ -1,7 +1,7 @@
 """`edgectl describe`: shows the details of one device or deployment."""
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
 import click
 
@@ -9,12 +9,7 @@ from edge import revision_diff
 from edge.api.deployments import Status
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    COMPLETE_NODES,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.documents import Deployment
@@ -28,7 +23,7 @@ def describe() -> None:
 
 @describe.command()
 @click.argument("name", shell_complete=COMPLETE_NODES)
-@with_global_options
+@global_options
 def node(opts: GlobalOptions, name: str) -> None:
     """Show the details of device NAME."""
     with open_fleet(opts.context) as fleet:
@@ -42,7 +37,7 @@ def node(opts: GlobalOptions, name: str) -> None:
 
 @describe.command()
 @click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
-@with_global_options
+@global_options
 def deployment(opts: GlobalOptions, name: str) -> None:
     """Show the configuration and status of deployment NAME."""
     with open_fleet(opts.context) as fleet:
@@ -60,9 +55,7 @@ def deployment(opts: GlobalOptions, name: str) -> None:
     opts.print_result(data, _format_deployment(signed, signers, status, time.time()))
 
 
-def _format_deployment(
-    signed: Deployment, signers: Sequence[str], status: Status, now: float
-) -> str:
+def _format_deployment(signed: Deployment, signers: list[str], status: Status, now: float) -> str:
     signature = f"{tables.format_time(signed.issued_at)} by {', '.join(signers)}"
     rollout = signed.rollout.strategy if signed.rollout else ""
     lines = [

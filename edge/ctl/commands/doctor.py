@@ -13,7 +13,7 @@ from edge.ctl.fleet import device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.home import contexts, keys
 from edge.ctl.hub import http_client
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
@@ -29,7 +29,7 @@ MQTT_PORT = 8883
 
 @click.command()
 @click.option("--broker", is_flag=True, help="Also test the MQTT broker (takes a few seconds).")
-@with_global_options
+@global_options
 def doctor(opts: GlobalOptions, *, broker: bool) -> None:
     """Check the fleet for problems and suggest fixes. Exits with 1 on a problem."""
     results = diagnose(opts, with_broker=broker)
@@ -115,7 +115,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
 
 
 def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:
-    """Return the hub's active alerts; an older hub has no such endpoint."""
+    """Return the hub's active alerts, or none if the hub is too old to have alerts."""
     try:
         response, _ = fleet.hub.list_alerts_if_changed("", 0.0)
     except ConfigError:
@@ -154,33 +154,28 @@ def _broker_problem(fleet: Fleet) -> str:
 
 
 def _missing_secrets(ledger: Ledger) -> tuple[str, ...]:
-    return tuple(
-        full
-        for deployment in ledger.deployments.values()
-        for name in recipients.secret_names(deployment)
-        if not sealed.newest_secret_version(
-            sealed.secret_versions_by_recipient(
-                ledger, full := f"{deployment.name}/{name}", deployment.scope
-            )
-        )
-    )
+    missing = []
+    for deployment in ledger.deployments.values():
+        for name in recipients.secret_names(deployment):
+            full = f"{deployment.name}/{name}"
+            versions = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
+            if not sealed.newest_secret_version(versions):
+                missing.append(full)
+    return tuple(missing)
 
 
-def _unsealed_secrets(secret_holders: SecretEligibility) -> dict[str, tuple[str, ...]]:
-    """Return, per secret, the devices that need it but lack it or may not hold it."""
-    ledger = secret_holders.opened.ledger
+def _unsealed_secrets(holders: SecretEligibility) -> dict[str, tuple[str, ...]]:
+    """Map each secret to the devices that need it but lack its newest version or are denied it."""
+    ledger = holders.opened.ledger
     unsealed: dict[str, tuple[str, ...]] = {}
-    for deployment in secret_holders.opened.permitted_deployments():
+    for deployment in holders.opened.permitted_deployments():
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
             heads = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
-            devices = {
-                each.id: each for each in secret_holders.devices_receiving_secret(deployment, name)
-            }
-            lacking = sealed.recipients_missing_version(
-                heads, sealed.newest_secret_version(heads), devices
-            )
-            excluded = secret_holders.devices_denied_secret(deployment, name, devices.values())
+            devices = {each.id: each for each in holders.devices_receiving_secret(deployment, name)}
+            newest = sealed.newest_secret_version(heads)
+            lacking = sealed.recipients_missing_version(heads, newest, devices)
+            excluded = holders.devices_denied_secret(deployment, name, devices.values())
             if lacking or excluded:
                 unsealed[full] = (*(devices[key].name for key in lacking), *excluded)
     return unsealed

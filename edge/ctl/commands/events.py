@@ -1,15 +1,15 @@
 """`edgectl events`: lists the events of the hub and the devices."""
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 
 import click
 
 from edge.api.hub import Event
-from edge.ctl.commands.show import LABEL_OPTION
+from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import RequestError, Unreachable
 from edge.events.query import EventFilter, sort_chronologically
@@ -17,19 +17,21 @@ from edge.events.query import EventFilter, sort_chronologically
 POLL_TIMEOUT = 20.0  # seconds of one long poll
 SECONDS_BETWEEN_POLLS = 1.0  # seconds between polls that fail or return at once
 HTTP_SERVER_ERROR = 500
-LabelSelectors = Sequence[Mapping[str, str]]
 
 
 @click.command()
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
 @click.option("--after", default="", metavar="ID", help="Only events after this id.")
-@click.option("--since", type=DURATION_PARAM, help="Only recent events: 10m, 2h, 7d.")
+@click.option("--since", type=DURATION_PARAM, help="Only events newer than this, such as 2h.")
 @LABEL_OPTION
-@with_global_options
+@global_options
 def events(
     opts: GlobalOptions, after: str, since: float | None, labels: LabelSelectors, *, follow: bool
 ) -> None:
-    """List events, oldest first; with -o json, one on each line."""
+    """List the events of the hub and the devices, oldest first.
+
+    With -o json, each event is printed on its own line.
+    """
     site = next((each["site"] for each in labels if "site" in each), "")
     with open_fleet(opts.context) as fleet:
         query = EventFilter(site=site, since=time.time() - since if since else 0.0)
@@ -46,7 +48,7 @@ def events(
 
 def _batches(
     fleet: Fleet, after: str, query: EventFilter, *, follow: bool
-) -> Iterator[Sequence[Event]]:
+) -> Iterator[list[Event]]:
     """Yield all existing events as one batch, then new ones if ``follow``."""
     backlog: list[Event] = []
     while batch := fleet.hub.events(after, about=_filters(query)).events:
@@ -82,7 +84,7 @@ def _filters(query: EventFilter) -> dict[str, str]:
 
 
 def _nodes(fleet: Fleet, labels: LabelSelectors) -> frozenset[str] | None:
-    """Return the devices that the labels select; None for a whole site or fleet."""
+    """Return the devices with these labels, or None if there is no label other than ``site``."""
     pairs = [pair for each in labels for pair in each.items()]
     if all(key == "site" for key, _ in pairs):
         return None

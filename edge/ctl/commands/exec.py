@@ -9,7 +9,7 @@ import click
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, console, targets
 from edge.remote.bodies import ExecRequest
@@ -17,53 +17,47 @@ from edge.virtual_machines import CONSOLE_PROGRAM
 
 
 @click.command("exec", context_settings={"allow_interspersed_args": False})
-@click.option("--stdin", "-i", "has_input", is_flag=True, help="Pass stdin to the command.")
-@click.option("--tty", "-t", "has_terminal", is_flag=True, help="Allocate a terminal.")
+@click.option("--stdin", "-i", is_flag=True, help="Pass stdin to the command.")
+@click.option("--tty", "-t", is_flag=True, help="Allocate a terminal.")
 @click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.argument("command", nargs=-1, metavar="-- COMMAND…")
-@with_global_options
+@global_options
 def execute(
-    opts: GlobalOptions,
-    workload: str,
-    command: tuple[str, ...],
-    *,
-    has_input: bool,
-    has_terminal: bool,
+    opts: GlobalOptions, workload: str, command: tuple[str, ...], *, stdin: bool, tty: bool
 ) -> int:
     """Run COMMAND in a container of WORKLOAD, and exit with its code.
 
     WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. For
-    a shell, use `edgectl exec -it web -- sh`. The session is encrypted end to end.
+    a shell, use `edgectl exec -it web -- sh`. The connection is encrypted end to end.
     Without COMMAND, open the console of a virtual machine; Ctrl-] exits it.
     """
-    if has_terminal and not (sys.stdin.isatty() and has_input):
-        problem = "cannot allocate a terminal: -t needs -i and a terminal on stdin"
-        raise CommandExit(ExitCode.USAGE, problem)
+    if tty and not (sys.stdin.isatty() and stdin):
+        raise CommandExit(ExitCode.USAGE, "-t needs -i and a terminal on stdin")
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(workload), calls=1)
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
         if not argv:
             _check_console(fleet, row)
-            argv, has_input, has_terminal = (CONSOLE_PROGRAM,), True, sys.stdin.isatty()
+            argv, stdin, tty = (CONSOLE_PROGRAM,), True, sys.stdin.isatty()
         body = ExecRequest(
             slot=row.slot,
             command=argv,
-            terminal=console.terminal_size() if has_terminal else None,
-            kind=os.environ.get("TERM", "") if has_terminal else "",
-            has_input=has_input,
+            terminal=console.terminal_size() if tty else None,
+            kind=os.environ.get("TERM", "") if tty else "",
+            has_input=stdin,
         )
-        with call_client.open_remote_session(fleet, row.node, "exec", body) as stream:
-            if has_terminal:
+        with call_client.open_call(fleet, row.node, "exec", body) as stream:
+            if tty:
                 console.forward_resizes(stream)
-            with console.raw_mode() if has_terminal else nullcontext():
-                if has_input:
+            with console.raw_mode() if tty else nullcontext():
+                if stdin:
                     console.forward_stdin(stream)
-                return console.print_output(stream, is_raw=has_terminal)
+                return console.print_output(stream, is_raw=tty)
 
 
 def _check_console(fleet: Fleet, row: ReplicaRow) -> None:
-    """Raise unless a replica is a virtual machine."""
+    """Raise a usage error unless the replica is a virtual machine, which has a console."""
     fleet.fetch(f"deployment/{row.deployment}")
     signed = fleet.ledger.deployments.get(row.deployment)
     workloads = signed.workloads if signed else ()

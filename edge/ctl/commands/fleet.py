@@ -8,7 +8,7 @@ from edge.ctl.fleet import creation, trust_chain
 from edge.ctl.fleet.creation import NewFleetSettings
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import keys
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Scope
 from edge.errors import EdgeError
@@ -30,12 +30,12 @@ def fleet() -> None:
     help="Lifetime of the operator's key (default: 365d).",
 )
 @click.option("--hub", help="Also add the hub at this URL to the fleet.")
-@click.option("--fingerprint", help="The hub's fingerprint, from its installation.")
+@click.option("--fingerprint", help="The hub's fingerprint, printed by `edge-hub init`.")
 @click.option("--site", type=NAME_PARAM, help="Also print a join command for this site.")
 @click.option(
     "--uses", type=click.IntRange(1), default=1, help="How many devices may join (default: 1)."
 )
-@with_global_options
+@global_options
 def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     opts: GlobalOptions,
     name: str,
@@ -54,7 +54,9 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     --print-join-command`, so that the first devices can join at once.
     """
     if bool(hub) != bool(fingerprint) or (site and not hub):
-        raise click.UsageError("use --hub with --fingerprint; --site needs both options")
+        raise click.UsageError(
+            "--hub and --fingerprint must be used together, and --site needs both"
+        )
     if hub and opts.is_json:
         raise click.UsageError("-o json cannot be combined with --hub")
     context = opts.context or name
@@ -77,17 +79,15 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     terminal.print_message(f"created fleet {name}; {backup}")
     if hub and fingerprint:
         with keys.reuse_passphrase(passphrase):
-            _adopt_and_invite(context, hub, fingerprint, site, uses)
+            _connect_hub(context, hub, fingerprint, site, uses)
         return
     terminal.print_message("next: edgectl hub adopt https://HUB:8443 --fingerprint …")
     summary = {"fleet": name, "context": context, "root": created.anchor, "folder": str(folder)}
     opts.print_result(summary, created.anchor)
 
 
-def _adopt_and_invite(
-    context: str, hub: str, fingerprint: str, site: str | None, uses: int
-) -> None:
-    """Run `hub adopt`, and `token create` if a site is given."""
+def _connect_hub(context: str, hub: str, fingerprint: str, site: str | None, uses: int) -> None:
+    """Add the hub to the new fleet, and print a join command if a site is given."""
     from edge.ctl.commands.hub import adopt
     from edge.ctl.commands.token import create
 
@@ -105,7 +105,7 @@ def _adopt_and_invite(
 
 
 @fleet.command()
-@with_global_options
+@global_options
 def show(opts: GlobalOptions) -> None:
     """Show the fingerprint of the fleet's root key, and the fleet's hub."""
     with open_fleet(opts.context) as fleet:
@@ -129,7 +129,7 @@ def trust() -> None:
 
 
 @trust.command("show")
-@with_global_options
+@global_options
 def show_trust(opts: GlobalOptions) -> None:
     """Show the fleet's signed list of operator and hub keys, as last seen on this machine."""
     with open_fleet(opts.context) as fleet:

@@ -16,7 +16,7 @@ from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, Fleet, open_fleet
 from edge.ctl.home import contexts
 from edge.ctl.hub import http_client, signed_address
 from edge.ctl.hub.api import HubClient
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, add_unreachable_hub_hint
 from edge.documents import HubSite
@@ -28,14 +28,12 @@ from edge.trust.hubkeys import HubKeys
 CERTIFICATE_TIMEOUT = 5.0  # seconds
 START_TIMEOUT, POLL_INTERVAL = 60.0, 0.1  # seconds
 TLS_NAME_MISMATCH_CODES = {62, 64}  # X509_V_ERR_HOSTNAME_MISMATCH, …_IP_ADDRESS_MISMATCH
-HEX_BYTE_PATTERN = "[0-9a-fA-F]{2}"
-FINGERPRINT_PATTERN = re.compile(
-    rf"({HEX_BYTE_PATTERN}(?::?{HEX_BYTE_PATTERN}){{31}})(?::(.{{1,128}}))?"
-)
+HEX_BYTE = "[0-9a-fA-F]{2}"
+FINGERPRINT_PATTERN = re.compile(rf"({HEX_BYTE}(?::?{HEX_BYTE}){{31}})(?::(.{{1,128}}))?")
 
 
 class _Adoption(Struct, frozen=True, kw_only=True):
-    """A hub, with what is needed to add it to the fleet."""
+    """The settings for adding a hub to the fleet (`edgectl hub adopt`)."""
 
     info: HubWord
     site: HubSite
@@ -60,7 +58,7 @@ def hub() -> None:
 @click.argument("url")
 @fingerprint_option
 @root_key_option
-@with_global_options
+@global_options
 def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
     """Add the hub at URL to the fleet.
 
@@ -93,12 +91,12 @@ def adopt(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None
 @click.argument("url")
 @fingerprint_option
 @root_key_option
-@with_global_options
+@global_options
 def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | None) -> None:
-    """Restore a lost hub, without a backup, on the new hub at URL.
+    """Turn the new hub at URL into a replacement for a lost hub that has no backup.
 
-    The new hub gets the lost one's keys, which only the root key can decrypt, so
-    devices recognise it. They reconnect by themselves and upload the lost state.
+    The new hub receives the lost hub's keys, decrypted with the fleet's root key. Devices then
+    recognise it, reconnect by themselves and upload the state that was lost.
     """
     expected, code = parse_fingerprint(fingerprint)
     addr = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
@@ -116,21 +114,17 @@ def restore(opts: GlobalOptions, url: str, fingerprint: str, root_key: Path | No
                     fleet.record_in_trust_store(sealed)
         _await_start(fleet, addr)
         _save_hub_address(fleet, addr)
-    terminal.print_message(
-        f"restored the hub at {site.url}; devices upload the lost state to the hub"
-    )
+    terminal.print_message(f"restored the hub at {site.url}; devices now upload its lost state")
     terminal.print_message("watch the recovery with: edgectl events --follow")
     _show(opts, site, fleet.trusted_keys.version)
 
 
 def _lost_keys(fleet: Fleet, root_key: Path | None) -> HubKeys:
-    """Decrypt the backed-up keys of the fleet's latest hub with the fleet's root key."""
+    """Return the lost hub's keys, decrypting their backup with the fleet's root key."""
     keys = hubkeys.decrypt_hub_key_backup(fleet.trusted_keys.ca, fleet.root_key(root_key))
     if keys is None or all(each.key != keys.public for each in fleet.trusted_keys.hubs):
         problem = "cannot restore the hub: the fleet has no backup of the hub's keys"
-        advice = (
-            "restore the hub from its backup, or adopt a new hub and let the devices join again"
-        )
+        advice = "restore the hub from its backup, or adopt a new hub and re-enrol the devices"
         raise ConfigError(f"{problem}; {advice}")
     return keys
 
@@ -147,9 +141,8 @@ def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[byte
     if fleet.trusted_keys.hubs == (site,):
         return ()
     version = fleet.store.next_document_version("trust")
-    document = trust_chain.with_trusted_hub(
-        fleet.trusted_keys, site, fleet.trusted_keys.ca, version, fleet.now()
-    )
+    trust = fleet.trusted_keys
+    document = trust_chain.with_trusted_hub(trust, site, trust.ca, version, fleet.now())
     fleet.store.reserve_document_versions(document)
     return (documents.sign(document, fleet.root_key(root_key)),)
 
@@ -184,9 +177,7 @@ def parse_fingerprint(text: str) -> tuple[str, str]:
     match = FINGERPRINT_PATTERN.fullmatch(text.strip())
     if match is None:
         problem = "cannot read the fingerprint: expected 64 hexadecimal digits"
-        raise ConfigError(
-            f"{problem} and, after a colon, the one-time code printed by `edge-hub init`"
-        )
+        raise ConfigError(f"{problem}, a colon and the one-time code printed by `edge-hub init`")
     return match[1].replace(":", "").lower(), match[2] or ""
 
 
@@ -196,7 +187,7 @@ def _pinned_connection(addr: http_client.ServerAddress, expected: str) -> http_c
 
 
 def _check(info: HubWord, addr: http_client.ServerAddress, fleet: str) -> None:
-    """Reject a hub that belongs to another fleet."""
+    """Raise if the hub belongs to another fleet or reports an invalid key."""
     if info.adopted and info.fleet != fleet:
         problem = f"cannot adopt {addr}: it belongs to fleet {info.fleet!r}"
         raise CommandExit(ExitCode.NOT_ALLOWED, problem)
@@ -205,9 +196,9 @@ def _check(info: HubWord, addr: http_client.ServerAddress, fleet: str) -> None:
 
 
 def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
-    """Return whether the hub's TLS certificate is valid for the address that was used.
+    """Return whether the hub's TLS certificate is valid for the address that we connected to.
 
-    A recent hub adds an address to its certificate once the fleet's root key has signed it.
+    If it is not, raise, unless the hub can add the address to its certificate after adoption.
     """
     try:
         connection.open()
@@ -222,7 +213,7 @@ def _is_certified(connection: http_client.HubConnection, info: HubWord) -> bool:
 
 
 def _await_certificate(connection: http_client.HubConnection) -> None:
-    """Wait until the hub's TLS certificate covers the address signed with the root key."""
+    """Wait until the hub has added its newly adopted address to its TLS certificate."""
     until = time.monotonic() + CERTIFICATE_TIMEOUT
     while True:
         try:
@@ -239,9 +230,7 @@ def _site(info: HubWord, addr: http_client.ServerAddress) -> HubSite:
     """Return the hub's entry for the fleet's signed list of trusted keys."""
     should_probe = signed_address.has_hostname(info.url) and info.url != str(addr)
     is_reachable = should_probe and _answers_at_own_url(info)
-    url, broker = signed_address.choose_hub_and_broker_urls(
-        str(addr), info, is_advertised_ok=is_reachable
-    )
+    url, broker = signed_address.choose_urls(str(addr), info, is_advertised_ok=is_reachable)
     return HubSite(key=info.key, url=url, broker=broker)
 
 
@@ -279,17 +268,17 @@ def _adopt(fleet: Fleet, hub: HubClient, adoption: _Adoption) -> None:
 
 
 def _back_up_keys(fleet: Fleet, hub: HubClient, root_key: Path | None) -> None:
-    """Back up the hub's keys once, encrypted for the root key, in the fleet's signed key list."""
+    """Store the hub's keys, encrypted for the root key, in the fleet's list of trusted keys.
+
+    Nothing happens if the keys are already backed up.
+    """
     box = hub.info().box
     if not box:
         return
     signer = fleet.root_key(root_key)
     keys = hubkeys.decrypt_hub_key_backup(box, signer)
     if keys is None or keys.public != fleet.trusted_keys.hubs[0].key:
-        raise WireError(
-            f"cannot back up the keys of {hub.address}: "
-            "the hub sent keys that do not match the trusted key"
-        )
+        raise WireError(f"cannot back up the keys of hub {hub.address}: it sent untrusted keys")
     version = fleet.store.next_document_version("trust")
     document = trust_chain.with_hub_key_backup(fleet.trusted_keys, keys, version, fleet.now())
     sealed = documents.sign(document, signer)

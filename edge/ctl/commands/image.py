@@ -15,7 +15,7 @@ from edge.ctl.commands.image_run import run
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
 from edge.ctl.home import contexts
 from edge.ctl.hub import http_client
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import progress_bar, tables, terminal
 from edge.errors import ConfigError
 from edge.image import build as image_build
@@ -29,33 +29,23 @@ from edge.joinfile import JOIN_MAX
 from edge.networkfile import FILE_BYTES_MAX
 from edge.text_utils import pluralise
 
-SOURCE_TREE_RECIPES_FOLDER = Path(edge.__file__).parents[1] / "firmware-images"
-DEFAULT_RECIPES_FOLDER = (
-    SOURCE_TREE_RECIPES_FOLDER
-    if SOURCE_TREE_RECIPES_FOLDER.is_dir()
-    else Path(edge.__file__).parent / "image" / "recipes"
-)
-"""Next to the packages in a git clone; inside a package in an installation."""
+SOURCE_TREE_RECIPES = Path(edge.__file__).parents[1] / "firmware-images"
+INSTALLED_RECIPES = Path(edge.__file__).parent / "image" / "recipes"
+DEFAULT_RECIPES = SOURCE_TREE_RECIPES if SOURCE_TREE_RECIPES.is_dir() else INSTALLED_RECIPES
+"""The image recipes: ``firmware-images`` in a git clone, or else the installed package's copy."""
 MAX_SSH_KEY_BYTES = 16 * 1024
-"""Bytes; the longest public key in use has less than a thousand."""
+"""The size limit of a public SSH key file. Real keys have fewer than 1000 bytes."""
 SSH_KEY_PREFIXES = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
 PATH_PARAM = click.Path(path_type=Path)
-RECIPES_FOLDER_OPTION = click.option(
-    "--recipes",
-    type=PATH_PARAM,
-    default=DEFAULT_RECIPES_FOLDER,
-    help="Folder with the image recipes.",
+RECIPES_OPTION = click.option(
+    "--recipes", type=PATH_PARAM, default=DEFAULT_RECIPES, help="Folder with the image recipes."
 )
-HUB_OPTION = click.option(
-    "--hub", "hubs", multiple=True, help="Hub URL; overrides the join file's."
-)
+HUB_OPTION = click.option("--hub", "hubs", multiple=True, help="Override the join file's hub URL.")
 NETWORK_OPTION = click.option(
-    "--network",
-    type=PATH_PARAM,
-    help="A network.toml file that sets addresses, host name, NTP, registries.",
+    "--network", type=PATH_PARAM, help="Network settings file (network.toml) for the device."
 )
-WIFI_OPTION = click.option("--wifi", type=PATH_PARAM, help="File with extra [[wifi]] tables.")
+WIFI_OPTION = click.option("--wifi", type=PATH_PARAM, help="TOML file with extra Wi-Fi networks.")
 
 
 @click.group()
@@ -70,13 +60,12 @@ image.add_command(push_disk)
 
 
 @image.command("list")
-@RECIPES_FOLDER_OPTION
-@with_global_options
+@RECIPES_OPTION
+@global_options
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
     """List the image recipes."""
-    available = [
-        recipe.read_image_recipe(recipes, name) for name in recipe.list_image_recipes(recipes)
-    ]
+    names = recipe.list_image_recipes(recipes)
+    available = [recipe.read_image_recipe(recipes, name) for name in names]
     fields = ("name", "title", "architecture", "suite")
     data = [tables.pick_fields(each, fields) for each in available]
     lines = ((each.name, each.architecture, each.title) for each in available)
@@ -91,7 +80,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 @HUB_OPTION
 @click.option("--ssh-key", type=PATH_PARAM, help="Enable SSH with this public key.")
 @click.option("--firmware", is_flag=True, help="Include non-free firmware.")
-@RECIPES_FOLDER_OPTION
+@RECIPES_OPTION
 @click.option(
     "-o", "--output", type=PATH_PARAM, required=True, help="Output file, such as x.img[.zst]."
 )
@@ -113,22 +102,17 @@ def build(  # noqa: PLR0913 - one parameter for each option
     can add devices to the fleet.
     """
     selected = recipe.read_image_recipe(recipes.resolve(), name)
-    settings = ConfigPartitionFiles(
-        join=card.prepare_join_file(
-            read_optional_file(join, JOIN_MAX), normalise_hub_urls(hubs), time.time()
-        ),
-        network=card.prepare_network_file(
-            read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_FILE_TEMPLATE,
-            read_optional_file(wifi, FILE_BYTES_MAX),
-        ),
-    )
+    join_text = read_optional_file(join, JOIN_MAX)
+    join_text = card.prepare_join_file(join_text, normalise_hub_urls(hubs), time.time())
+    network_text = read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_FILE_TEMPLATE
+    network_text = card.prepare_network_file(network_text, read_optional_file(wifi, FILE_BYTES_MAX))
+    settings = ConfigPartitionFiles(join=join_text, network=network_text)
     extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
     image_build.check_output_path(output)
     with progress_bar.show_progress("building") as report:
         built = image_build.build_image(selected, extras, settings, output, report)
-    terminal.print_message(
-        f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {describe_join_token_limits(settings)}"
-    )
+    limits = describe_join_token_limits(settings)
+    terminal.print_message(f"built {output}: {built.bytes / MEGABYTE:.0f} MB, {limits}")
     terminal.print_message(f"also wrote: {', '.join(each.name for each in built.sidecar_files)}")
 
 
@@ -146,7 +130,7 @@ def configure(
     Other settings stay as they are. IMAGE is replaced atomically.
     """
     if not (join or network or wifi or hubs):
-        raise click.UsageError("name what to change in the image: --join, --network, --wifi, --hub")
+        raise click.UsageError("nothing to change: use --join, --network, --wifi or --hub")
     change = ConfigPartitionUpdate(
         join=read_optional_file(join, JOIN_MAX) if join else None,
         network=read_optional_file(network, FILE_BYTES_MAX) if network else None,
@@ -161,7 +145,7 @@ def configure(
 
 
 def describe_join_token_limits(settings: ConfigPartitionFiles) -> str:
-    """Describe how many devices may join with an image, where and until when."""
+    """Describe an image's join token: how many devices may join, at which site, until when."""
     if (voucher := settings.read_join_token) is None:
         return "without a join file"
     until = tables.format_time(voucher.closes_at)
@@ -186,6 +170,5 @@ def read_ssh_key(path: Path | None) -> str:
     """
     text = read_optional_file(path, MAX_SSH_KEY_BYTES).strip()
     if path is not None and (not text.startswith(SSH_KEY_PREFIXES) or "\n" in text):
-        problem = "it is not one public SSH key; name the file that ends in .pub"
-        raise ConfigError(f"cannot use {path}: {problem}")
+        raise ConfigError(f"cannot use {path}: it is not one public SSH key; use the .pub file")
     return text

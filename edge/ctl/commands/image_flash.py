@@ -1,4 +1,4 @@
-"""`edgectl image flash`: writes an image to a card or disk after two prompts."""
+"""`edgectl image flash`: writes a device image to an SD card or disk, after confirmation."""
 
 from pathlib import Path
 
@@ -20,7 +20,7 @@ UNPACK_PROGRESS_FRACTION = 0.15
 @click.command("flash")
 @click.argument("file", metavar="IMAGE", type=PATH_PARAM)
 @click.argument("device", type=PATH_PARAM)
-@click.option("--yes-erase", metavar="DEVICE", help="Skip prompts; repeat DEVICE.")
+@click.option("--yes-erase", metavar="DEVICE", help="Confirm erasing DEVICE without prompts.")
 def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
     """Erase DEVICE, such as /dev/sdb, and write IMAGE to it."""
     if not file.is_file():
@@ -33,17 +33,13 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
         raw = file
         if compression.is_compressed(file):
             raw = folder / "raw.img"
-            compression.decompress(
-                file, raw, scaled_progress_callback(report, 0.0, UNPACK_PROGRESS_FRACTION)
-            )
+            on_unpack = scaled_progress_callback(report, 0.0, UNPACK_PROGRESS_FRACTION)
+            compression.decompress(file, raw, on_unpack)
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
-        flash.flash_image_to_disk(
-            raw, device, scaled_progress_callback(report, UNPACK_PROGRESS_FRACTION, 1.0)
-        )
-    terminal.print_message(
-        f"wrote and verified {file.name} on {drive.path}; you can remove the drive"
-    )
+        on_write = scaled_progress_callback(report, UNPACK_PROGRESS_FRACTION, 1.0)
+        flash.flash_image_to_disk(raw, device, on_write)
+    terminal.print_message(f"wrote and verified {file.name} on {drive.path}; safe to remove")
 
 
 def _check(drive: BlockDevice, size: int) -> None:
@@ -52,17 +48,15 @@ def _check(drive: BlockDevice, size: int) -> None:
 
 
 def _confirm(drive: BlockDevice, device: Path, yes_erase: str | None) -> None:
-    """Confirm erasing: ask, then have the disk's name typed, unless ``--yes-erase`` gives it."""
+    """Make the user confirm erasing the disk and type its name, unless ``--yes-erase`` did."""
     terminal.print_message(drive.title)
     for line in drive.contents or ("no recognised data",):
         terminal.print_message(f"  contains {line}")
     if yes_erase is not None:
         if yes_erase != str(device):
-            raise click.UsageError(
-                f"cannot write to {device}: --yes-erase names {yes_erase}, a different drive"
-            )
+            raise click.UsageError(f"--yes-erase names {yes_erase}, but the drive is {device}")
         return
     click.confirm(f"Erase all of {drive.title}?", abort=True, err=True)
     typed = click.prompt("Type the name of the device to continue", err=True)
     if typed != str(device):
-        raise CommandExit(ExitCode.FAILURE, f"cannot continue: {typed} is not {device}")
+        raise CommandExit(ExitCode.FAILURE, f"nothing was erased: {typed} is not {device}")

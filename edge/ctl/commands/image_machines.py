@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge import manifest
 from edge.ctl.deploy import images
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.registry import lookup
 from edge.ctl.secrets import registry_logins
@@ -37,11 +37,11 @@ QCOW2_MAGIC, BOOT_SIGNATURE, SECTOR_BYTES = b"QFI\xfb", b"\x55\xaa", 512
     default=ARCHITECTURES.choices,
     help="Build only for this architecture; repeatable.",
 )
-@with_global_options
+@global_options
 def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> None:
-    """Build the QEMU image for virtual machines; push it as IMAGE.
+    """Build the container image that runs virtual machines (QEMU); push it as IMAGE.
 
-    It is built from Debian packages. Manifests expect it next to their disk image, as
+    It is built from Debian packages. Push it next to the disk images that need it, for example as
     registry.example/tutti-qemu:1.
     """
     target = _target(name)
@@ -51,9 +51,8 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
             terminal.print_message(f"fetching Debian's packages for {architecture}")
             root = Path(folder, architecture)
             qemu_image.unpack_packages(architecture, root)
-            files = qemu_image.collect_qemu_image_files(
-                architecture, root
-            ) | qemu_image.collect_licences(root)
+            files = qemu_image.collect_qemu_image_files(architecture, root)
+            files = files | qemu_image.collect_licences(root)
             layers[architecture] = oci.pack_layer(files, root.with_suffix(".layer"))
         _show(opts, target, oci.push_image(registry, target, layers, qemu_image.ENTRYPOINT))
 
@@ -68,7 +67,7 @@ def qemu(opts: GlobalOptions, name: str, *, architectures: tuple[str, ...]) -> N
     show_default=True,
     help="CPU architecture of the virtual machine.",
 )
-@with_global_options
+@global_options
 def push_disk(opts: GlobalOptions, file: Path, name: str, *, architecture: str) -> None:
     """Push FILE, a raw or qcow2 virtual machine disk, as IMAGE."""
     target = _target(name)
@@ -88,21 +87,22 @@ def _target(name: str) -> Reference:
     except ValueError as error:
         raise click.UsageError(str(error)) from error
     if reference.digest:
-        raise click.UsageError(f"cannot push to a digest: write {reference.name}:TAG")
+        raise click.UsageError(f"cannot push to a digest; use a tag: {reference.name}:TAG")
     return reference
 
 
 @contextmanager
 def _open_registry(opts: GlobalOptions, target: Reference) -> Iterator[RegistryClient]:
-    """Open a registry, preferring the local login: the fleet's may be read-only."""
+    """Connect to the registry to push to.
+
+    This machine's login is preferred, because the fleet's login may be read-only.
+    """
     with open_fleet(opts.context) as fleet:
-        login = images.image_resolver(fleet).local_registry_access(
-            target.registry, target.repository
-        )
+        resolver = images.image_resolver(fleet)
+        login = resolver.local_registry_access(target.registry, target.repository)
         registry_logins.fetch_logins(fleet, [target.name])
-        fleet_login = access.select_registry_access(
-            target.name, registry_logins.decrypt_logins(fleet).get
-        )
+        fleet_logins = registry_logins.decrypt_logins(fleet)
+        fleet_login = access.select_registry_access(target.name, fleet_logins.get)
     if fleet_login:
         ca = login.ca or fleet_login.ca
         is_plain = fleet_login.is_plain or (login.is_plain and not ca)

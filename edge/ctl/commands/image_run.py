@@ -87,10 +87,8 @@ def _raw(file: Path, folder: Path) -> Path:
     if raw.exists() and raw.stat().st_mtime >= file.stat().st_mtime:
         return raw
     folder.mkdir(exist_ok=True)
-    with (
-        progress_bar.show_progress("unpacking") as report,
-        compression.atomic_output_file(raw) as part,
-    ):
+    progress = progress_bar.show_progress("unpacking")
+    with progress as report, compression.atomic_output_file(raw) as part:
         compression.decompress(file, part, report)
     return raw
 
@@ -106,7 +104,7 @@ def _attach_to_lab(lab_name: str | None, number: int) -> VmSwitchPort | None:
 
 @contextmanager
 def _powered(machines: list[QemuGuest]) -> Iterator[None]:
-    """Start the machines; on Ctrl-C shut all down, then wait for them."""
+    """Run the virtual machines during the ``with`` block; on Ctrl-C, shut them down cleanly."""
     try:
         for guest in machines:
             guest.start()

@@ -13,7 +13,7 @@ from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.mqtt_certificates import PUBLIC_FILE_MODE
 from edge.ctl.integrations import prometheus
-from edge.ctl.options import NAME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Integration
@@ -21,7 +21,7 @@ from edge.documents import Integration
 TOKEN_BYTES = 32
 PROMETHEUS, HOME_ASSISTANT = "prometheus", "home-assistant"
 ASSETS_FOLDER = Path(prometheus.__file__).parent
-"""The folder with the files that are copied unchanged."""
+"""The folder with the Prometheus alert rules and the Grafana dashboard."""
 
 
 @click.group("integrations")
@@ -38,11 +38,11 @@ def integrations() -> None:
     default=Path(),
     help="Folder for the generated files.",
 )
-@with_global_options
+@global_options
 def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> None:
-    """Give a program read-only access and write its config files.
+    """Give Prometheus or Home Assistant read-only access, and write its config files.
 
-    Run this again for a new token or certificate.
+    Run this again to get a new token or certificate.
     """
     name = name or kind
     with open_fleet(opts.context) as fleet:
@@ -59,7 +59,7 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
 
 @integrations.command()
 @click.argument("name")
-@with_global_options
+@global_options
 def disable(opts: GlobalOptions, name: str) -> None:
     """Disable integration NAME and invalidate its token."""
     with open_fleet(opts.context) as fleet:
@@ -67,8 +67,7 @@ def disable(opts: GlobalOptions, name: str) -> None:
         fleet.fetch("integration/")
         kind = _kind(fleet, name)
         if kind is None:
-            problem = f"cannot disable {name!r}: there is no such integration"
-            raise not_found(f"{problem}; see `edgectl integrations list`")
+            raise not_found(f"there is no integration {name!r}; see `edgectl integrations list`")
         fleet.submit(_document(fleet, name, kind, is_on=False))
     terminal.print_message(f"disabled {name}")
     if kind == HOME_ASSISTANT:
@@ -78,7 +77,7 @@ def disable(opts: GlobalOptions, name: str) -> None:
 
 
 @integrations.command("list")
-@with_global_options
+@global_options
 def list_integrations(opts: GlobalOptions) -> None:
     """List integrations."""
     with open_fleet(opts.context) as fleet:
@@ -100,16 +99,14 @@ def list_integrations(opts: GlobalOptions) -> None:
 
 
 def _kind(fleet: Fleet, name: str) -> str | None:
-    """Return the kind of the named integration, or None if it never existed.
+    """Return an integration's kind (prometheus or home-assistant), or None if it is unknown.
 
-    This machine may reject the hub's record of the integration: it may be older than the version
-    seen before a hub restore, or signed by a removed operator. The integration can still be
-    disabled.
+    This also works if the hub's record of the integration fails verification, for example after a
+    hub restore or the removal of its signer, so that the integration can still be disabled.
     """
     stream = f"integration/{name}"
-    known = fleet.ledger.integrations.get(name) or mqtt_certificates.fetch_unverified_document(
-        fleet, stream
-    )
+    known: object = fleet.ledger.integrations.get(name)
+    known = known or mqtt_certificates.fetch_unverified_document(fleet, stream)
     if isinstance(known, Integration):
         return known.kind
     if fleet.ledger.head(stream) is None:
@@ -139,9 +136,7 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     files.write(folder / prometheus.CONFIG_FILE, config.encode(), mode=PUBLIC_FILE_MODE)
     for name in (prometheus.ALERT_RULES_FILE, prometheus.GRAFANA_DASHBOARD_FILE):
         files.write(folder / name, (ASSETS_FOLDER / name).read_bytes(), mode=PUBLIC_FILE_MODE)
-    terminal.print_message(
-        f"wrote {folder / prometheus.CONFIG_FILE} and the files that it refers to"
-    )
+    terminal.print_message(f"wrote {folder / prometheus.CONFIG_FILE} and the files it refers to")
     terminal.print_message(f"import {folder / prometheus.GRAFANA_DASHBOARD_FILE} into Grafana")
     terminal.print_message(f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access")
 
@@ -156,6 +151,4 @@ def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> 
     terminal.print_message(f"  client certificate {issued.certificate}, private key {key}")
     terminal.print_message(f"  broker certificate: custom, {authority}")
     expiry = tables.format_time(issued.expires_at)
-    terminal.print_message(
-        f"devices then appear in Home Assistant; the certificate expires {expiry}"
-    )
+    terminal.print_message(f"devices then appear in Home Assistant; certificate expires {expiry}")

@@ -8,7 +8,7 @@ from edge.ctl.command_server import server
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, open_fleet
 from edge.ctl.home import agent, keys
 from edge.ctl.home.keyring import MAX_KEY_UNLOCK_SECONDS
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.errors import ConfigError
 from edge.units import HOUR
@@ -27,11 +27,11 @@ def key() -> None:
     "hold_for",
     type=DURATION_PARAM,
     default=DEFAULT_UNLOCK_SECONDS,
-    help="How long to keep it unlocked (default: 8h).",
+    help="How long the key stays unlocked (default: 8h).",
 )
-@with_global_options
+@global_options
 def unlock(opts: GlobalOptions, hold_for: float) -> None:
-    """Keep your key unlocked in the key agent for a while."""
+    """Unlock your operator key and keep it in the key agent, as ssh-add does."""
     if not 0 < hold_for <= MAX_KEY_UNLOCK_SECONDS:
         raise ConfigError(f"cannot unlock a key for {hold_for:g} s: the limit is 7d")
     with open_fleet(opts.context) as fleet:
@@ -45,13 +45,13 @@ def unlock(opts: GlobalOptions, hold_for: float) -> None:
 @key.command()
 def lock() -> None:
     """Remove all keys from the key agent now."""
-    was_running = agent.drop_keys_and_stop_agent()
+    was_running = agent.stop_agent()
     server.stop()
     terminal.print_message("locked" if was_running else "nothing was unlocked")
 
 
 @key.command("list")
-@with_global_options
+@global_options
 def list_keys(opts: GlobalOptions) -> None:
     """List the unlocked keys and their remaining time."""
     held = agent.list_keys()
@@ -63,7 +63,7 @@ def list_keys(opts: GlobalOptions) -> None:
 @key.command()
 @click.option("--name", required=True, help="Your operator name.")
 @click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted.")
-@with_global_options
+@global_options
 def make(opts: GlobalOptions, name: str, *, no_passphrase: bool) -> None:
     """Create an operator key, to be added with `edgectl operator add`."""
     with open_fleet(opts.context) as fleet:

@@ -9,7 +9,7 @@ import click
 from edge.ctl.home import contexts
 from edge.ctl.lab import lab_dashboard
 from edge.ctl.lab.lab_fleet import LabFleet, check_context_name_free
-from edge.ctl.options import GlobalOptions, make_shell_completer, with_global_options
+from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
 from edge.ctl.output import terminal
 from edge.errors import LabMissing
 from edge.lab import layout, state
@@ -22,7 +22,7 @@ from edge.lab.registry import images
 NAME_OPTION = click.option(
     "--name",
     shell_complete=make_shell_completer("labs"),
-    help="Lab name (default: the current context's, or the only lab).",
+    help="Lab name (default: the lab of the current context, or the only lab).",
 )
 NAME_OPTION_WITH_DEFAULT = click.option(
     "--name",
@@ -43,7 +43,7 @@ def lab() -> None:
 @click.option("--nodes", type=int, help="Number of devices (default: 3).")
 @click.option("--site", "sites", help="Number of devices at each site, such as a:3,b:2.")
 @click.option("--subnet", help="A private /24 (default: a free one).")
-@click.option("--hubs", type=int, help="Number of hubs; one leads (default: 1).")
+@click.option("--hubs", type=int, help="Number of hub instances (default: 1).")
 @click.option(
     "--database",
     type=click.Choice(("sqlite", "postgresql")),
@@ -52,10 +52,10 @@ def lab() -> None:
 @click.option(
     "--broker",
     type=click.Choice(("mosquitto", "cluster")),
-    help="The hub's Mosquitto (default), or a two-machine ejabberd cluster.",
+    help="MQTT broker: Mosquitto (default), or a two-machine ejabberd cluster.",
 )
 @click.option("--no-dashboard", is_flag=True, help="Do not start the dashboard.")
-@with_global_options
+@global_options
 def up(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -68,10 +68,10 @@ def up(  # noqa: PLR0913 - one parameter for each option
     broker: str | None,
     no_dashboard: bool,
 ) -> None:
-    """Start a lab and make its context the current one.
+    """Start a lab (a test fleet on this machine) and switch to its context.
 
-    Other commands then use this lab, unless --name selects another. If the lab exists,
-    its missing parts are restarted and its layout is kept.
+    Other commands then use this lab, unless --name selects another. If the lab already exists, its
+    stopped machines and programs are restarted and its layout is kept.
     """
     existing = state.load_lab(name, _home())
     node_specs = layout.parse_nodes(nodes, sites)
@@ -105,7 +105,7 @@ def down(name: str) -> None:
 
 @lab.command()
 @NAME_OPTION
-@with_global_options
+@global_options
 def status(opts: GlobalOptions, name: str | None) -> None:
     """Show a lab's machines, with their state and active faults."""
     _show(opts, _fleet(name or opts.context))
@@ -117,7 +117,7 @@ def status(opts: GlobalOptions, name: str | None) -> None:
 def kill(machine: str, name: str | None) -> None:
     """Cut a lab machine's power.
 
-    Its network link drops first, then its processes and memory are gone.
+    The machine first loses its network link, and then its processes and memory contents.
     """
     _fleet(name).substrate.kill(machine)
     _log(f"{machine} is powered off")
@@ -136,7 +136,7 @@ def boot(machine: str, name: str | None) -> None:
 @NAME_OPTION
 @MACHINE_ARGUMENT
 def start(machine: str, name: str | None) -> None:
-    """Restart a machine's daemon if it has exited, as init would."""
+    """Restart a lab machine's daemon (such as edge-node) if it has exited."""
     _fleet(name).start(machine)
 
 
@@ -153,9 +153,9 @@ def cut(machine: str, name: str | None) -> None:
 @NAME_OPTION
 @click.argument("machine", default="", shell_complete=make_shell_completer("machines"))
 def heal(machine: str, name: str | None) -> None:
-    """Clear the faults of one machine, or of all.
+    """Clear the injected faults of MACHINE, or of all lab machines.
 
-    Use `boot` to restore power.
+    This does not restore power; use `edgectl lab boot` for that.
     """
     _fleet(name).heal(machine or None)
     _log(f"{machine or 'every machine'} is connected")
@@ -166,7 +166,7 @@ def heal(machine: str, name: str | None) -> None:
 @MACHINE_ARGUMENT
 @click.argument("share")
 def loss(machine: str, share: str, name: str | None) -> None:
-    """Add packet loss to a machine, such as 20% each way."""
+    """Drop a share of a lab machine's packets in each direction, such as 20%."""
     _fleet(name).substrate.set_packet_loss(machine, layout.parse_percent(share))
     _log(f"{machine} loses {share} of its packets")
 
@@ -201,7 +201,7 @@ def delay(machine: str, span: str, name: str | None) -> None:
 def partition(groups: tuple[str, ...], name: str | None) -> None:
     """Partition the network into groups, such as n1,n2 n3."""
     _fleet(name).faults.partition(layout.parse_partition_groups(groups))
-    _log(f"partitioned: {' | '.join(groups)}; machines in no group still reach all others")
+    _log(f"partitioned: {' | '.join(groups)}; unlisted machines can still reach every group")
 
 
 @lab.command()
@@ -268,10 +268,10 @@ def image(folder: Path, image: str, words: tuple[str, ...], name: str | None) ->
 
 
 def split_name_option(arguments: tuple[str, ...]) -> tuple[str | None, tuple[str, ...]]:
-    """Split a leading ``--name`` from the command of `lab exec`; return both.
+    """Split the arguments of `lab exec` into the lab name (``--name``) and the command.
 
-    `--name` may follow the machine in every other command, and no program has that
-    name.
+    A leading ``--name`` is read as an option, because other lab commands also accept it after the
+    machine name.
     """
     name = None
     if arguments[0] == "--name" and len(arguments) > 1:
@@ -292,7 +292,7 @@ def _home() -> Path:
 def _free_subnet() -> str:
     """Return a subnet that neither this machine nor another lab uses.
 
-    A lab that has been down since a reboot has no route, but will reuse its subnet.
+    Stopped labs count too: they have no route now, but reuse their subnet when they start.
     """
     others = state.used_subnets(_home())
     return layout.find_free_subnet([*others, *(network for _, network in switch.host_routes())])
@@ -301,9 +301,8 @@ def _free_subnet() -> str:
 def _fleet(name: str | None) -> LabFleet:
     if name is None:
         opts = click.get_current_context().find_object(GlobalOptions) or GlobalOptions()
-        name = state.default_lab_name(
-            opts.context or contexts.selected_context_name(contexts.load()), _home()
-        )
+        context = opts.context or contexts.selected_context_name(contexts.load())
+        name = state.default_lab_name(context, _home())
     stored = state.load_lab(name, _home())
     if stored is None:
         raise LabMissing(f"cannot find lab {name}: bring it up with `edgectl lab up`")
@@ -317,7 +316,7 @@ def _show(opts: GlobalOptions, fleet: LabFleet) -> None:
     spec = fleet.lab
     click.echo(f"lab {spec.name}  hub {fleet.hub_url}  registry {spec.registry}")
     if link := lab_dashboard.current_login_link(spec):
-        click.echo(f"dashboard  {link}  (works once; `lab status` shows a new link)")
+        click.echo(f"dashboard  {link}  (one-time login; `lab status` shows a new link)")
     faults = fleet.active_faults()
     for machine_status in fleet.substrate.machine_statuses():
         machine = machine_status.machine

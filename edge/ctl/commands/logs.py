@@ -7,49 +7,34 @@ from collections.abc import Mapping
 import click
 
 from edge.api.nodes import ReplicaRow
+from edge.ctl import options
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION_PARAM,
-    SELECTOR_PARAM,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 
 DEFAULT_TAIL = 100
-"""Lines for each container: a page or two, and few bytes on a metered link."""
-TAIL_ALL_KEYWORD = "all"
+"""The number of past lines shown for each container; small, to spare metered connections."""
 
 
-class LineCountParam(click.ParamType[int]):
-    """A number of lines; -1 is ``all``."""
-
-    name = "lines"
-
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> int:
-        """Return the number, or fail with a usage error."""
-        text = str(value)
-        if text in {TAIL_ALL_KEYWORD, "-1"}:
-            return -1
-        if not (text.isascii() and text.isdecimal()):
-            self.fail(f"{text!r} is not a line count; use 100 or {TAIL_ALL_KEYWORD}", param, ctx)
-        return int(text[:9])
+def _parse_line_count(text: str) -> int:
+    """Parse ``--tail``; return -1 for ``all``."""
+    if text in {"all", "-1"}:
+        return -1
+    if not (text.isascii() and text.isdecimal()):
+        raise click.BadParameter(f"{text!r} is not a line count; use 100 or all")
+    return int(text[:9])
 
 
 @click.command()
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--follow", "-f", is_flag=True, help="Stream new lines until Ctrl-C.")
-@click.option("--since", type=DURATION_PARAM, help="Only recent lines: 5m, 24h.")
+@click.option(
+    "--since", type=options.DURATION_PARAM, help="Only lines newer than this, such as 5m."
+)
 @click.option(
     "--tail",
-    type=LineCountParam(),
-    help=(
-        f"Lines for each container, or {TAIL_ALL_KEYWORD}"
-        f" (default without --since: {DEFAULT_TAIL})."
-    ),
+    type=options.ParsedParam("lines", _parse_line_count),
+    help=f"Past lines to show per container, or all (default without --since: {DEFAULT_TAIL}).",
 )
 @click.option("--timestamps", "-t", "has_times", is_flag=True, help="Show times in UTC.")
 @click.option("--raw", "is_raw", is_flag=True, help="Keep control characters.")
@@ -57,11 +42,11 @@ class LineCountParam(click.ParamType[int]):
     "-l",
     "--label",
     "labels",
-    type=SELECTOR_PARAM,
+    type=options.SELECTOR_PARAM,
     multiple=True,
-    help="Select devices by label, site=… or name=…; repeatable.",
+    help="Select devices by label, such as role=sensor, site=lab or name=n1; repeatable.",
 )
-@with_global_options
+@global_options
 def logs(
     opts: GlobalOptions,
     /,

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.documents import Maintenance
@@ -15,13 +15,13 @@ from edge.documents import Maintenance
 @click.argument("site_name", metavar="[SITE", type=NAME_PARAM, required=False)
 @click.argument("duration", metavar="2h]", type=LIFETIME_PARAM, required=False)
 @click.option("--end", "is_ended", is_flag=True, help="End the maintenance now.")
-@with_global_options
+@global_options
 def maintenance(
     opts: GlobalOptions, site_name: str | None, duration: float | None, *, is_ended: bool
 ) -> None:
-    """Silence new alerts at SITE for a while; without SITE, list silences.
+    """Silence new alerts at SITE for a while; without SITE, list silenced sites.
 
-    Maintenance ends by itself. Problems that remain then raise their alerts.
+    When the time is up, any problems that remain raise their alerts.
     """
     if site_name is not None and (duration is None) is not is_ended:
         raise click.UsageError("give a duration, such as 2h, or --end")
@@ -33,9 +33,8 @@ def maintenance(
             _sign(fleet, site_name, duration or 0.0)
         windows = fleet.ledger.quiet(fleet.now())
     rows = [{"site": site, "until": until} for site, until in windows.items()]
-    opts.print_result(
-        rows, "\n".join(describe_maintenance_windows(windows)) or "no site is in maintenance"
-    )
+    text = "\n".join(describe_maintenance_windows(windows))
+    opts.print_result(rows, text or "no site is in maintenance")
 
 
 def describe_maintenance_windows(windows: Mapping[str, float]) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ import click
 
 from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 
 
@@ -23,7 +23,7 @@ def mqtt() -> None:
     default=Path(),
     help="Folder for the certificate, its key and the CA certificate.",
 )
-@with_global_options
+@global_options
 def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     """Issue a certificate for a read-only MQTT client.
 
@@ -39,7 +39,7 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
 
 
 @mqtt.command("list")
-@with_global_options
+@global_options
 def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates that have not expired."""
     with open_fleet(opts.context) as fleet:
@@ -58,7 +58,7 @@ def list_certificates(opts: GlobalOptions) -> None:
 
 @mqtt.command()
 @click.argument("name")
-@with_global_options
+@global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
     """Revoke NAME's certificates and disconnect its client.
 

@@ -6,12 +6,7 @@ import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.net import connectivity, links, ping, services
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    COMPLETE_NODES,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import findings, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
@@ -40,7 +35,7 @@ def net() -> None:
 
 @net.command(DEFAULT_SUBCOMMAND)
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
-@with_global_options
+@global_options
 def list_services(opts: GlobalOptions, name: str) -> None:
     """List services with their ports, health and allowed callers.
 
@@ -62,11 +57,12 @@ def list_services(opts: GlobalOptions, name: str) -> None:
 @net.command()
 @click.argument("caller")
 @click.argument("service")
-@with_global_options
+@global_options
 def why(opts: GlobalOptions, caller: str, service: str) -> None:
-    """Explain whether CALLER can call SERVICE; exit with 1 if it cannot.
+    """Explain whether CALLER can connect to SERVICE; exit with 1 if it cannot.
 
-    Both are workloads such as shop/db. SERVICE may be the short name that CALLER uses.
+    CALLER and SERVICE are workloads, such as shop/db. SERVICE may also be the host name that CALLER
+    uses for it.
     """
     with open_fleet(opts.context) as fleet:
         deployments = _fetch_deployments(fleet)
@@ -85,12 +81,12 @@ def why(opts: GlobalOptions, caller: str, service: str) -> None:
 @net.command("ping")
 @click.argument("caller")
 @click.argument("service")
-@with_global_options
+@global_options
 def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
     """Test connections from CALLER to each replica of SERVICE.
 
-    Exits with 1 if one fails. Both are workloads such as shop/db. SERVICE may be the
-    short name that CALLER uses.
+    CALLER and SERVICE are workloads, such as shop/db. SERVICE may also be the host name that CALLER
+    uses for it. Exits with 1 if a connection fails.
     """
     with open_fleet(opts.context) as fleet:
         ends = connectivity.resolve_client_and_service(_fetch_deployments(fleet), caller, service)
@@ -105,9 +101,9 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
 
 @net.command("links")
 @click.argument("nodes", nargs=-1, shell_complete=COMPLETE_NODES)
-@with_global_options
+@global_options
 def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
-    """Show the tunnels of NODES (default: up to 20 devices)."""
+    """Show the network tunnels between NODES and their peers (default: up to 20 devices)."""
     with open_fleet(opts.context) as fleet:
         result = fanout.fetch_device_status_reports(fleet, nodes)
     for name, why in result.errors.items():
@@ -118,7 +114,7 @@ def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     if rows or opts.is_json:
         opts.print_result(rows, links.format_tunnels(rows))
     elif result.responses:
-        terminal.print_message("no tunnels: devices create them once a workload with `serves` runs")
+        terminal.print_message("no tunnels yet: devices create them once a service is deployed")
 
 
 def _fetch_deployments(fleet: Fleet) -> Mapping[str, Deployment]:

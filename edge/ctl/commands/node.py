@@ -11,7 +11,7 @@ from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import drain_status
@@ -21,7 +21,7 @@ from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
 
 DRAIN_TIMEOUT = 120.0
-DRAIN_WITHOUT_DATA_HINT = "use --leave-data to start it elsewhere with empty volumes"
+LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
@@ -34,7 +34,7 @@ def node() -> None:
 
 @node.command()
 @node_names_argument
-@with_global_options
+@global_options
 def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Approve devices to run workloads and receive secrets."""
     with open_fleet(opts.context) as fleet:
@@ -51,15 +51,16 @@ def approve(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @node.command()
 @click.argument("name", shell_complete=COMPLETE_NODES)
 @click.argument("labels", nargs=-1, metavar="KEY=VALUE|KEY-...")
-@click.option("--site", help="Label every device of this site; omit NAME.")
+@click.option("--site", help="Label every device of this site instead of NAME.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@with_global_options
+@global_options
 def label(
     opts: GlobalOptions, name: str, labels: tuple[str, ...], site: str | None, *, yes: bool
 ) -> None:
     """Set (role=sensor) or remove (role-) a device's labels.
 
-    Warns, and prompts on a terminal, if a replica would have to leave its data behind.
+    If the change would move a replica away from its data, this warns and, on a terminal, asks for
+    confirmation.
     """
     if site:
         labels = (name, *labels)
@@ -84,7 +85,7 @@ def label(
 
 @node.command()
 @node_names_argument
-@with_global_options
+@global_options
 def cordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices unschedulable; their replicas keep running."""
     with open_fleet(opts.context) as fleet:
@@ -93,7 +94,7 @@ def cordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 
 @node.command()
 @node_names_argument
-@with_global_options
+@global_options
 def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     """Mark devices schedulable again."""
     with open_fleet(opts.context) as fleet:
@@ -109,15 +110,16 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
     is_flag=True,
     help='Also move failover = "none" replicas; they start with empty volumes.',
 )
-@with_global_options
+@global_options
 def drain(
     opts: GlobalOptions, names: tuple[str, ...], *, wait: bool, timeout: float, leave_data: bool
 ) -> None:
     """Move replicas off devices, and mark the devices unschedulable.
 
-    An `available` replica stays until its replacement is healthy; a `strict` one stops
-    before it starts elsewhere. A replica with failover = "none" and data on the device
-    keeps running there. --wait then exits with 6, or with 7 on a timeout.
+    What happens to a replica depends on its failover setting. With "available", it runs until its
+    replacement is healthy. With "strict", it stops before it starts elsewhere. With "none" and data
+    on the device, it keeps running there, and --wait exits with 6. On a timeout, --wait exits with
+    7.
     """
     drained = frozenset(names)
     with open_fleet(opts.context) as fleet:
@@ -126,20 +128,13 @@ def drain(
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
         deployments = fleet.ledger.deployments
         current = device_rows.current_replica_assignments(rows, deployments.values())
-        views = drain_status.simulate_drain(
-            device_rows.scheduler_node_views(node_rows, fleet.ledger),
-            drained,
-            leave_data=leave_data,
-        )
+        views = device_rows.scheduler_node_views(node_rows, fleet.ledger)
+        views = drain_status.simulate_drain(views, drained, leave_data=leave_data)
         staying = drain_status.replicas_staying_after_drain(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
-            problem = (
-                "cannot drain: this older hub would move"
-                f" {join_truncated(staying)} without its data"
-            )
-            raise CommandExit(
-                ExitCode.ROLLOUT_FAILED, f"{problem}; upgrade it, or {DRAIN_WITHOUT_DATA_HINT}"
-            )
+            problem = f"this older hub would move {join_truncated(staying)} without its data"
+            advice = f"upgrade the hub, or {LEAVE_DATA_HINT}"
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}; {advice}")
         _set_scheduling(fleet, names, "drained", leave_data=leave_data)
         data = drain_status.volumes_by_replica(views, current)
         for line in drain_status.describe_drain(rows, drained, deployments, data, staying):
@@ -147,9 +142,7 @@ def drain(
         if wait:
             watch.wait_until_drained(fleet.hub, drained, timeout, staying)
     if staying:
-        problem = (
-            f"{', '.join(names)} still runs {join_truncated(staying)}; {DRAIN_WITHOUT_DATA_HINT}"
-        )
+        problem = f"{', '.join(names)} still runs {join_truncated(staying)}; {LEAVE_DATA_HINT}"
         if wait:
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
         terminal.print_message(problem)
@@ -160,11 +153,11 @@ def drain(
 @node.command()
 @node_names_argument
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@with_global_options
+@global_options
 def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
     """Permanently revoke devices that were lost, stolen or sold.
 
-    They could read the secrets that were sealed to them, so rotate those.
+    A revoked device can still read the secrets that it received, so rotate those secrets.
     """
     with open_fleet(opts.context) as fleet:
         devices = _device_ids(fleet, names)
@@ -182,10 +175,8 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         terminal.print_message(f"the revoked device held {', '.join(held)}: rotate these secrets")
     for each in logins:
         command = error_responses.login_command(each)
-        terminal.print_message(
-            f"the device held the login for {each}: "
-            f"change the password at the registry, then {command}"
-        )
+        advice = f"change the password at the registry, then {command}"
+        terminal.print_message(f"the revoked device held the login for {each}: {advice}")
 
 
 def _set_scheduling(
@@ -220,7 +211,7 @@ def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:
 def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
     """Return the approved devices of a site; raise if the site has no device.
 
-    Labelling a device also approves it, which must be done by name.
+    Unapproved devices are skipped, because labelling one would approve it as a side effect.
     """
     _find(fleet, ())
     every = approval.list_enrolled_devices(fleet.ledger)
@@ -230,34 +221,33 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.print_message(
-                f"{device.name}: not approved yet; skipped; label this device by name instead"
-            )
+            terminal.print_message(f"{device.name}: not approved yet; skipped (label it by name)")
     return tuple(device for device in at_site if device.node is not None)
 
 
 def _device_ids(fleet: Fleet, names: tuple[str, ...]) -> dict[str, str]:
-    """Return name → id of devices, including devices that only the hub accepts as members.
+    """Map device names to ids, for revoking the devices.
 
-    The hub may have admitted a device with a join token that this machine does not trust. The hub
-    could also give a good device a bad one's name, so locally verified names take precedence.
+    This includes devices that the hub admitted with a join token that this machine does not trust.
+    Locally verified names take precedence, so that a compromised hub cannot get the wrong device
+    revoked.
     """
     fleet.sync_trust()
     fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     known = fleet.ledger.names
     rows = {row.name: row.id for row in fleet.hub.nodes() if row.name not in known}
-    unverified = {
-        name: rows[name]
-        for name in names
-        if name in rows and rows[name] not in fleet.ledger.members
-    }
+    members = fleet.ledger.members
+    unverified = {name: rows[name] for name in names if name in rows and rows[name] not in members}
     rest = tuple(name for name in names if name not in unverified)
     verified = {device.name: device.id for device in _find(fleet, rest)}
     return {name: {**unverified, **verified}[name] for name in dict.fromkeys(names)}
 
 
 def _next_document(fleet: Fleet, device: EnrolledDevice) -> Node:
-    """Return the next version of a device's signed labels; the first version approves it."""
+    """Return the next version of a device's signed settings (labels and scheduling state).
+
+    Signing it also approves the device, so a notice is printed if the device is not approved yet.
+    """
     if device.node is None:
         _warn_if_suspicious(fleet, device)
     if not _is_approved(fleet, device):

@@ -13,7 +13,7 @@ from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, trust_chain
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.documents import Operator, Scope, Trust
@@ -21,14 +21,12 @@ from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
 
-root_key_option = click.option(
-    "--root-key", type=click.Path(path_type=Path), help="Path of the root key."
-)
+root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 
 
-CLEANUP_NEEDS_OTHER_KEY_ERROR = (
-    "cannot clean up after an operator using the removed operator's key: run `edgectl token "
-    "revoke` and `edgectl delete` as another operator"
+NO_KEY_FOR_CLEANUP_ERROR = (
+    "cannot revoke the removed operator's tokens or delete the deployments without another "
+    "operator's key: run `edgectl token revoke` and `edgectl delete` as another operator"
 )
 
 
@@ -45,7 +43,9 @@ def operator() -> None:
 @click.option(
     "--site", "sites", type=NAME_PARAM, multiple=True, help="Limit to this site; repeatable."
 )
-@click.option("--label", "labels", multiple=True, help="Limit to key=value; repeatable.")
+@click.option(
+    "--label", "labels", multiple=True, help="Limit to devices with this label; repeatable."
+)
 @click.option("--host", is_flag=True, help="Allow workloads with host access.")
 @click.option(
     "--expires",
@@ -55,7 +55,7 @@ def operator() -> None:
 )
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @root_key_option
-@with_global_options
+@global_options
 def add(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -70,12 +70,13 @@ def add(  # noqa: PLR0913 - one parameter for each option
     yes: bool,
     root_key: Path | None,
 ) -> None:
-    """Add operator NAME, or extend its expiry.
+    """Add operator NAME, or extend the expiry of NAME's key.
 
-    With a scope (--site, --label, --scope), NAME can deploy only workloads without host
-    access. --host allows host folders, devices, network "host", capabilities, set-uid
-    programs and disabling seccomp. Upgrade the hub and every device first: versions
-    that do not know --host reject all trust updates while NAME has it.
+    --site, --label and --scope restrict NAME to some devices, and to workloads without host access.
+
+    --host allows a restricted operator host folders, devices, network "host", capabilities, set-uid
+    programs and disabling seccomp. Upgrade the hub and every device first: older versions reject
+    all updates to the trusted keys while an operator has --host.
     """
     if not (is_key(key) and can_seal(seal)):
         raise ConfigError("cannot add an operator: --key or --seal is invalid")
@@ -95,21 +96,16 @@ def add(  # noqa: PLR0913 - one parameter for each option
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
         version = fleet.store.next_document_version("trust")
-        _publish(
-            fleet,
-            trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now),
-            signer,
-        )
-    until = tables.format_time(entry.expires_at)
-    terminal.print_message(
-        f"{name} may sign until {until} {tables.format_permission_scope(limits)}".rstrip()
-    )
+        document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
+        _publish(fleet, document, signer)
+    until, scope = tables.format_time(entry.expires_at), tables.format_permission_scope(limits)
+    terminal.print_message(f"{name} may sign until {until} {scope}".rstrip())
 
 
 @operator.command()
 @click.argument("name")
 @root_key_option
-@with_global_options
+@global_options
 def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     """Renew operator NAME for 365 days, with the same key and permissions."""
     now = time.time()
@@ -121,11 +117,8 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
         until = now + trust_chain.OPERATOR_KEY_LIFETIME
         entry = msgspec.structs.replace(matches[0], expires_at=until)
         version = fleet.store.next_document_version("trust")
-        _publish(
-            fleet,
-            trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now),
-            signer,
-        )
+        document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
+        _publish(fleet, document, signer)
     terminal.print_message(f"{name} may sign until {tables.format_time(until)}")
 
 
@@ -134,9 +127,9 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
 @click.option(
     "--revoke-tokens", is_flag=True, help="Revoke the operator's join tokens and devices."
 )
-@click.option("--delete-deployments", is_flag=True, help="Delete its deployments.")
+@click.option("--delete-deployments", is_flag=True, help="Delete the operator's deployments.")
 @root_key_option
-@with_global_options
+@global_options
 def remove(
     opts: GlobalOptions,
     name: str,
@@ -147,25 +140,24 @@ def remove(
 ) -> None:
     """Remove operator NAME.
 
-    Its join tokens admit no more devices, and its approvals no longer count for
-    secrets. Its MQTT certificates, dashboard links and metrics tokens stop working.
-    Everything else that it signed stays in force and is listed, so that you can remove
-    it too.
+    The operator's join tokens admit no more devices, and devices approved by the operator are no
+    longer approved for secrets. The operator's MQTT certificates, dashboard links and metrics
+    tokens stop working. Everything else that the operator signed stays in force and is listed, so
+    that you can remove it too.
     """
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
         version = fleet.store.next_document_version("trust")
-        document = trust_chain.without_trusted_operator(
-            fleet.trusted_keys, name, version, time.time()
-        )
-        removed = next(each for each in fleet.trusted_keys.operators if each.name == name)
+        trust = fleet.trusted_keys
+        document = trust_chain.without_trusted_operator(trust, name, version, time.time())
+        removed = next(each for each in trust.operators if each.name == name)
         signed = _find_leftovers(fleet, removed.key)
         certificates = [] if signed is None else _certificate_lines(fleet, removed)
         _publish(fleet, document, signer)
         terminal.print_message(f"{name} may no longer sign")
         if signed is None:
             if fleet.trusted_keys.hubs and (revoke_tokens or delete_deployments):
-                raise CommandExit(ExitCode.FAILURE, CLEANUP_NEEDS_OTHER_KEY_ERROR)
+                raise CommandExit(ExitCode.FAILURE, NO_KEY_FOR_CLEANUP_ERROR)
             return
         for line in certificates:
             terminal.print_message(f"  {line}")
@@ -175,10 +167,10 @@ def remove(
 
 
 def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
-    """Return the documents that a key signed, or None if the hub cannot be queried.
+    """Return the resources signed with an operator's key, or None if they cannot be listed.
 
-    Querying needs an operator key. Removing a key, which may be stolen, needs only the fleet's root
-    key.
+    Listing them needs another operator's key. That must not block the removal of a possibly stolen
+    key, which needs only the root key.
     """
     if not fleet.trusted_keys.hubs:
         return None
@@ -191,7 +183,7 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
         except EdgeError as error:
             why = str(error)
     advice = "see `edgectl token list` and `get deployments`"
-    terminal.print_message(f"cannot list what it signed: {why}; {advice}")
+    terminal.print_message(f"cannot list what the operator signed: {why}; {advice}")
     return None
 
 
@@ -200,15 +192,12 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
     if removed.scope.name:
         return []
     try:
-        names = leftovers.mqtt_certificates_to_revoke(
-            fleet.hub.list_mqtt_certificates(), removed.name
-        )
+        certificates = fleet.hub.list_mqtt_certificates()
     except EdgeError as error:
         return [f"warning: the operator's MQTT certificates may still be valid: {error}"]
     lines = [
-        f"revoked the operator's MQTT certificate {name}; "
-        f"to replace it: edgectl mqtt certificate {name}"
-        for name in names
+        f"revoked MQTT certificate {name}; to replace it: edgectl mqtt certificate {name}"
+        for name in leftovers.mqtt_certificates_to_revoke(certificates, removed.name)
     ]
     return [*lines, mqtt_certificates.EXTERNAL_BROKER_HINT] if lines else []
 
@@ -216,9 +205,12 @@ def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
 def _undo(
     fleet: Fleet, signed: RemovedOperatorResources, *, tokens: bool, deployments: bool
 ) -> None:
-    """Revoke a removed operator's tokens and delete its deployments, if flagged or confirmed."""
+    """Revoke a removed operator's join tokens and delete the operator's deployments.
+
+    Each step runs only if its flag is set or the user confirms it.
+    """
     devices = pluralise(sum(map(len, signed.tokens.values())), "device")
-    question = f"Revoke these tokens, and {devices} that joined with them?"
+    question = f"Revoke the operator's join tokens, and the {devices} that joined with them?"
     if signed.tokens and (tokens or _confirm(question)):
         fleet.submit(build_next_revocation_list(fleet, vouchers=tuple(signed.tokens)))
         terminal.print_message(f"revoked {', '.join(signed.tokens)} and {devices}")
@@ -233,7 +225,7 @@ def _confirm(question: str) -> bool:
 
 
 @operator.command("list")
-@with_global_options
+@global_options
 def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
@@ -242,37 +234,35 @@ def list_operators(opts: GlobalOptions) -> None:
     data = [tables.pick_fields(each, fields) for each in operators]
     rows = (
         (
-            each.name,
-            tables.format_time(each.expires_at),
-            tables.format_permission_scope(each.scope),
-            each.key,
+            row.name,
+            tables.format_time(row.expires_at),
+            tables.format_permission_scope(row.scope),
+            row.key,
         )
-        for each in operators
+        for row in operators
     )
     opts.print_table(data, ("NAME", "EXPIRES", "SCOPE", "KEY"), rows)
 
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:
-    """Reject --host if the hub or a device is too old; prompt about unknown ones."""
+    """Raise if the hub or a device is too old for ``--host``; otherwise ask for confirmation."""
     if fleet.trusted_keys.hubs:
         fleet.sync_trust()
         trust_chain.check_host_access_supported(fleet.hub.info().schema, _devices(fleet))
-    needed = "the hub and every device must run this version of Tutti, or a later one"
-    terminal.print_message(f"warning: --host: {needed};")
-    terminal.print_message(
-        "  older versions reject all updates to the trusted keys while an operator has --host;"
+    terminal.print_lines(
+        "warning: --host: the hub and every device must run this version of Tutti or a later one,\n"
+        "  including devices that have never reported or that join later. Older versions\n"
+        "  reject all updates to the trusted keys while an operator has --host."
     )
-    terminal.print_message("  this includes devices that have never reported, or join later")
     if is_yes:
         return
     if not sys.stdin.isatty():
-        problem = "cannot ask whether the hub and every device are new enough"
-        raise ConfigError(f"{problem} for --host; add --yes when they are all upgraded")
+        raise ConfigError("--host needs confirmation: add --yes once hub and devices are upgraded")
     click.confirm("Are the hub and all devices new enough to support --host?", abort=True, err=True)
 
 
 def _devices(fleet: Fleet) -> tuple[NodeRow, ...]:
-    """Return the hub's device list, which needs an operator key, not the root key."""
+    """Return the hub's device list, or warn and return nothing if it cannot be fetched."""
     why = "listing the devices needs an operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists():
         try:
@@ -292,7 +282,7 @@ def _sync_and_unlock_root(fleet: Fleet, path: Path | None) -> SigningKey:
 
 
 def _publish(fleet: Fleet, document: Trust, signer: SigningKey) -> None:
-    """Sign and submit the fleet's list of trusted keys; store it locally if there is no hub."""
+    """Sign the fleet's list of trusted keys and submit it, or store it locally without a hub."""
     sealed = documents.sign(document, signer)
     if fleet.trusted_keys.hubs:
         fleet.submit_signed_documents([document], [sealed])

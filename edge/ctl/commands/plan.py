@@ -10,7 +10,7 @@ import click
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import GlobalOptions, with_compose_options, with_global_options
+from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError
@@ -19,28 +19,25 @@ if TYPE_CHECKING:
     from edge.ctl.deploy.plan import DeployPlan
     from edge.ctl.deploy.planner import PreparedDeploy
 
-EXIT_HAS_CHANGES = 2
+EXIT_CODE_CHANGED = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
 FILE_ARGUMENT = click.argument("file", type=click.Path(path_type=Path))
 EXIT_CODE_OPTION = click.option(
-    "--exit-code",
-    "exit_code",
-    is_flag=True,
-    help="Exit with 0 for no changes, 2 for changes, 1 for an error.",
+    "--exit-code", is_flag=True, help="Exit with 0 for no changes, 2 for changes, 1 for an error."
 )
 
 
 @click.command()
 @FILE_ARGUMENT
 @EXIT_CODE_OPTION
-@with_compose_options
-@with_global_options
+@compose_options
+@global_options
 def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
     """Show what deploying FILE would change, and any problems.
 
-    If FILE is a folder, show a preview for each manifest that `edgectl apply` would deploy.
+    If FILE is a folder, show this for each manifest that `edgectl apply` would deploy.
     """
-    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
+    with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
         drafts, settings = _plan_drafts(fleet, file, compose)
@@ -56,11 +53,11 @@ def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
 @click.command()
 @FILE_ARGUMENT
 @EXIT_CODE_OPTION
-@with_compose_options
-@with_global_options
+@compose_options
+@global_options
 def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
-    """Show the fields in which FILE, or a folder, differs from what is deployed."""
-    with errors_exit_with_1(exit_code=exit_code), open_fleet(opts.context) as fleet:
+    """Show how the manifest FILE, or a folder of manifests, differs from what is deployed."""
+    with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import plan_text
 
         drafts, settings = _plan_drafts(fleet, file, compose)
@@ -73,7 +70,10 @@ def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
 def _plan_drafts(
     fleet: Fleet, file: Path, compose: ComposeOptions
 ) -> "tuple[Sequence[PreparedDeploy], Sequence[str]]":
-    """Return the unsigned deployments of a manifest or folder, and other changes as text."""
+    """Prepare the deployments of a manifest or folder without signing them.
+
+    Also returns one line of text for each change to a secret or a fleet setting.
+    """
     fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
@@ -98,7 +98,7 @@ def _secret_changes(drafts: "Sequence[PreparedDeploy]") -> list[str]:
 def _finish(
     opts: GlobalOptions, plans: "Sequence[DeployPlan]", settings: Sequence[str], *, exit_code: bool
 ) -> None:
-    """Print the changes outside deployments, then apply ``--exit-code``."""
+    """Print the changes to secrets and fleet settings, then exit as ``--exit-code`` asks."""
     emit = terminal.print_message if opts.is_json else terminal.print_data
     for line in settings:
         emit(line)
@@ -112,8 +112,8 @@ def _show(opts: GlobalOptions, file: Path, results: Sequence[object]) -> None:
 
 
 @contextmanager
-def errors_exit_with_1(*, exit_code: bool) -> Iterator[None]:
-    """With ``--exit-code``, make every error exit with 1, so 2 only means changes."""
+def errors_exit_as_failure(*, exit_code: bool) -> Iterator[None]:
+    """With ``--exit-code``, make every error exit with 1, because 2 then means "has changes"."""
     try:
         yield
     except EdgeError as error:
@@ -123,6 +123,6 @@ def errors_exit_with_1(*, exit_code: bool) -> Iterator[None]:
 
 
 def exit_if_changed(*, exit_code: bool, is_changed: bool) -> None:
-    """With ``--exit-code``, exit with `EXIT_HAS_CHANGES` if there are changes."""
+    """With ``--exit-code``, exit with `EXIT_CODE_CHANGED` if there are changes."""
     if exit_code and is_changed:
-        click.get_current_context().exit(EXIT_HAS_CHANGES)
+        click.get_current_context().exit(EXIT_CODE_CHANGED)

@@ -8,11 +8,11 @@ from contextlib import suppress
 import click
 
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, targets
-from edge.ctl.remote.stream import RemoteSessionStream
+from edge.ctl.remote.stream import DeviceStream
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import PortForwardRequest
 
@@ -25,7 +25,7 @@ READ_SIZE = 16 * 1024  # bytes
 @click.command("port-forward")
 @click.argument("workload", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.argument("ports", metavar="[LOCAL:]PORT")
-@with_global_options
+@global_options
 def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     """Forward a port on 127.0.0.1 to PORT of a WORKLOAD container.
 
@@ -35,7 +35,7 @@ def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:
         row = targets.pick_replica(call_client.candidate_replicas(fleet, workload), workload)
-        call_client.verified_device_enrolment(fleet, row.node)
+        call_client.verify_enrolment(fleet, row.node)
         fleet.operator_key  # noqa: B018 - asks for its passphrase now, not in a thread
         bound = f"{LOOPBACK}:{listener.getsockname()[1]}"
         terminal.print_message(f"forwarding {bound} to port {remote} of {row.slot} on {row.node}")
@@ -53,7 +53,7 @@ def _parse_ports(text: str) -> tuple[int, int]:
         local = int(match[1]) if match[1] else remote
         if local <= PORT_MAX and 0 < remote <= PORT_MAX:
             return local, remote
-    raise CommandExit(ExitCode.USAGE, f"cannot forward {text!r}: write 80, or 8080:80")
+    raise CommandExit(ExitCode.USAGE, f"cannot forward {text!r}: expected 80 or 8080:80")
 
 
 def _listen(port: int) -> socket.socket:
@@ -61,13 +61,13 @@ def _listen(port: int) -> socket.socket:
         return socket.create_server((LOOPBACK, port))
     except OSError as error:
         problem = f"cannot listen at {LOOPBACK}:{port}: {error.strerror}"
-        raise ConfigError(f"{problem}; choose another, as 8080:80") from error
+        raise ConfigError(f"{problem}; choose another local port, such as 8080:80") from error
 
 
 def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket.socket) -> None:
     """Proxy one connection until it closes."""
     try:
-        with call_client.open_remote_session(fleet, node, "port-forward", body) as stream:
+        with call_client.open_call(fleet, node, "port-forward", body) as stream:
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=_send, args=(connection, stream), daemon=True).start()
             with suppress(OSError):
@@ -81,7 +81,7 @@ def _serve(fleet: Fleet, node: str, body: PortForwardRequest, connection: socket
             connection.shutdown(socket.SHUT_RDWR)
 
 
-def _send(connection: socket.socket, stream: RemoteSessionStream) -> None:
+def _send(connection: socket.socket, stream: DeviceStream) -> None:
     with suppress(OSError, EdgeError):
         while content := connection.recv(READ_SIZE):
             stream.send(content)

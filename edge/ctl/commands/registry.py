@@ -6,6 +6,7 @@ import re
 import ssl
 import sys
 from pathlib import Path
+from typing import Any
 
 import click
 import msgspec
@@ -14,7 +15,7 @@ from edge import files
 from edge.ctl.commands.secret import prepare_secret_encryption, submit_secrets, yes_option
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.home import contexts
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, ParsedParam, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.ctl.registry.auth_files import DOCKER_HUB_NAMES
@@ -42,36 +43,24 @@ HOST_PATTERN = re.compile(r"(?:[A-Za-z0-9.-]+|\[[0-9a-fA-F:]+\])(?::\d{1,5})?")
 REPOSITORY_PATH_PATTERN = re.compile(r"[a-z0-9]+(?:[._/-]+[a-z0-9]+)*")
 
 
-class RegistryParam(click.ParamType[str]):
-    """A registry as image names give it: ``registry.example:5000``."""
-
-    name = "registry"
-
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> str:
-        """Return the host without a scheme, or fail with a usage error."""
-        text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
-        if not HOST_PATTERN.fullmatch(text):
-            problem = f"{value!r} is not a registry; use host or host:port"
-            self.fail(f"{problem}, as in image names", param, ctx)
-        return DOCKER_HUB if text.lower() in DOCKER_HUB_NAMES else text.lower()
+def _parse_registry(value: str) -> str:
+    """Parse a registry such as ``registry.example:5000``, ignoring any URL scheme."""
+    text = value.removeprefix("https://").removeprefix("http://").rstrip("/")
+    if not HOST_PATTERN.fullmatch(text):
+        raise click.BadParameter(f"{value!r} is not a registry; use host or host:port")
+    return DOCKER_HUB if text.lower() in DOCKER_HUB_NAMES else text.lower()
 
 
-class RegistryPathParam(RegistryParam):
-    """A registry with an optional path: ``cache.example/docker-hub``."""
+def _parse_registry_path(value: str) -> str:
+    """Parse a registry with an optional path, such as ``cache.example/docker-hub``."""
+    text = value.removeprefix("https://").removeprefix("http://").rstrip("/")
+    host, slash, folder = text.partition("/")
+    if slash and not REPOSITORY_PATH_PATTERN.fullmatch(folder):
+        raise click.BadParameter(f"{value!r} has an invalid path after its host")
+    return _parse_registry(host) + slash + folder
 
-    name = "path"
 
-    def convert(
-        self, value: object, param: click.Parameter | None, ctx: click.Context | None
-    ) -> str:
-        """Return the registry, with its folder if there is one."""
-        text = str(value).removeprefix("https://").removeprefix("http://").rstrip("/")
-        host, slash, folder = text.partition("/")
-        if slash and not REPOSITORY_PATH_PATTERN.fullmatch(folder):
-            self.fail(f"{value!r} has an invalid path after its host", param, ctx)
-        return super().convert(host, param, ctx) + slash + folder
+REGISTRY_PATH_PARAM = ParsedParam("path", _parse_registry_path)
 
 
 @click.group()
@@ -80,7 +69,7 @@ def registry() -> None:
 
 
 @registry.command()
-@click.argument("host", type=RegistryPathParam())
+@click.argument("host", type=REGISTRY_PATH_PARAM)
 @click.option("--username", metavar="NAME", help="Registry user name.")
 @click.option("--password-stdin", is_flag=True, help="Read the password or token from stdin.")
 @click.option(
@@ -91,7 +80,7 @@ def registry() -> None:
 )
 @click.option("--plain-http", is_flag=True, help="Connect without TLS.")
 @yes_option
-@with_global_options
+@global_options
 def login(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -104,12 +93,12 @@ def login(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Log the fleet's devices in to registry HOST.
 
-    The login is encrypted for the devices that pull from it. Run this again to update
-    it for the whole fleet. The hub and the broker cannot read it. With --ca or
-    --plain-http and no user name, it configures access to a public registry.
+    The login is encrypted for the devices that pull from HOST, so neither the hub nor the broker
+    can read it. Run this again to update the login on all devices. For a registry that needs no
+    login, use --ca or --plain-http without a user name.
 
-    HOST may include a path, such as ghcr.io/team-a. The login then applies to the
-    images below it, and overrides the login for the whole registry.
+    HOST may include a path, such as ghcr.io/team-a. The login then applies only to images under
+    that path, and takes precedence over the login for the whole registry.
     """
     is_anonymous = (ca_file is not None or plain_http) and not username
     if password_stdin and not username:
@@ -133,19 +122,19 @@ def login(  # noqa: PLR0913 - one parameter for each option
 
 
 @registry.command()
-@click.argument("host", type=RegistryParam())
-@click.argument("place", metavar="[MIRROR]", type=RegistryPathParam(), required=False)
+@click.argument("host", type=ParsedParam("registry", _parse_registry))
+@click.argument("place", metavar="[MIRROR]", type=REGISTRY_PATH_PARAM, required=False)
 @click.option("--remove", "is_removal", is_flag=True, help="Remove the mirror.")
 @yes_option
-@with_global_options
+@global_options
 def mirror(
     opts: GlobalOptions, *, host: str, place: str | None, is_removal: bool, yes: bool
 ) -> None:
-    """Try MIRROR before HOST, on this machine and on all devices.
+    """Pull images from MIRROR before trying registry HOST, here and on all devices.
 
-    MIRROR serves the same images: a cache on your network, such as cache.example:5000,
-    or a path in one. It needs its own `registry login`. If it is down or lacks an
-    image, HOST is used. Manifests do not change.
+    MIRROR is a registry that serves the same images, such as cache.example:5000, optionally with a
+    path. It needs its own `edgectl registry login`. If MIRROR is down or lacks an image, HOST is
+    used. Manifests do not change.
     """
     if is_removal == bool(place):
         raise click.UsageError("name the mirror registry, or pass --remove")
@@ -161,12 +150,12 @@ def mirror(
 
 
 @registry.command("list")
-@with_global_options
+@global_options
 def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
-        rows = [
+        rows: list[dict[str, Any]] = [
             {
                 "registry": name,
                 "username": access.username,
@@ -182,11 +171,11 @@ def list_registries(opts: GlobalOptions) -> None:
         return
     lines = (
         (
-            str(row["registry"]),
-            str(row["username"] or tables.EMPTY_CELL),
+            row["registry"],
+            row["username"],
             "none" if row["plain_http"] else "own CA" if row["own_ca"] else "yes",
-            str(row["mirror"] or tables.EMPTY_CELL),
-            ", ".join(map(str, row["nodes"])) if isinstance(row["nodes"], list) else "",
+            row["mirror"],
+            ", ".join(row["nodes"]),
         )
         for row in rows
     )
@@ -195,9 +184,9 @@ def list_registries(opts: GlobalOptions) -> None:
 
 
 @registry.command()
-@click.argument("host", type=RegistryPathParam())
+@click.argument("host", type=REGISTRY_PATH_PARAM)
 @yes_option
-@with_global_options
+@global_options
 def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
     """Remove the login for HOST from all devices.
 
@@ -208,30 +197,27 @@ def logout(opts: GlobalOptions, *, host: str, yes: bool) -> None:
         before = registry_logins.decrypt_logins(fleet).get(host, RegistryAccess(registry=host))
         access = RegistryAccess(registry=host, mirror=before.mirror)
         if access == before:
-            problem = f"cannot log out of {host}: this fleet has no login there"
-            raise not_found(f"{problem}; see `edgectl registry list`")
+            raise not_found(f"this fleet has no login for {host}; see `edgectl registry list`")
         _distribute(fleet, distributor, access)
     terminal.print_message(f"logged out of {host}")
 
 
 def _distribute(fleet: Fleet, distributor: SecretDistributor, access: RegistryAccess) -> int:
-    """Encrypt a registry login for its devices, and redo so for the registries that it mirrors.
+    """Encrypt a registry login for the devices that need it, and submit it to the hub.
 
-    Returns the number of signed documents submitted.
+    Registries that use this registry as their mirror are updated too. Returns the number of signed
+    documents submitted.
     """
     known = registry_logins.decrypt_logins(fleet).values()
-    mirrored = [
-        new for old in known if (new := mirrors.access_with_mirror_login(old, access)) != old
-    ]
+    mirrored = [new for e in known if (new := mirrors.access_with_mirror_login(e, access)) != e]
     for entry in mirrored:
         _save_mirror(fleet, entry)
     deployments = fleet.permitted_deployments()
-    return sum(
-        submit_secrets(
-            fleet, registry_logins.replace_registry_login(distributor, entry, deployments)
-        )
-        for entry in (access, *mirrored)
-    )
+    count = 0
+    for entry in (access, *mirrored):
+        changes = registry_logins.replace_registry_login(distributor, entry, deployments)
+        count += submit_secrets(fleet, changes)
+    return count
 
 
 def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
@@ -256,7 +242,10 @@ def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
 
 
 def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
-    """Return a registry's stored login and TLS settings; a path inherits its host's TLS."""
+    """Return the stored login and TLS settings of a registry.
+
+    A path such as ``ghcr.io/team-a`` without its own entry inherits its parent's TLS settings.
+    """
     known = registry_logins.decrypt_logins(fleet)
     candidates = (known[prefix] for prefix in credential_lookup_prefixes(host) if prefix in known)
     inherited = next(candidates, RegistryAccess())
@@ -266,9 +255,9 @@ def _current_access(fleet: Fleet, host: str) -> RegistryAccess:
 
 
 def _check(host: str, access: RegistryAccess, option: str) -> None:
-    """Raise if the registry rejects the login; only warn if it is unreachable here.
+    """Test a registry login: raise if it is rejected, but only warn if the host is unreachable.
 
-    ``option`` is the template of a hint that names the option that fixes the error.
+    ``option`` is a hint for the error message, with ``{}`` in place of the suggested option.
     """
     try:
         with RegistryClient(registry_of(host), access) as client:
@@ -288,7 +277,7 @@ def _check(host: str, access: RegistryAccess, option: str) -> None:
 def _certificate(path: Path) -> str:
     content = files.read(path, at_most=MAX_CA_CERT_BYTES)
     if content is None:
-        raise StoreError(f"cannot read the CA certificate: there is no {path}")
+        raise StoreError(f"cannot read the CA certificate: there is no file {path}")
     if content.startswith(DER_PREFIX):
         text = ssl.DER_cert_to_PEM_cert(content)
     else:
@@ -306,7 +295,7 @@ def _prompt_username(host: str) -> str:
 
 
 def _password(*, from_stdin: bool) -> str:
-    """Read a password from stdin or a prompt, where other users cannot see it."""
+    """Read a password from stdin or a prompt; arguments would be visible to other users."""
     if from_stdin:
         try:
             text = decode_text(sys.stdin.buffer.read(MAX_PASSWORD_BYTES + 1))
@@ -317,8 +306,7 @@ def _password(*, from_stdin: bool) -> str:
         _require_terminal("--password-stdin")
         typed = getpass.getpass("Password: ")
     if not typed or len(typed) > MAX_PASSWORD_BYTES:
-        problem = f"cannot log in with a password of {len(typed)} characters"
-        raise ConfigError(f"{problem}: it must have 1 to {MAX_PASSWORD_BYTES}")
+        raise ConfigError(f"cannot log in: a password needs 1 to {MAX_PASSWORD_BYTES} characters")
     return typed
 
 

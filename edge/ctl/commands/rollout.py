@@ -12,12 +12,7 @@ from edge.ctl.deploy import planner, submission, undo, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    DURATION_PARAM,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
@@ -36,7 +31,7 @@ def rollout() -> None:
 
 @rollout.command()
 @NAME_ARGUMENT
-@with_global_options
+@global_options
 def status(opts: GlobalOptions, name: str) -> None:
     """Show the status of the rollout of NAME."""
     with open_fleet(opts.context) as fleet:
@@ -48,7 +43,7 @@ def status(opts: GlobalOptions, name: str) -> None:
 @rollout.command("watch")
 @NAME_ARGUMENT
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait (default: forever).")
-@with_global_options
+@global_options
 def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None:
     """Watch the rollout of NAME until it ends.
 
@@ -61,13 +56,9 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         ask: watch.PollFunction[RolloutView] = partial(fleet.hub.get_rollout_status, name)
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
+        view, on_change = live.create_progress_view(), _change_printer(opts)
         last = watch.watch_rollout(
-            ask,
-            name,
-            newest.version,
-            live.create_progress_view(),
-            timeout=timeout,
-            on_change=_change_printer(opts),
+            ask, name, newest.version, view, timeout=timeout, on_change=on_change
         )
     terminal.print_message(outcome.format_rollout_success(last))
 
@@ -75,7 +66,7 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
 @rollout.command()
 @NAME_ARGUMENT
 @YES_OPTION
-@with_global_options
+@global_options
 def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Pause the rollout of NAME; no more devices are updated."""
     _sign_action(opts, name, "pause", is_yes=yes)
@@ -84,12 +75,13 @@ def pause(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @rollout.command()
 @NAME_ARGUMENT
 @YES_OPTION
-@with_global_options
+@global_options
 def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
-    """Resume the paused rollout of NAME, skipping what failed.
+    """Resume the paused rollout of NAME, skipping the replicas that failed.
 
-    If too few devices remain to health-check the new revision, the next wave starts without that
-    check, as with promote, and a failure in that wave counts as a first failure.
+    If too few devices are left to health-check the new revision, the next wave of devices is
+    updated without that check, as with `rollout promote`. A failure in that wave is then handled
+    like the rollout's first failure.
     """
     _sign_action(opts, name, "resume", is_yes=yes)
 
@@ -97,13 +89,13 @@ def resume(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @rollout.command()
 @NAME_ARGUMENT
 @YES_OPTION
-@with_global_options
+@global_options
 def promote(opts: GlobalOptions, name: str, *, yes: bool) -> None:
-    """Start the next wave of NAME, or switch a blue-green rollout.
+    """Update the next wave of devices now, or switch over a blue-green rollout.
 
-    The wave starts without waiting for the previous one to pass its health checks. A
-    blue-green rollout switches once, when its new replicas are up; the old ones stop
-    after a while.
+    The next wave starts without waiting for the previous wave to pass its health checks. A
+    blue-green rollout of NAME switches to the new replicas once they are up, and stops the old
+    replicas after a while.
     """
     _sign_action(opts, name, "promote", is_yes=yes)
 
@@ -111,7 +103,7 @@ def promote(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @rollout.command()
 @NAME_ARGUMENT
 @YES_OPTION
-@with_global_options
+@global_options
 def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Abort the rollout of NAME and roll every device back."""
     _sign_action(opts, name, "abort", is_yes=yes)
@@ -122,7 +114,7 @@ def abort(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @click.option("--to", type=click.IntRange(1), metavar="N", help="Revision to restore.")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait.")
 @YES_OPTION
-@with_global_options
+@global_options
 def roll_back(
     opts: GlobalOptions, name: str, *, to: int | None, timeout: float | None, yes: bool
 ) -> None:
@@ -143,7 +135,7 @@ def roll_back(
 
 @rollout.command()
 @NAME_ARGUMENT
-@with_global_options
+@global_options
 def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""
     with open_fleet(opts.context) as fleet:
@@ -152,7 +144,7 @@ def history(opts: GlobalOptions, name: str) -> None:
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
-    """Sign an order such as pause or abort for the newest rollout, unless it has no effect."""
+    """Sign and submit a pause, resume, promote or abort order; raise if it would do nothing."""
     with open_fleet(opts.context) as fleet:
         newest = fleet.require_deployment(name)
         fleet.fetch(f"control/{name}")
@@ -165,12 +157,11 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
         )
         if refused:
             raise CommandExit(ExitCode.FAILURE, refused)
-        terminal.print_message(
-            control.describe_planned_action(view, action, is_unproved=is_unproved)
-        )
+        planned = control.describe_planned_action(view, action, is_unproved=is_unproved)
+        terminal.print_message(planned)
         if not is_yes and sys.stdin.isatty():
             click.confirm(f"Sign this {action}?", abort=True, err=True)
-        document = _control(fleet, view, action, is_unproved=is_unproved)
+        document = _order(fleet, view, action, is_unproved=is_unproved)
         fleet.submit(document)
     terminal.print_message(control.describe_action_result(view, action, is_unproved=is_unproved))
     if opts.is_json:
@@ -179,7 +170,7 @@ def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_ye
 
 
 def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) -> PreparedDeploy:
-    """Draft the next revision with the content of an earlier one."""
+    """Prepare a new revision of a deployment that has the content of an earlier revision."""
     newest = fleet.require_deployment(name)
     rows = fleet.hub.revisions(name)
     number = undo.revision_to_restore(newest, rows, to)
@@ -198,9 +189,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     return planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
 
 
-def _control(
-    fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool
-) -> Control:
+def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool) -> Control:
     """Return the next signed order (pause, resume, promote or abort) for a rollout."""
     before = fleet.ledger.controls.get(view.name)
     return Control(
@@ -222,7 +211,7 @@ def _fetch_rollout(fleet: Fleet, name: str) -> RolloutView:
 
 
 def _change_printer(opts: GlobalOptions) -> Callable[[RolloutView], None]:
-    """Return a callback that prints each change as JSON, or nothing for tables."""
+    """Return a callback that prints each rollout change as JSON; a no-op without ``-o json``."""
     if not opts.is_json:
         return lambda _: None
     return lambda stage: terminal.print_data(opts.format_stream_item(stage))

@@ -11,12 +11,7 @@ from msgspec import structs
 from edge.api.hub import Event
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    COMPLETE_NODES,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, console, targets
@@ -39,14 +34,14 @@ from edge.runs.history import JobRunRow
 )  # fmt: skip
 @click.option(
     "--again", is_flag=True,
-    help="Retry the failed run named by JOB with its original input message.",
+    help="Treat JOB as the name of a failed run, and retry it with the same input.",
 )  # fmt: skip
-@with_global_options
+@global_options
 def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool) -> None:
     """Run JOB now and print its output; exit with 6 if it fails.
 
-    JOB is a deployment, a workload or a replica with `run` in its manifest: night,
-    night/backup. Ctrl-C leaves it running.
+    JOB is a deployment, workload or replica that has `run` in its manifest, such as night or
+    night/backup. Ctrl-C stops the output, but not the job.
     """
     if again and message is not None:
         raise click.UsageError("--again reuses the original message of the failed run: omit --in")
@@ -62,7 +57,7 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
             raise not_found(f"cannot find {job} on {node}; see `edgectl ps`")
         row = targets.pick_replica(on_node, job)
         body = RunJobRequest(slot=row.slot, has_message=payload is not None, again=failed_run)
-        with call_client.open_remote_session(fleet, row.node, "run", body) as stream:
+        with call_client.open_call(fleet, row.node, "run", body) as stream:
             if payload is not None:
                 stream.send(payload)
                 stream.send_eof()
@@ -75,23 +70,18 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
 @click.command()
 @click.argument("name", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option("--failed", "is_failed", is_flag=True, help="Show only failed runs.")
-@with_global_options
+@global_options
 def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
     """List job runs and their results, newest last.
 
     NAME is a deployment or one of its jobs: night, night/backup.
     """
     with open_fleet(opts.context) as fleet:
-        rows = [
-            row
-            for row in history.job_runs_from_events(_events(fleet, name))
-            if (row.has_failed or not is_failed) and _matches(row, name)
-        ]
+        rows = list(history.job_runs_from_events(_events(fleet, name)))
+    rows = [row for row in rows if (row.has_failed or not is_failed) and _matches(row, name)]
     if not rows and not opts.is_json:
         terminal.print_message("no runs found; `edgectl ps` shows when jobs are due")
-    opts.print_result(
-        [structs.asdict(row) for row in rows], format_job_runs_table(rows, time.time())
-    )
+    opts.print_result(list(map(structs.asdict, rows)), format_job_runs_table(rows, time.time()))
 
 
 def format_job_runs_table(rows: Iterable[JobRunRow], now: float) -> str:
@@ -116,12 +106,12 @@ def format_job_runs_table(rows: Iterable[JobRunRow], now: float) -> str:
 def _read(message: BinaryIO) -> bytes:
     content = message.read(MESSAGE_MAX + 1)
     if len(content) > MESSAGE_MAX:
-        raise ConfigError(f"cannot send {message.name}: a message has at most {MESSAGE_MAX} bytes")
+        raise ConfigError(f"cannot send {message.name}: job input has at most {MESSAGE_MAX} bytes")
     return content
 
 
 def _node_of_run(fleet: Fleet, run: str, node: str) -> str:
-    """Return the device on which a job run failed; that device keeps the run's input message."""
+    """Return the device of a failed job run. Only that device has the input for a retry."""
     rows = history.job_runs_from_events(_events(fleet, run.partition("@")[0]))
     nodes = [each.node for each in rows if each.run == run and node in {"", each.node}]
     if not nodes:

@@ -2,13 +2,14 @@
 
 import sys
 from pathlib import Path
+from typing import Any
 
 import click
 
 from edge import files
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import (
@@ -42,10 +43,10 @@ def secret() -> None:
     "source",
     required=True,
     metavar="FILE|-",
-    help="File with the value, or - for stdin; never passed as an argument.",
+    help="File that holds the secret's value, or - for stdin.",
 )
 @yes_option
-@with_global_options
+@global_options
 def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> None:
     """Create or update a secret.
 
@@ -74,38 +75,34 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
     elif short not in uses:
         terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
     if content.endswith(b"\n"):
-        terminal.print_message(
-            "warning: the value ends with a newline, which is stored as part of the secret"
-        )
+        terminal.print_message("warning: the value ends with a newline, which is stored too")
     _require_delivered(result)
 
 
 @secret.command()
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @yes_option
-@with_global_options
+@global_options
 def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
-    """Approve new devices and send them their missing secrets.
+    """Approve new devices and send them the secrets that they lack.
 
-    Without DEPLOYMENT, sync all that you may deploy. Exits with 1 if a device that
-    needs a secret did not get it.
+    Without DEPLOYMENT, this covers every deployment that you have permission for. Exits with 1 if a
+    device did not get a secret that it needs.
     """
     with open_fleet(opts.context) as fleet:
         prefix = f"{deployment}/" if deployment else ""
         distributor = prepare_secret_encryption(fleet, prefix=prefix, yes=yes)
         deployments = fleet.ledger.deployments
         if deployment and deployment not in deployments:
-            problem = f"cannot sync {deployment!r}: there is no such deployment"
-            raise not_found(f"{problem}; see `edgectl get deployments`")
+            raise not_found(f"there is no deployment {deployment!r}; see `edgectl get deployments`")
         selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
         parts = [] if deployment else [distributor.approve_pending_devices()]
         parts += [distributor.seal_for_deployment(each) for each in selected]
         registries = login_recipients.registry_login_prefixes(selected)
         if deployment:  # otherwise they were fetched with the secrets
             registry_logins.fetch_logins(fleet, registries)
-        parts += [
-            registry_logins.share_registry_login(distributor, e, selected) for e in registries
-        ]
+        for registry in registries:
+            parts.append(registry_logins.share_registry_login(distributor, registry, selected))
         count = sum(submit_secrets(fleet, part) for part in parts)
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
@@ -115,7 +112,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
 
 
 @secret.command("list")
-@with_global_options
+@global_options
 def list_secrets(opts: GlobalOptions) -> None:
     """List secrets and the devices that have them; values are never shown."""
     with open_fleet(opts.context) as fleet:
@@ -124,30 +121,28 @@ def list_secrets(opts: GlobalOptions) -> None:
         fleet.fetch("deployment/")
         fleet.print_warnings()
         rows = _rows(fleet)
-    lines = (
-        (
-            str(row["name"]),
-            str(row["version"] or "never set"),
-            ", ".join(map(str, row["nodes"])) if isinstance(row["nodes"], list) else "",
-            "yes" if row["used"] else "no",
-        )
-        for row in rows
-    )
+    lines = []
+    for row in rows:
+        version, is_used = str(row["version"] or "never set"), "yes" if row["used"] else "no"
+        lines.append((row["name"], version, ", ".join(row["nodes"]), is_used))
     opts.print_table(rows, ("NAME", "VERSION", "NODES", "USED"), lines)
 
 
 def _content(source: str) -> bytes:
-    """Read a secret's value, up to one byte over the size limit to detect an oversized one."""
+    """Read a secret's value from a file, or from stdin for ``-``.
+
+    One byte more than the size limit is read, so that the caller can detect an oversized value.
+    """
     if source == "-":
         return sys.stdin.buffer.read(MAX_SECRET_VALUE_BYTES + 1)
     content = files.read(Path(source), at_most=MAX_SECRET_VALUE_BYTES + 1)
     if content is None:
-        raise StoreError(f"cannot read the secret: there is no {source}")
+        raise StoreError(f"cannot read the secret: there is no file {source}")
     return content
 
 
 def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> SecretDistributor:
-    """Fetch the documents needed to encrypt secrets for devices, and return the distributor."""
+    """Fetch the devices and secrets from the hub, and return an object that encrypts for them."""
     fleet.sync_trust()
     distribution.fetch_devices_and_secrets(fleet, secrets=prefix)
     fleet.fetch("deployment/")
@@ -158,7 +153,7 @@ def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> Secret
 
 
 def _require_delivered(*parts: SecretChanges) -> None:
-    """Raise if a device that needs a secret did not get it: it keeps an old value."""
+    """Raise if a device did not get a secret that it needs, and so still has any old value."""
     failures = {
         f"{node} did not get {name}: {why}"
         for part in parts
@@ -179,12 +174,12 @@ def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
     for note in result.notes:
         terminal.print_message(note)
     for name in result.missing:
-        hint = f"secret {name} was never set: `edgectl secret set {name} --from-file F`"
+        hint = f"secret {name} was never set; run `edgectl secret set {name} --from-file FILE`"
         terminal.print_message(hint)
     return len(result.documents)
 
 
-def _rows(fleet: Fleet) -> list[dict[str, object]]:
+def _rows(fleet: Fleet) -> list[dict[str, Any]]:
     """Return a row for each secret that is set or that a deployment uses."""
     ledger = fleet.ledger
     used = {
@@ -209,8 +204,5 @@ def _holders(fleet: Fleet, name: str) -> list[str]:
     heads = fleet.ledger.secrets.get(name, {})
     newest = sealed.newest_secret_version(heads)
     members = fleet.ledger.members
-    return sorted(
-        members[device].member.name
-        for device, version in heads.items()
-        if device in members and version >= newest
-    )
+    current = (device for device, version in heads.items() if version >= newest)
+    return sorted(members[device].member.name for device in current if device in members)

@@ -12,13 +12,8 @@ from edge.ctl import listing
 from edge.ctl.commands import maintenance
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.listing import ListCommandCallbacks
-from edge.ctl.options import (
-    COMPLETE_DEPLOYMENTS,
-    SELECTOR_PARAM,
-    GlobalOptions,
-    with_global_options,
-)
+from edge.ctl.listing import ListCommand
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
@@ -42,7 +37,7 @@ def get() -> None:
 @get.command()
 @LABEL_OPTION
 @listing.WATCH_OPTION
-@with_global_options
+@global_options
 def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> None:
     """List devices.
 
@@ -61,7 +56,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
                 _print_maintenance(fleet)
             return (None if rows is None else filter_by_labels(rows, labels)), etag
 
-        view = ListCommandCallbacks(
+        view = ListCommand(
             fetch=fetch,
             data=lambda row: tables.pick_fields(row, tables.NODE_FIELDS),
             table=lambda rows: tables.format_nodes(rows, time.time(), is_wide=opts.is_wide),
@@ -72,7 +67,7 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
 
 @get.command()
 @listing.WATCH_OPTION
-@with_global_options
+@global_options
 def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
     """List deployments and their healthy replica counts."""
     with open_fleet(opts.context) as fleet:
@@ -81,7 +76,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
             rows, etag = fleet.hub.list_deployments_if_changed(since, wait)
             return (None if rows is None else _deployment_rows(fleet, rows)), etag
 
-        view = ListCommandCallbacks(
+        view = ListCommand(
             fetch=fetch,
             data=lambda row: row,
             table=lambda rows: _format_deployments(rows, is_wide=opts.is_wide),
@@ -94,7 +89,7 @@ def deployments(opts: GlobalOptions, *, is_watched: bool) -> None:
 @click.argument("deployment", default="", shell_complete=COMPLETE_DEPLOYMENTS)
 @LABEL_OPTION
 @listing.WATCH_OPTION
-@with_global_options
+@global_options
 def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watched: bool) -> None:
     """List replicas, of one deployment or of all."""
     with open_fleet(opts.context) as fleet:
@@ -108,7 +103,7 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watch
                 rows = tuple(row for row in rows if row.node in nodes)
             return rows, etag
 
-        view = ListCommandCallbacks(
+        view = ListCommand(
             fetch=fetch,
             data=tables.replica_to_json,
             table=lambda rows: tables.format_replicas(rows, time.time(), is_wide=opts.is_wide),
@@ -136,29 +131,28 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
     if len(rows) > device_verification.SMALL_FLEET_MAX_DEVICES:
         fleet.fetch("revocation")
     to_verify = device_verification.devices_to_verify(rows, fleet.ledger)
-    fleet.fetch(
-        *(
-            DEVICE_DOCUMENT_PREFIXES
-            if to_verify is None
-            else device_verification.device_signed_document_names(to_verify)
-        )
-    )
+    if to_verify is None:
+        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    else:
+        fleet.fetch(*device_verification.device_signed_document_names(to_verify))
     fleet.print_warnings()
     for row in (each for each in rows if to_verify is None or each.id in to_verify):
         if row.state != "revoked" and row.id not in fleet.ledger.members:
             device = f"{row.name} ({row.id})"
-            terminal.print_message(f"warning: no trusted token of this fleet admitted {device}")
+            terminal.print_message(
+                f"warning: device {device} did not join with a trusted join token"
+            )
 
 
 def _print_maintenance(fleet: Fleet) -> None:
-    """Print the sites in maintenance, where devices go offline without an alert."""
+    """Print the sites that are in maintenance, because their alerts are silenced."""
     fleet.fetch("maintenance/")
     for line in maintenance.describe_maintenance_windows(fleet.ledger.quiet(fleet.now())):
         terminal.print_message(line)
 
 
 def _warn_unknown(fleet: Fleet, deployment: str) -> None:
-    """Report an unknown deployment without failing: a script may be waiting for it."""
+    """Print an error for an unknown deployment, but do not fail: it may be deployed soon."""
     try:
         fleet.hub.status(deployment)
     except RequestError as error:

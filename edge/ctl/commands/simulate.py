@@ -1,7 +1,7 @@
-"""`edgectl simulate`: shows how a manifest behaves when devices and links fail.
+"""`edgectl simulate`: shows how a manifest behaves when devices and network links fail.
 
-No hub is contacted and nothing is signed: a whole fleet is simulated in this process,
-in virtual time, with the real logic of devices and hub (`edge.sim`).
+No hub is contacted and nothing is signed. The real logic of devices and hub (`edge.sim`) runs in
+this process, in simulated time.
 """
 
 import sys
@@ -14,7 +14,7 @@ import msgspec
 from edge import manifest
 from edge.ctl.deploy import manifests
 from edge.ctl.failover.voters import MAX_INITIAL_VOTERS
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import playback, terminal
 from edge.ctl.output.playback import SIMULATION_WARMUP_SECONDS, SimulationResult
 from edge.errors import ConfigError
@@ -26,22 +26,18 @@ from edge.sim.scenario import fault_options, faults
 from edge.sim.scenario.scenario import Scenario
 
 DEFAULT_DURATION = 120.0
-ROLLOUT_WARNING = "warning: rollouts are not simulated; the manifest starts fully deployed"
+ROLLOUT_NOT_SIMULATED = "warning: rollouts are not simulated; the manifest starts fully deployed"
 DEVICES_MAX = 100
 FAULT_OPTIONS = (
     ("kill", "NODE@TIME", "Cut a device's power."),
     ("boot", "NODE@TIME", "Power a device on, or restart it."),
-    (
-        "cut",
-        "A-B@TIME",
-        "Cut a network link (A>B: one way; A: all links of a device, hub or broker).",
-    ),
+    ("cut", "A-B@TIME", "Cut the network between A and B (A>B: one way; A alone: all its links)."),
     ("partition", "A,B|C@TIME", "Partition the network into groups."),
     ("heal", "A-B@TIME", "Restore a network link; all@TIME restores every link."),
-    ("crash", "NODE@TIME", "Crash and restart the daemon."),
-    ("pause", "NODE@TIME-TIME", "Freeze the daemon."),
+    ("crash", "NODE@TIME", "Crash and restart a device's daemon (edge-node)."),
+    ("pause", "NODE@TIME-TIME", "Freeze a device's daemon (edge-node)."),
     ("suspend", "NODE@TIME-TIME", "Suspend the whole machine."),
-    ("leave", "NODE@TIME", "Shut down cleanly, handing replicas over."),
+    ("leave", "NODE@TIME", "Shut a device down cleanly, handing its replicas to other devices."),
 )
 
 
@@ -59,13 +55,13 @@ def _with_faults(command: click.Command) -> click.Command:
     "--site", "sites", multiple=True, metavar="NAME:COUNT", help="Add a site; repeatable."
 )
 @click.option("--label", "labels", multiple=True, metavar="NODE:KEY=VALUE", help="Label a device.")
-@click.option("--loss", default="0%", metavar="SHARE", help="Packet loss: 20%.")
+@click.option("--loss", default="0%", metavar="SHARE", help="Packet loss, such as 20%.")
 @click.option("--delay", default="", metavar="TIME[-TIME]", help="Latency: 50ms-250ms.")
 @click.option(
     "--for", "lasts", type=DURATION_PARAM, default=DEFAULT_DURATION, help="Simulated time."
 )
 @click.option("--seed", type=int, default=1, help="Random seed.")
-@with_global_options
+@global_options
 def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     """Simulate MANIFEST on virtual devices, and show the effect of failures.
 
@@ -74,13 +70,13 @@ def simulate(opts: GlobalOptions, /, *, file: Path, **values: object) -> None:
     settings = msgspec.convert(values, SimulateOptions)
     parsed = manifests.load_manifest(file)
     if parsed.rollout is not None:
-        terminal.print_message(ROLLOUT_WARNING)
+        terminal.print_message(ROLLOUT_NOT_SIMULATED)
     result = _run_with_progress(build_scenario(parsed, settings))
     opts.print_result(result, playback.format_simulation_result(result))
 
 
 class SimulateOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options of `edgectl simulate`, unparsed."""
+    """The raw command line options of `edgectl simulate`."""
 
     sites: tuple[str, ...] = ()
     labels: tuple[str, ...] = ()
@@ -156,8 +152,7 @@ def _labels(texts: Sequence[str], nodes: Sequence[str]) -> dict[str, dict[str, s
         node, _, label = text.partition(":")
         key, sign, value = label.partition("=")
         if node not in nodes or not key or not sign:
-            problem = f"cannot read label {text!r}; write NODE:KEY=VALUE"
-            raise ConfigError(f"{problem}, such as {nodes[0]}:role=sensor")
+            raise ConfigError(f"cannot read label {text!r}; write NODE:KEY=VALUE, as in n1:gpu=yes")
         labels.setdefault(node, {})[key] = value
     return labels
 
@@ -167,5 +162,5 @@ def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     delay = faults.parse_duration(least) if least else GOOD_LAN_QUALITY.delay
     jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN_QUALITY.jitter
     if jitter < 0:
-        raise ConfigError(f"cannot delay {settings.delay}: the range is reversed; write MIN first")
+        raise ConfigError(f"cannot delay {settings.delay}: the range is reversed; use MIN-MAX")
     return LinkQuality(loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter)

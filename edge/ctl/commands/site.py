@@ -1,4 +1,4 @@
-"""`edgectl site`: manages a site's DNS and its voters (the quorum that grants leases)."""
+"""`edgectl site`: manages a site's DNS, and the devices that vote in its failover quorum."""
 
 import click
 
@@ -7,35 +7,31 @@ from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
 
-VOTER_CHANGE_TOO_EARLY_HINT = (
-    "wait, or use --force once all leases granted by the previous voters have expired"
-)
-
 
 @click.group()
 def site() -> None:
-    """Manage a site's lease quorum (voters) and DNS."""
+    """Manage a site's failover quorum and DNS."""
 
 
 @site.command("voters")
 @click.argument("site_name", metavar="SITE")
-@click.option("--set", "named", metavar="N1,N2,…", help="Use exactly these devices.")
+@click.option("--set", "named", metavar="N1,N2,…", help="Make exactly these devices the voters.")
 @click.option("--add", metavar="NODE", help="Add a voter.")
 @click.option("--remove", metavar="NODE", help="Remove a voter.")
-@click.option("--force", is_flag=True, help="Do not wait for the previous voter change to finish.")
-@with_global_options
+@click.option("--force", is_flag=True, help="Proceed even if the last change is unfinished.")
+@global_options
 def manage_voters(
     opts: GlobalOptions, /, *, site_name: str, force: bool, **changes: str | None
 ) -> None:
-    """Show or change the voters of SITE, one device at a time.
+    """Show or change the voters of SITE: the devices that form its quorum.
 
-    Voters are the devices that form the site's quorum. They grant the leases that at-most-once
-    (`strict`) replicas need in order to run.
+    An at-most-once replica (failover = "strict") runs only while a majority of the voters grants it
+    a lease. Change one voter at a time.
     """
     change = _parse_change(changes)
     with open_fleet(opts.context) as fleet:
@@ -48,7 +44,7 @@ def manage_voters(
 @site.command()
 @click.argument("site_name", metavar="SITE")
 @click.option("--on/--off", "is_on", default=None, help="Turn DNS on or off.")
-@with_global_options
+@global_options
 def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     """Show or set whether the devices of SITE serve DNS on their LAN.
 
@@ -57,8 +53,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("site/")
         if not any(row.site == site_name for row in fleet.hub.nodes()):
-            problem = f"cannot find site {site_name!r}: no device is there"
-            raise not_found(f"{problem}; see `edgectl get nodes`")
+            raise not_found(f"site {site_name!r} has no device; see `edgectl get nodes`")
         before = fleet.ledger.newest(SiteSettings).get(site_name)
         if is_on is not None and is_on != (before is not None and before.dns):
             document = SiteSettings(
@@ -78,18 +73,17 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:
-    """Return the requested change to the site's lease quorum, or None to only show it."""
+    """Parse ``--set``, ``--add`` and ``--remove``; return None if none of them is given."""
     given = {key: value for key, value in changes.items() if value is not None}
     if not given:
         return None
     if len(given) > 1:
         raise click.UsageError("--set, --add and --remove are mutually exclusive")
     named = tuple(each for each in given.get("named", "").split(",") if each)
-    if not any((named, given.get("add"), given.get("remove"))):
-        raise click.UsageError("no device is named as a voter; see `edgectl get nodes`")
-    return VoterChangeRequest(
-        named=named, added=given.get("add", ""), removed=given.get("remove", "")
-    )
+    added, removed = given.get("add", ""), given.get("remove", "")
+    if not (named or added or removed):
+        raise click.UsageError("name at least one device as a voter; see `edgectl get nodes`")
+    return VoterChangeRequest(named=named, added=added, removed=removed)
 
 
 def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
@@ -99,15 +93,17 @@ def _fetch_status(fleet: Fleet, site_name: str) -> VoterStatus:
     fleet.print_warnings()
     status = voter_status.site_voter_status(fleet.ledger, site_name, rows)
     if not status.version and not voters.approved_site_devices(fleet.ledger, site_name):
-        problem = f"cannot find site {site_name!r}: no approved device is there"
-        raise not_found(f"{problem}; see `edgectl get nodes`")
+        raise not_found(f"site {site_name!r} has no approved device; see `edgectl get nodes`")
     return status
 
 
 def _change(
     fleet: Fleet, status: VoterStatus, change: VoterChangeRequest, *, is_forced: bool
 ) -> VoterStatus:
-    """Sign a site's new lease quorum, unless it is unchanged or a change is still pending."""
+    """Sign and submit a site's new list of quorum voters, and return the new status.
+
+    Raises if the previous change is still in progress, unless ``is_forced``.
+    """
     document = _document(fleet, status, change)
     before = fleet.ledger.voters.get(status.site)
     if before is not None and set(before.voters) == set(document.voters):
@@ -116,12 +112,12 @@ def _change(
     why = voter_status.voter_change_wait_reason(status)
     if why and not is_forced:
         problem = f"cannot change the voters of site {status.site!r} yet: {why}"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; {VOTER_CHANGE_TOO_EARLY_HINT}")
+        advice = "wait, or use --force once all leases granted by the previous voters have expired"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
     fleet.submit(document)
     after = voter_status.site_voter_status(fleet.ledger, status.site)
-    terminal.print_message(
-        f"{voter_status.describe_voter_change(status, after)} (version {document.version})"
-    )
+    summary = voter_status.describe_voter_change(status, after)
+    terminal.print_message(f"{summary} (version {document.version})")
     return after
 
 
@@ -135,7 +131,7 @@ def _document(fleet: Fleet, status: VoterStatus, change: VoterChangeRequest) -> 
 
 
 def _format_voters(status: VoterStatus) -> str:
-    """Format a site's lease quorum members, and whether each has received the member list."""
+    """Format a table of a site's quorum voters, showing which have the newest voter list."""
     if not status.version:
         return voter_status.describe_quorum(status)
     rows = [(name, _state(name, status)) for name in status.voters]

@@ -13,7 +13,7 @@ from edge.ctl.fleet import approval, join_command
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
-from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Node, Revocation, Voucher
@@ -27,10 +27,10 @@ TOKEN_FIELDS = ("site", "labels", "uses", "used", "opens_at", "closes_at", "appr
 TOKEN_ID_BYTES = 6  # 48 bits keep the token ids of one fleet unique
 DEFAULT_LIFETIME = DAY
 TOKEN_BACKDATE_SECONDS = 300.0
-"""A token is valid this long before its creation: the hub's clock may be behind."""
+"""A join token is valid from this long before its creation, in case the hub's clock is slow."""
 CHECKSUMS_FILE, MAX_CHECKSUMS_BYTES = "SHA256SUMS", 64 * KIB
 INSTALLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
-"""Where edgectl's Debian package installs the checksums of its release."""
+"""The folder where edgectl's Debian package installs the checksums of the edge-node packages."""
 
 
 @click.group()
@@ -40,7 +40,9 @@ def token() -> None:
 
 @token.command()
 @click.option("--site", type=NAME_PARAM, help="Site that the devices join.")
-@click.option("--label", "labels", multiple=True, help="Label: key=value; repeatable.")
+@click.option(
+    "--label", "labels", multiple=True, help="Give the devices a key=value label; repeatable."
+)
 @click.option(
     "--uses",
     type=click.IntRange(1, 1_000_000),
@@ -53,11 +55,13 @@ def token() -> None:
     default=DEFAULT_LIFETIME,
     help="How long the token is valid (default: 24h).",
 )
-@click.option("--approve", is_flag=True, help="Devices run workloads only after `node approve`.")
+@click.option("--approve", is_flag=True, help="Require `edgectl node approve` for new devices.")
 @click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
 @click.option("--replaces", type=NAME_PARAM, help="Revoke and replace this device.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@click.option("--file", type=click.Path(path_type=Path), help="New file to write.")
+@click.option(
+    "--file", type=click.Path(path_type=Path), help="Write the join file to this new file."
+)
 @click.option(
     "--print-join-command",
     "as_command",
@@ -69,7 +73,7 @@ def token() -> None:
     type=click.Path(path_type=Path),
     help="Folder with the device packages' SHA256SUMS, for --print-join-command.",
 )
-@with_global_options
+@global_options
 def create(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
@@ -89,12 +93,12 @@ def create(  # noqa: PLR0913 - one parameter for each option
 
     Anyone who has the file can add devices to the fleet.
 
-    --print-join-command prints one line to run on a Debian machine. It downloads
-    edge-node's package from the hub, verifies it, installs it and joins. If this
-    edgectl knows no such package, the line expects edge-node to be installed.
+    --print-join-command prints one line to run on a Debian machine. It downloads the edge-node
+    package from the hub, verifies it, installs it and joins the fleet. If edgectl has no checksums
+    for that package, edge-node must already be installed.
 
-    With --replaces, the token admits one device. It takes the name of the broken one,
-    and its site and labels unless others are given.
+    With --replaces, the token admits one new device. That device inherits the name of the replaced
+    device, and by default also its site and labels.
     """
     addresses = tuple(str(http_client.parse_address(each, port=DEFAULT_HUB_PORT)) for each in hubs)
     with open_fleet(opts.context) as fleet:
@@ -127,7 +131,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
         if as_command:
             offered = _hub_packages(fleet, packages)
             text = join_command.render(text, join.hubs[0], offered) + "\n"
-        with join_file_output.write_join_file_on_submit(file, text, voucher.id):
+        with join_file_output.provisional_join_file(file, text, voucher.id):
             fleet.submit_signed_documents([voucher], [join.voucher])
     until = tables.format_time(voucher.closes_at)
     devices = pluralise(uses, "device")
@@ -137,7 +141,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
 
 
 def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher:
-    """Revoke a device; return the document that holds its site and labels."""
+    """Revoke the device that is being replaced, and return the record of its site and labels."""
     ledger = fleet.ledger
     device = ledger.names.get(name, "")
     document = ledger.word_on(device)
@@ -153,7 +157,7 @@ def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher
 
 
 @token.command("list")
-@with_global_options
+@global_options
 def list_tokens(opts: GlobalOptions) -> None:
     """List join tokens and how often each was used."""
     with open_fleet(opts.context) as fleet:
@@ -174,7 +178,7 @@ def list_tokens(opts: GlobalOptions) -> None:
 @token.command()
 @click.argument("identity", metavar="ID")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@with_global_options
+@global_options
 def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
     """Revoke token ID and every device that joined with it."""
     with open_fleet(opts.context) as fleet:
@@ -192,9 +196,10 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
 
 
 def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, str]]:
-    """Return the edge-node packages that the hub serves and whose digests are known here.
+    """Return the edge-node packages that the join command may download from the hub.
 
-    Raises `ConfigError` before an unusable token is created.
+    Raises `ConfigError` if the hub lacks a package in the local checksum file, so that no unusable
+    token is created.
     """
     path = (folder or INSTALLED_PACKAGES_FOLDER) / CHECKSUMS_FILE
     sums = files.read(path, at_most=MAX_CHECKSUMS_BYTES)
@@ -202,7 +207,7 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
         terminal.print_message("this command requires edge-node to be installed on the device")
         return {}
     if sums is None:
-        raise ConfigError(f"cannot build the join command: there is no {path}")
+        raise ConfigError(f"cannot build the join command: there is no file {path}")
     known = join_command.parse_checksums(sums.decode(errors="replace"))
     on_hub = fleet.hub.list_device_packages()
     if missing := sorted({name for name, _ in known.values()} - set(on_hub)):
@@ -250,7 +255,10 @@ def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...
 
 
 def _state(fleet: Fleet, voucher: VoucherRow) -> str:
-    """Return a token's state; ``void`` means that its signer may no longer sign."""
+    """Return a join token's state: ``open``, ``closed``, ``revoked`` or ``void``.
+
+    ``void`` means that the operator who signed the token is no longer trusted.
+    """
     ledger = fleet.ledger
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     if voucher.revoked or voucher.id in revoked:

@@ -12,13 +12,13 @@ from edge.ctl.commands.show import LABEL_OPTION, LabelSelectors
 from edge.ctl.fleet import usage
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.usage import UsageT, WorkloadUsage
-from edge.ctl.listing import ListCommandCallbacks, RowFetcher
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.listing import ListCommand, RowFetcher
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import call_client, targets
 
 WATCH_INTERVAL = 3.0
-"""Seconds between refreshes; most devices report metrics every minute."""
+"""Seconds between refreshes of `edgectl top --watch`."""
 SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 
 
@@ -29,7 +29,7 @@ SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 )
 @LABEL_OPTION
 @listing.WATCH_OPTION
-@with_global_options
+@global_options
 def top(
     opts: GlobalOptions, name: str, order: str | None, *, labels: LabelSelectors, is_watched: bool
 ) -> None:
@@ -56,25 +56,20 @@ def top(
 
             return fetch
 
+        hub, now, is_wide = fleet.hub, fleet.now, opts.is_wide
         if name:
-            workload_view = ListCommandCallbacks(
+            workload_view = ListCommand(
                 fetch=poller(lambda: _workloads(fleet, name)),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.format_workload_usage_table(
-                    rows, fleet.now(), is_wide=opts.is_wide
-                ),
+                table=lambda rows: usage.format_workload_usage_table(rows, now(), is_wide=is_wide),
                 key=("deployment", "workload", "node"),
             )
             listing.show(opts, workload_view, is_watched=is_watched)
         else:
-            device_view = ListCommandCallbacks(
-                fetch=poller(
-                    lambda: map(usage.device_usage, fleet.hub.metrics(usage.DEVICE_METRICS))
-                ),
+            device_view = ListCommand(
+                fetch=poller(lambda: map(usage.device_usage, hub.metrics(usage.DEVICE_METRICS))),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.format_device_usage_table(
-                    rows, fleet.now(), is_wide=opts.is_wide
-                ),
+                table=lambda rows: usage.format_device_usage_table(rows, now(), is_wide=is_wide),
                 key=("node",),
             )
             listing.show(opts, device_view, is_watched=is_watched)

@@ -5,7 +5,7 @@ import sys
 import click
 
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import DURATION_PARAM, GlobalOptions, with_global_options
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import call_client, volumes
@@ -14,7 +14,7 @@ from edge.text_utils import join_truncated
 
 @click.group("volumes", invoke_without_command=True)
 @click.option("--on", "nodes", metavar="NODE", multiple=True, help="Only this device.")
-@with_global_options
+@global_options
 def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """List volumes, including those of deleted deployments.
 
@@ -23,7 +23,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     context = click.get_current_context()
     if context.invoked_subcommand:
         if nodes:
-            raise click.UsageError("--on only applies to listing; use ...VOLUME@NODE")
+            raise click.UsageError("--on only filters the list; name the device as in VOLUME@NODE")
         context.obj = opts
         return
     with open_fleet(opts.context) as fleet:
@@ -36,7 +36,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@with_global_options
+@global_options
 def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Delete an unused volume and its data from one device."""
     wanted, node = volumes.parse_reference(name)
@@ -50,10 +50,9 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
         if not yes:
             what = f"{row.name} ({volumes.format_volume_size(row)})"
             if not sys.stdin.isatty():
-                problem = f"cannot remove {what} without confirmation: confirm with --yes"
-                raise CommandExit(ExitCode.FAILURE, problem)
+                raise CommandExit(ExitCode.FAILURE, f"cannot remove {what}: confirm with --yes")
             click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
-        with call_client.open_remote_session(fleet, row.node, "volume-remove", wanted) as stream:
+        with call_client.open_call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
     terminal.print_message(f"removed {row.name}")
 
@@ -62,12 +61,12 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
-@with_global_options
+@global_options
 def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool) -> None:
     """Move a replica back to the device where it left a volume behind.
 
-    What the replica wrote in the meantime stays on its current device; nothing is merged or
-    deleted. This signs a new revision, and exits as `edgectl deploy` does.
+    Data that the replica has written on its current device stays there, and is neither merged nor
+    deleted. This deploys a new revision, and has the exit codes of `edgectl deploy`.
     """
     from edge.ctl.deploy import submission, watch
     from edge.ctl.deploy.reattach import prepare_volume_reattach
@@ -90,6 +89,6 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             f" the data that it wrote on {volume.runs_on} stays there"
         )
         if not yes and sys.stdin.isatty():
-            click.confirm("Move it?", abort=True, err=True)
+            click.confirm("Move the replica?", abort=True, err=True)
         submission.sign_and_submit_deploy(fleet, draft)
         watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=False)

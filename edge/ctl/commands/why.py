@@ -8,7 +8,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows, explanations
 from edge.ctl.fleet.explanations import StateExplanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, with_global_options
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
 from edge.errors import RequestError
@@ -17,7 +17,7 @@ from edge.text_utils import replace_unprintable
 
 @click.command()
 @click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
-@with_global_options
+@global_options
 def why(opts: GlobalOptions, name: str) -> None:
     """Explain why NAME runs where it does, or why it does not run.
 
@@ -69,13 +69,13 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
 
 
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
-    """Return, for each deployed workload that is not on a device, the reason why."""
+    """Map each workload that is not on this device to the scheduler's reason for that."""
     fleet.refresh_keys_and_documents("deployment/")
     views = device_rows.scheduler_node_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
-    return (
-        explanations.scheduling_rejection_reasons(views[0], deployments, replicas) if views else {}
-    )
+    if not views:
+        return {}
+    return explanations.scheduling_rejection_reasons(views[0], deployments, replicas)
 
 
 def _text(explanation: StateExplanation) -> str:
@@ -83,9 +83,6 @@ def _text(explanation: StateExplanation) -> str:
     notes = (explanation.waits_for, *explanation.elsewhere)
     waits = (f"  {each}" for each in notes if each)
     width = max((len(step.by) for step in explanation.steps), default=0)
-    steps = (
-        f"  {tables.format_time(step.at)}  {step.by:{width}}  {step.text}"
-        for step in explanation.steps
-    )
+    steps = (f"  {tables.format_time(e.at)}  {e.by:{width}}  {e.text}" for e in explanation.steps)
     lines = (f"{explanation.subject}: {explanation.now}", *waits, *steps)
     return "\n".join(map(replace_unprintable, lines))

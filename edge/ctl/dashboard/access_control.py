@@ -24,7 +24,7 @@ LOGIN_PATH = "/enter/"
 """The path prefix of a login link."""
 ALLOWED_HOSTS = frozenset({"127.0.0.1", "localhost"})
 SESSIONS_MAX = 32
-"""Concurrent browser sessions; beyond that, the oldest needs a new link."""
+"""The most browser sessions at once. A further login ends the oldest session."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,22 +39,25 @@ class BrowserRequest:
 
 @dataclass(slots=True)
 class DashboardAuth:
-    """The currently valid login link, and the sessions opened by earlier ones."""
+    """The dashboard proxy's login state: the current one-time link and the open sessions."""
 
     link: str = field(repr=False)
     allowed_uid: int | None = None
-    """The only user who may use a link, or None for any.
+    """The only local user who may use a login link, or None for any user.
 
-    A link that opens a browser is briefly on a command line, visible to all local
-    users.
+    It is set when edgectl opens a browser, because the link is then briefly visible to all users in
+    the process list.
     """
     sessions: dict[str, int | None] = field(default_factory=dict, repr=False)
-    """Cookie → the user who has it."""
+    """Maps each session cookie to the uid of the user who logged in with it."""
 
     def log_in(self, request: BrowserRequest, cookie: str, link: str) -> bool:
-        """Open a session if the request has the one-time login secret; ``link`` is the next one."""
+        """Open a session if the request has the secret of the current login link.
+
+        On success, ``cookie`` becomes a valid session cookie and ``link`` the next login secret.
+        """
         secret = request.path.removeprefix(LOGIN_PATH)
-        if host_or_origin_rejection(request) or not _is_same(secret, self.link):
+        if rejection_reason(request) or not _is_same(secret, self.link):
             return False
         if self.allowed_uid is not None and request.user != self.allowed_uid:
             return False
@@ -73,7 +76,7 @@ class DashboardAuth:
         )
 
 
-def host_or_origin_rejection(request: BrowserRequest) -> str:
+def rejection_reason(request: BrowserRequest) -> str:
     """Return why a request's host or origin is rejected, or "" if both are allowed."""
     host = request.headers.get("host", "").rpartition(":")
     if (host[0] or host[2]) not in ALLOWED_HOSTS:

@@ -23,20 +23,25 @@ from edge.web import pages
 
 LISTEN_HOST = "127.0.0.1"
 DEFAULT_PORT = 8440
-"""Used if it is free, so that an existing tunnel to it keeps working."""
+"""The dashboard proxy's preferred port. A fixed port keeps existing SSH tunnels working."""
 AUTH_SECRET_BYTES = 32
 IDLE_TIMEOUT = 75.0
 """Seconds that a browser connection may be idle."""
 CONNECTIONS_MAX = 64
-"""Concurrent connections; any local user can open them."""
+"""The most connections at once; limited because any local user can connect."""
 ERROR_PAGE_RELOAD_SECONDS = 5
 """Seconds until a page reloads itself after the hub did not respond."""
 HTML_CONTENT_TYPE = "text/html; charset=utf-8"
-LOGIN_LINK_NEEDED_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
+LOGIN_HINT_HTML = "A login link works once. Run <code>edgectl dashboard</code> for another."
 PROC_NET_TCP = Path("/proc/net/tcp")
 LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
 PROC_NET_TCP_READ_ATTEMPTS = 3
-"""How often to read the table: it may lack a line if it changes during a read."""
+"""How often to read /proc/net/tcp, which can miss a socket if it changes during a read."""
+
+
+HubFactory = Callable[[], HubClient]
+LinkCallback = Callable[[str], None]
+Headers = Iterable[tuple[str, str]]
 
 
 class DashboardServer(ThreadingHTTPServer):
@@ -46,15 +51,12 @@ class DashboardServer(ThreadingHTTPServer):
     allow_reuse_address = True
 
     def __init__(
-        self,
-        port: int,
-        hub: Callable[[], HubClient],
-        on_link: Callable[[str], None],
-        allowed_uid: int | None,
+        self, port: int, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
     ) -> None:
-        """Listen; ``hub`` opens a hub connection, ``on_link`` receives each new link.
+        """Listen on ``port`` of 127.0.0.1.
 
-        ``allowed_uid`` is the only user who may use a link, or None for any.
+        ``hub`` opens a connection to the hub. ``on_link`` is called with each new login link.
+        ``allowed_uid`` is the only local user who may log in, or None for any user.
         """
         super().__init__((LISTEN_HOST, port), _ProxyHandler)
         self.hub = hub
@@ -83,10 +85,7 @@ class DashboardServer(ThreadingHTTPServer):
 
 
 def listen(
-    port: int | None,
-    hub: Callable[[], HubClient],
-    on_link: Callable[[str], None],
-    allowed_uid: int | None,
+    port: int | None, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
 ) -> DashboardServer:
     """Start a server on ``port``; None tries the default, then any free port."""
     for candidate in (DEFAULT_PORT, 0) if port is None else (port,):
@@ -124,12 +123,12 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         """Answer one request."""
         headers = {name.lower(): value for name, value in self.headers.items()}
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
-        if problem := access_control.host_or_origin_rejection(request):
-            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_LINK_NEEDED_HTML)
+        if problem := access_control.rejection_reason(request):
+            self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_HINT_HTML)
         elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
         elif not self.server.auth.has_session(request):
-            self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LOGIN_LINK_NEEDED_HTML)
+            self._refuse(HTTPStatus.FORBIDDEN, "You are not logged in", LOGIN_HINT_HTML)
         elif not pages.is_dashboard_path(request.path):
             self._refuse(HTTPStatus.NOT_FOUND, "Page not found", '<a href="/">To the fleet</a>')
         else:
@@ -145,7 +144,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def _log_in(self, request: BrowserRequest) -> None:
         cookie = self.server.log_in(request)
         if not cookie:
-            self._refuse(HTTPStatus.FORBIDDEN, "This link was already used", LOGIN_LINK_NEEDED_HTML)
+            self._refuse(HTTPStatus.FORBIDDEN, "This link was already used", LOGIN_HINT_HTML)
             return
         headers = (("Set-Cookie", access_control.format_session_cookie(cookie)),)
         self._respond(HTTPStatus.OK, HTML_CONTENT_TYPE, pages.redirect_page("/"), headers)
@@ -178,7 +177,7 @@ class _ProxyHandler(BaseHTTPRequestHandler):
             self.wfile.write(part)
 
     def _report_hub_down(self, error: EdgeError, *, is_live: bool) -> None:
-        """Report that the hub is down so the browser retries; close a live page's connection."""
+        """Send a self-reloading "hub is down" page; for an event stream, just disconnect."""
         if is_live:
             self.close_connection = True
             return
@@ -190,20 +189,14 @@ class _ProxyHandler(BaseHTTPRequestHandler):
     def _refuse(self, status: int, title: str, advice: str) -> None:
         self._respond(status, HTML_CONTENT_TYPE, pages.error_page(title, advice))
 
-    def _respond(
-        self, status: int, kind: str, body: bytes, more: Iterable[tuple[str, str]] = ()
-    ) -> None:
+    def _respond(self, status: int, kind: str, body: bytes, more: Headers = ()) -> None:
         length = () if status == HTTP_NOT_MODIFIED else (("Content-Length", str(len(body))),)
         self._send_headers(status, kind, (*more, *length))
         self.wfile.write(body)
 
-    def _send_headers(self, status: int, kind: str, more: Iterable[tuple[str, str]]) -> None:
-        headers = {
-            **pages.SECURITY_HEADERS,
-            **pages.NO_CACHE_HEADERS,
-            "Content-Type": kind,
-            **dict(more),
-        }
+    def _send_headers(self, status: int, kind: str, more: Headers) -> None:
+        headers = {**pages.SECURITY_HEADERS, **pages.NO_CACHE_HEADERS, "Content-Type": kind}
+        headers.update(more)
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name, value)
@@ -218,7 +211,7 @@ def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid of the local process that connected, or None if unknown."""
     for _ in range(PROC_NET_TCP_READ_ATTEMPTS):
         try:
-            uid = find_socket_owner_uid(PROC_NET_TCP.read_text(), client, server)
+            uid = socket_owner_uid(PROC_NET_TCP.read_text(), client, server)
         except OSError:
             return None
         if uid is not None:
@@ -226,12 +219,10 @@ def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     return None
 
 
-def find_socket_owner_uid(
-    table: str, client: tuple[str, int], server: tuple[str, int]
-) -> int | None:
+def socket_owner_uid(text: str, client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid that owns the client's socket in /proc/net/tcp; see proc(5)."""
     ends = [_proc_address(*client), _proc_address(*server)]
-    for fields in map(str.split, table.splitlines()[1:]):
+    for fields in map(str.split, text.splitlines()[1:]):
         if len(fields) > UID_COLUMN and fields[LOCAL_COLUMN : REMOTE_COLUMN + 1] == ends:
             return int(fields[UID_COLUMN])
     return None

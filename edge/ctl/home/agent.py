@@ -1,8 +1,8 @@
-"""The client of the key agent: starts it, and asks it to sign and decrypt.
+"""The client of the key agent, which holds unlocked operator keys as ssh-agent does.
 
-The Unix socket is private to this user: the folder is 0700, the socket 0600, and each
-side checks the other's uid (SO_PEERCRED), so no key is sent to another user's socket.
-Each connection carries one request.
+The agent's Unix socket is private to this user: the folder is 0700, the socket 0600, and each side
+checks the other's uid (SO_PEERCRED), so no key is sent to another user's socket. Each connection
+carries one request.
 """
 
 import os
@@ -28,13 +28,13 @@ UCRED_STRUCT = struct.Struct("3i")  # struct ucred: pid, uid, gid
 INHERITED_ENV_VARIABLES = frozenset(
     {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"} | {"LANG", "LC_ALL", "LC_CTYPE"}
 )
-"""Variables that locate the sockets and choose the encoding of file names."""
+"""Environment variables passed to the key agent and the command server: paths and locale."""
 INHERITED_ENV_PREFIXES = ("PYTHON", "LD_", "MALLOC_", "OPENSSL_")
-"""Variables that the interpreter and its libraries read at startup."""
+"""Prefixes of environment variables that Python and its libraries read at startup."""
 
 
 class KeyAgentSigner:
-    """An operator's signing key that only the agent holds."""
+    """Signs with an operator's private key by asking the key agent, which holds the key."""
 
     def __init__(self, path: Path, public: str) -> None:
         """Store the agent's socket path and the public key to sign with."""
@@ -48,10 +48,10 @@ class KeyAgentSigner:
 
 
 class KeyAgentDecryptor:
-    """An operator's decryption key that only the key agent holds."""
+    """Decrypts with an operator's private key by asking the key agent, which holds the key."""
 
     def __init__(self, path: Path, public: str) -> None:
-        """Store the socket path; ``public`` is the operator's *signing* key."""
+        """``path`` is the key agent's socket; ``public`` (a signing key) names the operator."""
         self._path = path
         self._key = public
 
@@ -70,7 +70,7 @@ def socket_path() -> Path:
 
 
 def find_unlocked_key(public: str) -> OperatorKey | None:
-    """Return the operator key if the agent holds it, None if not or if none runs."""
+    """Return the operator key with this public key from the key agent, or None if it is locked."""
     for held in list_keys():
         if held.public == public:
             return OperatorKey(
@@ -98,9 +98,9 @@ def add_key(name: str, seeds: bytes, hold_for: float) -> None:
     _request_value(address, request)
 
 
-def drop_keys_and_stop_agent() -> bool:
+def stop_agent() -> bool:
     """Make the agent drop every key and exit; return whether one was running."""
-    return _request(socket_path(), keyring.DropAllKeysRequest()) is not None
+    return _request(socket_path(), keyring.DropKeysRequest()) is not None
 
 
 def is_listening(address: Path) -> bool:
@@ -120,7 +120,7 @@ def is_socket_peer_same_user(peer: socket.socket) -> bool:
 def _request_value(address: Path, request: keyring.AnyAgentRequest) -> str:
     answer = _request(address, request)
     if answer is None:
-        raise ConfigError("cannot use the key agent: it exited; run `edgectl key unlock`")
+        raise ConfigError("cannot use the key agent: it has exited; run `edgectl key unlock`")
     if answer.problem:
         raise ConfigError(answer.problem)
     return answer.value
@@ -150,10 +150,11 @@ def _request(address: Path, request: keyring.AnyAgentRequest) -> AgentResponse |
 
 
 def start_socket_daemon(module: str, address: Path) -> None:
-    """Start a module as a daemon on a socket that already listens, so no caller waits.
+    """Run a Python module as a daemon that serves the Unix socket at ``address``.
 
-    The process outlives the shell, so it inherits only the variables that it needs. The
-    others may hold passwords, which would stay readable in ``/proc/PID/environ``.
+    The socket listens before the daemon starts, so clients can connect at once. The daemon inherits
+    only the environment variables that it needs: others may hold passwords, which would stay
+    readable in ``/proc/PID/environ`` after the shell has exited.
     """
     import subprocess  # imported late: saves a deploy 5 ms
 
@@ -180,7 +181,7 @@ def start_socket_daemon(module: str, address: Path) -> None:
 def _listen(address: Path) -> socket.socket:
     if len(os.fsencode(address)) > MAX_SOCKET_PATH_BYTES:
         problem = f"cannot start the key agent: the path {address} is too long for a socket"
-        raise ConfigError(f"{problem}; set EDGE_HOME to a shorter one")
+        raise ConfigError(f"{problem}; set EDGE_HOME to a shorter path")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         address.parent.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)

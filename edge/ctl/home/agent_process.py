@@ -22,7 +22,7 @@ from edge.ctl.home import agent, keyring
 from edge.ctl.home.keyring import Keyring
 
 REQUEST_TIMEOUT = 5.0  # seconds; a silent client blocks the others this long
-WAIT_FOR_FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
+FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
 EXPIRY_CHECK_INTERVAL = 60.0  # seconds; timeouts do not count time in suspend
 MIN_SOCKET_TIMEOUT = 0.001  # seconds; a timeout of 0 would not wait at all
 PR_SET_DUMPABLE = 4  # linux/prctl.h
@@ -45,7 +45,7 @@ def main(arguments: list[str]) -> None:
 
 
 def _serve(listener: socket.socket) -> None:
-    ring, first_key_by = Keyring(), _now() + WAIT_FOR_FIRST_KEY_TIMEOUT
+    ring, first_key_by = Keyring(), _now() + FIRST_KEY_TIMEOUT
     while True:
         ring.drop_expired(_now())
         end = ring.next_expiry if ring.was_used else first_key_by

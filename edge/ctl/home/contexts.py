@@ -26,7 +26,7 @@ MAX_CONTEXTS_FILE_BYTES = MIB  # bytes; some hundred per context
 CONTEXTS_FOLDER = "contexts"
 CONTEXT_ENV_VARIABLE = "EDGE_CONTEXT"
 STORAGE_FORMAT_VERSION = 1
-"""The storage format version of edgectl's home (`edge.files.check_state_format_version`)."""
+"""The version of the file format in edgectl's home folder; a newer format is rejected."""
 
 
 class Context(Value, frozen=True):
@@ -34,19 +34,19 @@ class Context(Value, frozen=True):
 
     fleet: str
     anchor: str
-    """Fingerprint of the fleet's first root key set."""
+    """The fingerprint of the fleet's original root keys, from which all trust is verified."""
     hub: str = ""
-    """``https://host:port``; empty until a hub is adopted."""
+    """The hub's URL (``https://host:port``); empty until `edgectl hub adopt` has run."""
     insecure_registries: tuple[str, ...] = ()
     """``host:port`` of registries that are accessed without TLS."""
     mirrors: dict[str, RegistryAccess] = {}  # noqa: RUF012 - msgspec copies it
-    """Registry → its mirror and how to connect to it, without the password."""
+    """Maps a registry to its mirror's address and TLS settings. No password is stored here."""
     before: str = ""
-    """The previous current context, restored when this one is removed."""
+    """The context that was current before this one, and becomes current if this is removed."""
 
 
 class Contexts(Value, frozen=True):
-    """The content of ``contexts.json``."""
+    """All contexts and the name of the current one, as stored in ``contexts.json``."""
 
     current: str = ""
     contexts: dict[str, Context] = {}  # noqa: RUF012 - msgspec copies it
@@ -76,20 +76,17 @@ def load(home: Path | None = None) -> Contexts:
     try:
         return msgspec.json.decode(content, type=Contexts)
     except msgspec.MsgspecError as error:
-        problem = f"cannot read {path}: {error}; fix it, or restore it from a backup"
-        raise StoreError(problem) from error
+        raise StoreError(f"cannot read {path}: {error}; fix it, or restore a backup") from error
 
 
 def get(name: str | None = None, home: Path | None = None) -> tuple[str, Context]:
-    """Return the name and content of a context; by default the selected one."""
+    """Return a context's name and settings; without ``name``, those of the current context."""
     stored = load(home)
     selected = name or selected_context_name(stored)
     if not selected and stored.contexts:
-        problem = "cannot select a fleet: no context is current"
-        raise ConfigError(f"{problem}; choose one with `edgectl context use NAME`")
+        raise ConfigError("no context is current; choose one with `edgectl context use NAME`")
     if not selected:
-        problem = "cannot select a fleet: there is no context yet"
-        raise ConfigError(f"{problem}; create one with `edgectl fleet init NAME`")
+        raise ConfigError("there is no context yet; create one with `edgectl fleet init NAME`")
     return selected, _require(stored, selected, "" if name else CONTEXT_ENV_VARIABLE)
 
 
@@ -116,7 +113,7 @@ def create_context(name: str, context: Context, home: Path | None = None) -> Pat
 def add_context_from_folder(
     name: str, context: Context, prepared: Path, home: Path | None = None
 ) -> None:
-    """Add a context by atomically moving its prepared folder into place."""
+    """Add a context whose keys are ready in the folder ``prepared``, which is moved atomically."""
     check_name(name)
     with _editing(home) as stored:
         target = context_folder(name, home)
@@ -176,7 +173,7 @@ def remove(name: str, home: Path | None = None) -> None:
 def _require(stored: Contexts, name: str, variable: str = "") -> Context:
     if name not in stored.contexts:
         known = ", ".join(sorted(stored.contexts)) or "none"
-        origin = f" of {variable}" if os.environ.get(variable) else ""
+        origin = f" (set by {variable})" if os.environ.get(variable) else ""
         raise not_found(f"cannot find context {name!r}{origin}; available: {known}")
     return stored.contexts[name]
 
@@ -193,11 +190,10 @@ def _save(contexts: Contexts, home: Path | None) -> None:
 
 @contextmanager
 def _editing(home: Path | None) -> Iterator[Contexts]:
-    """Hold the lock of the file while it is read, changed and written."""
-    files.check_state_format_version(
-        home or home_folder(), STORAGE_FORMAT_VERSION, "edgectl"
-    )  # before there is a lock
-    with hold_file_lock((home or home_folder()) / f"{CONTEXTS_FILE}.lock"):
+    """Lock ``contexts.json`` for the ``with`` block, and yield its content."""
+    home = home or home_folder()
+    files.check_state_format_version(home, STORAGE_FORMAT_VERSION, "edgectl")  # before locking
+    with hold_file_lock(home / f"{CONTEXTS_FILE}.lock"):
         yield load(home)
 
 

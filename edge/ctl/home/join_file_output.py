@@ -21,10 +21,10 @@ READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
 
 
 @contextmanager
-def write_join_file_on_submit(file: Path | None, text: str, token: str) -> Iterator[None]:
-    """Write a join file with private permissions while its token is submitted to the hub.
+def provisional_join_file(file: Path | None, text: str, token: str) -> Iterator[None]:
+    """Write a join file, and delete it again if the ``with`` block fails to submit its token.
 
-    The file is removed if submitting fails. Without a path, nothing happens.
+    Only the owner can read the file. If ``file`` is None, nothing is written.
     """
     if file is None:
         yield
@@ -38,9 +38,7 @@ def write_join_file_on_submit(file: Path | None, text: str, token: str) -> Itera
     except BaseException:  # the hub's response may have been lost
         files.remove(file)
         problem = f"the hub may have accepted token {token}, but the token's private key is lost"
-        terminal.print_message(
-            f"edgectl: {problem}: if the token is in `edgectl token list`, revoke it"
-        )
+        terminal.print_message(f"edgectl: {problem}; if `edgectl token list` shows it, revoke it")
         raise
 
 

@@ -1,8 +1,8 @@
-"""The key agent's protocol and state: operator keys with an expiry time.
+"""The key agent's protocol and state: unlocked operator keys, each with an expiry time.
 
-The agent signs only Tutti documents, so a program of the same user cannot make it sign for another
-system. It also decrypts messages for the operator. It never returns a private key, and never holds
-the fleet's root key.
+The agent signs only Tutti documents, so that other programs of the same user cannot misuse the key
+for another system. It also decrypts messages for the operator. It never returns a private key, and
+never holds the fleet's root key.
 """
 
 import binascii
@@ -21,7 +21,7 @@ from edge.units import DAY
 MAX_AGENT_MESSAGE_BYTES = 2 * envelope.ENVELOPE_MAX  # a payload in base64, in a request
 MAX_KEY_UNLOCK_SECONDS = 7 * DAY  # seconds; a forgotten unlock ends within a week
 DSSE_PREFIX = b"DSSEv1 "
-DSSE_HEADER_SEARCH_BYTES = 64  # bytes; the payload type follows its length
+MAX_DSSE_HEADER_BYTES = 64  # bytes; the payload type follows its length
 
 
 class AgentRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -29,7 +29,7 @@ class AgentRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class AddKeyRequest(AgentRequest, frozen=True, tag="add"):
-    """Hold an operator key for ``hold_for`` seconds."""
+    """A request that the key agent keep an operator key unlocked for ``hold_for`` seconds."""
 
     name: Short
     seeds: Annotated[str, Meta(max_length=128)]
@@ -37,7 +37,7 @@ class AddKeyRequest(AgentRequest, frozen=True, tag="add"):
 
 
 class SignRequest(AgentRequest, frozen=True, tag="sign"):
-    """A request to sign a document's DSSE pre-authentication encoding (base64url)."""
+    """A request that the key agent sign a document, given in DSSE's to-be-signed encoding."""
 
     key: KeyText
     message: str
@@ -51,21 +51,21 @@ class DecryptRequest(AgentRequest, frozen=True, tag="open"):
 
 
 class ListKeysRequest(AgentRequest, frozen=True, tag="show"):
-    """List the keys that the agent holds."""
+    """A request to list the keys that are unlocked in the key agent."""
 
 
-class DropAllKeysRequest(AgentRequest, frozen=True, tag="forget"):
+class DropKeysRequest(AgentRequest, frozen=True, tag="forget"):
     """A request that the key agent drop every key and exit."""
 
 
 class UnlockedKeyInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """The public part of a key in the agent."""
+    """The name, public keys and remaining time of an operator key in the key agent."""
 
     name: str
     public: str
     seal: str
     left: float
-    """Seconds until it is dropped."""
+    """Seconds until the key agent drops the key."""
 
 
 class AgentResponse(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,30 +76,25 @@ class AgentResponse(msgspec.Struct, frozen=True, kw_only=True):
     problem: str = ""
 
 
-AnyAgentRequest = (
-    AddKeyRequest | SignRequest | DecryptRequest | ListKeysRequest | DropAllKeysRequest
-)
+AnyAgentRequest = AddKeyRequest | SignRequest | DecryptRequest | ListKeysRequest | DropKeysRequest
 
 
 class Keyring(Struct):
-    """Operator keys by public key, with the time each is dropped.
+    """The key agent's unlocked operator keys, each with its expiry time.
 
-    ``now`` is CLOCK_BOOTTIME everywhere: it keeps counting during suspend.
+    All times are CLOCK_BOOTTIME, so keys also expire while the machine is suspended.
     """
 
     held: dict[str, tuple[OperatorKey, float]] = field(default_factory=dict)
     was_used: bool = False
-    """Whether it ever held a key; if so, the agent exits once it is empty."""
+    """Whether a key was ever added. If so, the agent exits when no key is left."""
 
     def drop_expired(self, now: float) -> None:
-        """Drop the keys that have expired."""
-        self.held = {
-            public: (key, until) for public, (key, until) in self.held.items() if until > now
-        }
+        self.held = {public: (key, end) for public, (key, end) in self.held.items() if end > now}
 
     @property
     def next_expiry(self) -> float | None:
-        """Return when the next key is dropped, None when none is held."""
+        """Return when the next key expires, or None if there is no key."""
         return min((until for _, until in self.held.values()), default=None)
 
     def handle_agent_request(self, data: bytes, now: float) -> AgentResponse:
@@ -124,16 +119,14 @@ class Keyring(Struct):
                 return self._open(request)
             case ListKeysRequest():
                 return AgentResponse(keys=self._list(now))
-            case DropAllKeysRequest():
+            case DropKeysRequest():
                 self.held = {}
                 return AgentResponse()
 
     def _add(self, request: AddKeyRequest, now: float) -> AgentResponse:
         body = sealing.from_text(request.seeds)
         if len(body) != 2 * sealing.SEED_BYTES:
-            return AgentResponse(
-                problem="cannot add the key: expected two seeds, for signing and for encryption"
-            )
+            return AgentResponse(problem="cannot add the key: its private part has the wrong size")
         key = keys.operator_key_from_seeds(request.name, body)
         self.held[key.public] = (key, now + request.hold_for)
         self.was_used = True
@@ -142,9 +135,9 @@ class Keyring(Struct):
     def _sign(self, request: SignRequest) -> AgentResponse:
         key = self._key(request.key)
         message = sealing.from_text(request.message)
-        is_ours = envelope.TYPE_PREFIX.encode() in message[:DSSE_HEADER_SEARCH_BYTES]
+        is_ours = envelope.TYPE_PREFIX.encode() in message[:MAX_DSSE_HEADER_BYTES]
         if not (message.startswith(DSSE_PREFIX) and is_ours):
-            return AgentResponse(problem="cannot sign: it is not a Tutti document")
+            return AgentResponse(problem="cannot sign: the data is not a Tutti document")
         return AgentResponse(value=sealing.to_text(key.signer.sign(message)))
 
     def _open(self, request: DecryptRequest) -> AgentResponse:

@@ -4,8 +4,8 @@ A key file is JSON with mode 0600. Its private part is encrypted with a passphra
 (argon2id, XSalsa20-Poly1305), or unencrypted on request. The KDF cost is stored in the
 file, so it can be raised later without making old files unreadable.
 
-The root key signs only trust documents and never enters the agent. An operator key is a
-pair: one key signs, the other decrypts what was sealed to the operators.
+The root key signs only the fleet's list of trusted keys, and is never given to the key agent. An
+operator key has two parts: one signs, and the other decrypts what was encrypted for the operator.
 """
 
 import os
@@ -44,19 +44,19 @@ MISSING_KEY_HINTS: dict[KeyKind, str] = {
     "root": "pass a copy of the key with --root-key",
     "operator": "create a key here with `edgectl key make`",
 }
-"""What to suggest when the key is not on this machine."""
+"""The advice for a missing root key or operator key file."""
 
 
 class KeyFile(Value, frozen=True):
-    """A key at rest; ``salt`` is empty when ``body`` is not encrypted."""
+    """The content of a key file. ``salt`` is empty if the private key is not encrypted."""
 
     kind: KeyKind
     name: Short
     public: KeyText
     body: Short
-    """Base64url of the seed (root) or of both seeds (operator), in a box or plain."""
+    """The private key seeds in base64url, encrypted if the key has a passphrase."""
     seal: Annotated[str, Meta(pattern=r"\A([A-Za-z0-9_-]{43})?\Z")] = ""
-    """An operator's public sealing key."""
+    """An operator's public encryption key; empty for a root key."""
     salt: Short = ""
     operations: Annotated[int, Meta(ge=0, le=KDF_OPERATIONS_MAX)] = 0
     memory: Annotated[int, Meta(ge=0, le=KDF_MEMORY_MAX)] = 0
@@ -78,32 +78,27 @@ class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def generate(kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF_MEMORY) -> KeyFile:
-    """Generate a key; it stays unencrypted if ``passphrase`` is None.
+    """Generate a root or operator key, encrypted with ``passphrase`` unless that is None.
 
-    ``memory`` is the number of bytes that each passphrase guess needs.
+    ``memory`` is the argon2id memory cost in bytes.
     """
     count = 1 if kind == "root" else 2
     body = secrets.token_bytes(count * sealing.SEED_BYTES)
     public = sealing.SigningKey(body[: sealing.SEED_BYTES]).public
-    plain = KeyFile(
-        kind=kind,
-        name=name,
-        public=public,
-        seal=_opening_key(body).public if kind == "operator" else "",
-        body=sealing.to_text(body),
-    )
+    seal = _opening_key(body).public if kind == "operator" else ""
+    plain = KeyFile(kind=kind, name=name, public=public, seal=seal, body=sealing.to_text(body))
     return plain if passphrase is None else _encrypt(plain, body, passphrase, memory)
 
 
 def write(path: Path, key: KeyFile) -> None:
-    """Write a key file, 0600."""
+    """Write a key file that only its owner can read."""
     files.write(path, msgspec.json.format(msgspec.json.encode(key), indent=2))
 
 
 def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
-    """Read a key file; raise `ConfigError` if it cannot be used or trusted.
+    """Read a key file; raise if it is missing, damaged or readable by other users.
 
-    Raises `KeyMissing` if there is no file; ``kind`` names the key in that error.
+    ``kind`` only selects the wording of the error for a missing file.
     """
     content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
     if content is None:
@@ -113,8 +108,7 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     try:
         return msgspec.json.decode(content, type=KeyFile)
     except msgspec.MsgspecError as error:
-        problem = f"cannot read the key {path}: {error}; restore it from its backup"
-        raise StoreError(problem) from error
+        raise StoreError(f"cannot read the key {path}: {error}; restore its backup") from error
 
 
 def decrypt_private_key_seeds(key: KeyFile, passphrase: str | None) -> bytes:
@@ -139,9 +133,9 @@ def unlock_root_key(path: Path) -> sealing.SigningKey:
 
 
 def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
-    """Return an operator key from its file, and its seeds for the agent.
+    """Unlock an operator key file; return the key and its private seeds for the key agent.
 
-    ``instead`` is an extra hint for the error when there is no terminal to prompt on.
+    ``instead`` is appended to the error message if there is no terminal to prompt on.
     """
     key = _read_kind(path, "operator")
     body = decrypt_private_key_seeds(key, _ask_passphrase(key, instead))
@@ -162,10 +156,9 @@ def new_passphrase(subject: str) -> str:
     from_file = _passphrase_from_file()
     passphrase = _prompt(f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT)
     if len(passphrase) < MIN_PASSPHRASE_LENGTH:
-        problem = f"cannot use a passphrase of {len(passphrase)} characters"
-        raise ConfigError(f"{problem}: at least {MIN_PASSPHRASE_LENGTH} are required")
+        raise ConfigError(f"the passphrase must have at least {MIN_PASSPHRASE_LENGTH} characters")
     if _prompt("Repeat the passphrase: ", from_file) != passphrase:
-        raise ConfigError("cannot use the passphrase: the entries differ; try again")
+        raise ConfigError("cannot use the passphrase: the two entries differ; try again")
     return passphrase
 
 
@@ -189,13 +182,9 @@ def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFi
     salt = secrets.token_bytes(sodium.crypto_pwhash_SALTBYTES)
     nonce = secrets.token_bytes(sodium.crypto_secretbox_NONCEBYTES)
     derived = _derive_key(passphrase, salt, KDF_OPERATIONS, memory)
-    box = nonce + sodium.crypto_secretbox(body, nonce, derived)
+    box = sealing.to_text(nonce + sodium.crypto_secretbox(body, nonce, derived))
     return msgspec.structs.replace(
-        plain,
-        body=sealing.to_text(box),
-        salt=sealing.to_text(salt),
-        operations=KDF_OPERATIONS,
-        memory=memory,
+        plain, body=box, salt=sealing.to_text(salt), operations=KDF_OPERATIONS, memory=memory
     )
 
 
@@ -206,14 +195,8 @@ def _decrypt(key: KeyFile, box: bytes, passphrase: str) -> bytes:
 
 
 def _derive_key(passphrase: str, salt: bytes, operations: int, memory: int) -> bytes:
-    return sodium.crypto_pwhash_alg(
-        sodium.crypto_secretbox_KEYBYTES,
-        passphrase.encode(),
-        salt,
-        operations,
-        memory,
-        sodium.crypto_pwhash_ALG_ARGON2ID13,
-    )
+    size, algorithm = sodium.crypto_secretbox_KEYBYTES, sodium.crypto_pwhash_ALG_ARGON2ID13
+    return sodium.crypto_pwhash_alg(size, passphrase.encode(), salt, operations, memory, algorithm)
 
 
 def _opening_key(body: bytes) -> sealing.OpeningKey:
@@ -223,7 +206,7 @@ def _opening_key(body: bytes) -> sealing.OpeningKey:
 def _read_kind(path: Path, kind: KeyKind) -> KeyFile:
     key = read(path, kind)
     if key.kind != kind:
-        raise ConfigError(f"cannot use {path}: it is the {key.kind} key, not {kind}")
+        raise ConfigError(f"cannot use {path}: it is the {key.kind} key, not the {kind} key")
     return key
 
 
@@ -248,7 +231,7 @@ def _passphrase_from_file() -> str | None:
         return None
     content = files.read(Path(path), at_most=MAX_PASSPHRASE_LENGTH)
     if content is None:
-        raise ConfigError(f"cannot read the passphrase: there is no {path}")
+        raise ConfigError(f"cannot read the passphrase: there is no file {path}")
     try:
         return content.decode().strip("\r\n")
     except UnicodeDecodeError as error:
@@ -262,13 +245,13 @@ def _prompt(prompt: str, from_file: str | None, instead: str = "") -> str:
     import getpass
 
     if not _has_terminal():
-        advice = f"set {PASSPHRASE_VARIABLE} to a file that contains it{instead}"
+        advice = f"set {PASSPHRASE_VARIABLE} to a file that contains the passphrase{instead}"
         raise ConfigError(f"cannot ask for a passphrase: no terminal; {advice}")
     return getpass.getpass(prompt)
 
 
 def _has_terminal() -> bool:
-    """Return whether `getpass` can prompt; stdin may be a pipe with a secret."""
+    """Return whether there is a terminal to prompt on, even if stdin is a pipe."""
     try:
         os.close(os.open("/dev/tty", os.O_RDWR | os.O_NOCTTY))
     except OSError:

@@ -1,9 +1,9 @@
-"""The local trust store: detects a hub that serves outdated signed documents.
+"""The local trust store, which detects a hub that serves outdated signed documents.
 
-For each context it keeps every version of the fleet's trusted-key list, and the newest version
-number and digest of every other document. A hub that was restored from a backup, or that lies,
-serves something older and is detected. No version number is signed twice, because it is saved here
-before the document is sent (`reserve`).
+For each context, it keeps every version of the fleet's list of trusted keys, and the newest version
+number and digest of every other document. A hub that was restored from a backup, or is compromised,
+is detected when it serves something older. The store also saves each version number before it is
+sent, so that none is signed twice.
 """
 
 from collections.abc import Collection
@@ -29,8 +29,8 @@ MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the larg
 MAX_VERSIONS_FILE_BYTES = 256 * MIB  # bytes; some million streams
 
 
-class LatestDocumentVersion(Value, frozen=True):
-    """The version number and digest of the newest version seen of one signed document."""
+class SeenVersion(Value, frozen=True):
+    """Identifies the newest version of a signed document that this machine has seen."""
 
     counter: tuple[int, ...]
     digest: str
@@ -40,19 +40,19 @@ class LatestDocumentVersion(Value, frozen=True):
 class DocumentVersionsFile(Value, frozen=True):
     """The content of ``heads.json``: the newest version seen of each signed document."""
 
-    heads: dict[str, LatestDocumentVersion] = {}  # noqa: RUF012 - msgspec copies it
+    heads: dict[str, SeenVersion] = {}  # noqa: RUF012 - msgspec copies it
     signed: dict[str, int] = {}  # noqa: RUF012
-    """Stream → the highest version that this machine has signed."""
+    """Maps a document's name to the highest version that this machine has signed."""
     names: dict[str, str] = {}  # noqa: RUF012
-    """Node name → the device that had it first."""
+    """Maps a device name to the id of the first device that used the name."""
     first_seen: dict[str, float] = {}  # noqa: RUF012
-    """Device → when this machine first saw it as a member, epoch seconds."""
+    """Maps a device id to the Unix time when this machine first saw the device's enrolment."""
     approvals: dict[str, Approval] = {}  # noqa: RUF012
-    """Device → every operator's approval of it; the hub serves only the newest."""
+    """Maps a device id to all its operator approvals, because the hub serves only the newest."""
 
 
 class CompletionNames(Value, frozen=True):
-    """The content of ``names.json``, which is used only for shell completion."""
+    """The device and deployment names that are cached in ``names.json`` for shell completion."""
 
     nodes: tuple[str, ...] = ()
     deployments: tuple[str, ...] = ()
@@ -64,21 +64,24 @@ class TrustStore(Struct, kw_only=True):
     folder: Path
     ledger: Ledger
     chain: list[bytes] = field(default_factory=list)
-    """Every trust document, oldest first."""
+    """Every signed version of the fleet's list of trusted keys, oldest first."""
     is_chain_saved: bool = True
     is_saved: bool = True
-    """Whether everything that was seen is on disk."""
+    """Whether the store has no unsaved changes."""
     signed: dict[str, int] = field(default_factory=dict)
     first_seen: dict[str, float] = field(default_factory=dict)
     served: set[str] = field(default_factory=set)
-    """The streams that the hub served during this command."""
+    """The names of the signed documents that the hub served during this command."""
     used_versions: dict[str, int] = field(default_factory=dict)
-    """Stream → the version that a removed operator used there, as the hub has it."""
+    """Maps a document's name to a version that the hub has but this machine rejected.
+
+    That happens when its signer was removed. The next version must still be higher.
+    """
 
     def verify_and_store_document(self, data: bytes, now: float) -> Accepted | Known | Refused:
         """Verify a signed document from the hub, store it if valid, and return the verdict.
 
-        The hub accepted the document earlier, under the rules of that time.
+        The hub accepted the document earlier, so admission rules that may have changed are skipped.
         """
         verdict = trust.judge(data, self.ledger, now, is_held=True)
         if isinstance(verdict, Refused):
@@ -98,14 +101,14 @@ class TrustStore(Struct, kw_only=True):
         return verdict
 
     def _approvals(self, document: Document) -> tuple[Word, ...]:
-        """Return a device's operator approvals, if ``document`` holds its signed labels."""
+        """Return the operator approvals of the device that ``document`` configures, if any."""
         if not isinstance(document, Node):
             return ()
         approval = self.ledger.approvals.get(document.device)
         return approval.words if approval else ()
 
     def record_rejected_document(self, data: bytes) -> None:
-        """Record that the hub served a document, although this machine rejected it."""
+        """Record the name and version of a document from the hub that failed verification."""
         try:
             sealed = envelope.decode(data)
             document = documents.parse(sealed.payload_type, sealed.body)
@@ -132,13 +135,13 @@ class TrustStore(Struct, kw_only=True):
     def save_completion_names(self) -> None:
         """Cache the names that the hub served during this command, for completion."""
         before = load_completion_names(self.folder)
-        after = _updated_names(before, self.ledger, self.served)
+        after = _new_names(before, self.ledger, self.served)
         if after != before:
             with suppress(OSError):  # a full disk must not fail the command
                 (self.folder / COMPLETION_NAMES_FILE).write_bytes(msgspec.json.encode(after))
 
     def documents_missing_from_hub(self, prefix: str) -> tuple[str, ...]:
-        """Return the names of documents seen earlier that the hub did not serve this time."""
+        """Return the names of signed documents that the hub once served but now omits."""
         seen = {each for each in self.ledger.heads if each.startswith(prefix)}
         return tuple(sorted(seen - self.served))
 
@@ -154,7 +157,7 @@ class TrustStore(Struct, kw_only=True):
 
 
 def load_completion_names(folder: Path) -> CompletionNames:
-    """Return the devices and deployments that this machine saw last."""
+    """Return the cached device and deployment names for shell completion."""
     try:
         content = files.read(folder / COMPLETION_NAMES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
         return msgspec.json.decode(content or b"{}", type=CompletionNames)
@@ -175,7 +178,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
     stored = _read(folder)
     head, seen = ledger.head("trust"), stored.heads.get("trust")
     if seen is not None and (head is None or head.counter < seen.counter):
-        raise _damaged(folder / TRUST_CHAIN_FILE, "it is older than what this machine saw")
+        raise _damaged(folder / TRUST_CHAIN_FILE, "it is older than a version seen earlier")
     for stream, each in stored.heads.items():
         if stream != "trust":
             ledger.heads[stream] = Head(counter=each.counter, digest=each.digest, scope=each.scope)
@@ -193,9 +196,7 @@ def require_verified_document(verdict: Accepted | Known | Refused, subject: str)
         raise TrustError(verdict.reason, f"cannot trust {subject}: {verdict.problem}")
 
 
-def _updated_names(
-    before: CompletionNames, ledger: Ledger, served: Collection[str]
-) -> CompletionNames:
+def _new_names(before: CompletionNames, ledger: Ledger, served: Collection[str]) -> CompletionNames:
     """Return the shell completion names, updated from the documents that the hub served."""
     nodes, deployments = set(before.nodes), set(before.deployments)
     for name, device in ledger.names.items():
@@ -212,11 +213,7 @@ def _updated_names(
 def _read(folder: Path) -> DocumentVersionsFile:
     content = files.read(folder / DOCUMENT_VERSIONS_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
     try:
-        return (
-            msgspec.json.decode(content, type=DocumentVersionsFile)
-            if content
-            else DocumentVersionsFile()
-        )
+        return msgspec.json.decode(content or b"{}", type=DocumentVersionsFile)
     except msgspec.MsgspecError as error:
         raise _damaged(folder / DOCUMENT_VERSIONS_FILE, str(error)) from error
 
@@ -226,14 +223,15 @@ def _damaged(path: Path, why: str) -> StoreError:
 
 
 def _merged(store: TrustStore, stored: DocumentVersionsFile) -> DocumentVersionsFile:
-    """Merge the trust store with its file: newer versions and a name's first owner win."""
+    """Merge the in-memory trust store with the file that other commands may have changed.
+
+    The newer version of a document wins, and a device name stays with its first device.
+    """
     heads = dict(stored.heads)
     for stream, head in store.ledger.heads.items():
         before = heads.get(stream)
         if before is None or before.counter < head.counter:
-            heads[stream] = LatestDocumentVersion(
-                counter=head.counter, digest=head.digest, scope=head.scope
-            )
+            heads[stream] = SeenVersion(counter=head.counter, digest=head.digest, scope=head.scope)
     signed = dict(stored.signed)
     for stream, number in store.signed.items():
         signed[stream] = max(number, signed.get(stream, 0))
@@ -247,7 +245,7 @@ def _merged(store: TrustStore, stored: DocumentVersionsFile) -> DocumentVersions
 
 
 def _all_names(ledger: Ledger, stored: DocumentVersionsFile) -> dict[str, str]:
-    """Return the first owner of each device name; a revoked device loses its claim."""
+    """Map each device name to the first device that used it, unless that device was revoked."""
     first = {n: d for n, d in stored.names.items() if not ledger.is_revoked(d)}
     return {**stored.names, **ledger.names, **first}
 

@@ -1,11 +1,12 @@
 """A client for the hub's HTTPS API, as listed in docs/protocol.md.
 
-Responses are untrusted: documents are returned as bytes for `edge.ctl.fleet.fleet` to
-verify, and everything else is for display only. A session is opened when one is needed,
-cached in the context's folder until it expires, and renewed once if the hub rejects it.
+Responses are untrusted: signed documents are returned as bytes for the caller to verify, and
+everything else is for display only. The client logs in when needed, caches the session token in the
+context's folder, and logs in again once if the hub rejects the token.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import TypeVar
@@ -14,38 +15,19 @@ from urllib.parse import quote
 import msgspec
 
 from edge import documents, envelope, files
+from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
-from edge.api.hub import (
-    Challenge,
-    Counters,
-    Error,
-    Event,
-    Events,
-    HubRow,
-    Hubs,
-    HubWord,
-    Packages,
-    Result,
-    Results,
-    Token,
-)
+from edge.api.hub import Error, Event, Events, HubRow, HubWord, Result, Results
 from edge.api.links import LinkMade, LinkRow, Links, LinkWish
 from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vouchers
 from edge.api.telemetry import Figures, FiguresRow
-from edge.ctl.hub import session
+from edge.ctl.hub import paths, session
 from edge.ctl.hub.http_client import HttpReply, HubConnection
-from edge.ctl.hub.paths import (
-    NODES_PATH,
-    next_nodes_page_path,
-    replicas_path,
-    signed_documents_api_path,
-    trusted_keys_api_path,
-)
 from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
@@ -59,13 +41,16 @@ MAX_BATCH_PAYLOAD_BYTES = envelope.BUNDLE_MAX - 1024  # bytes; the rest is the f
 RECENT_EVENTS_MAX = 100
 NO_FILTERS: Mapping[str, str] = MappingProxyType({})
 STREAM_IDLE_TIMEOUT = 60.0
-"""Seconds without data on a live page's stream until the hub counts as down.
+"""Seconds of silence on a dashboard event stream after which the hub counts as down.
 
-The hub sends something every few seconds.
+A working hub sends data every few seconds.
 """
 PAGES_MAX = 10_000  # guards against a hub that never ends a list
 
 ResponseT = TypeVar("ResponseT")
+Polled = tuple[ResponseT | None, str]
+"""The result of a long poll: the response (None if unchanged) and its ETag."""
+Headers = dict[str, str]
 
 
 class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,16 +58,16 @@ class HubCredentials(msgspec.Struct, frozen=True, kw_only=True):
 
     fleet: str
     hubs: frozenset[str]
-    """Keys of the hubs that root has adopted; the client logs in to no other."""
+    """The public keys of the fleet's trusted hubs. The client logs in to no other hub."""
     signer: Callable[[], Signer]
     now: Callable[[], float]
     session: Path
     ca: str = ""
     floor: float = 0.0
     trust: int = 0
-    """``ca``, ``floor`` and ``trust`` are cached with the session (`CachedSession`)."""
+    """The version of the fleet's list of trusted keys, which is cached with the session."""
     unseal: Callable[[RolloutView], RolloutView] = lambda rollout: rollout
-    """Decrypts the parts of a rollout status that are sealed to this operator."""
+    """Decrypts the container logs in a rollout status with the operator's key."""
 
 
 class HubClient:
@@ -101,15 +86,15 @@ class HubClient:
         """Return the hub's URL."""
         return str(self._connection.at)
 
-    def prefetch(self, *paths: str) -> None:
-        """Connect in the background and request paths that are needed soon.
+    def prefetch(self, *api_paths: str) -> None:
+        """Connect in the background, and request API paths that will be needed soon.
 
-        The requests are sent only with a cached session: a new one may need a
+        The requests are sent only if a session is cached, because logging in may prompt for a
         passphrase.
         """
-        token = self._cached_token() if paths else ""
+        token = self._cached_token() if api_paths else ""
         headers = {"Authorization": f"Bearer {token}"}
-        self._connection.prefetch(paths if token else (), headers)
+        self._connection.prefetch(api_paths if token else (), headers)
 
     @property
     def _credentials(self) -> HubCredentials:
@@ -118,18 +103,18 @@ class HubClient:
         return self._optional_credentials
 
     def info(self) -> HubWord:
-        """Return the hub's unauthenticated description of itself."""
+        """Return the hub's version, key and addresses, without logging in."""
         return _decode(self._connection.get("/v1/hub"), HubWord)
 
     def list_leader_and_standbys(self) -> tuple[HubRow, ...]:
-        """Return the leading hub and its standbys; empty for an older, single hub."""
-        reply = self._get_unchecked("/v1/hubs")
-        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Hubs).hubs
+        """Return the leader and standby hub instances; empty if the hub is too old to say."""
+        reply = self._get_raw("/v1/hubs")
+        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Hubs).hubs
 
     def list_device_packages(self) -> tuple[str, ...]:
-        """Return the device packages that the hub serves; an older hub has none."""
+        """Return the edge-node packages that the hub offers for download, if any."""
         reply = self._connection.get("/v1/packages")
-        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, Packages).packages
+        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Packages).packages
 
     def get_hub_time(self) -> float | None:
         """Return the hub's time from its Date header, or None if there is none."""
@@ -142,8 +127,8 @@ class HubClient:
             return None
 
     def get_trusted_key_updates(self, version: int) -> tuple[bytes, ...]:
-        """Return the fleet's signed key lists that are newer than ``version``, oldest first."""
-        reply = self._connection.get(trusted_keys_api_path(version))
+        """Return the signed lists of trusted keys that are newer than ``version``, oldest first."""
+        reply = self._connection.get(paths.trusted_keys_api_path(version))
         return envelope.unbundle(_require_ok(reply).body)
 
     def submit_signed_documents(
@@ -174,7 +159,7 @@ class HubClient:
         """Yield the newest version of each signed document whose name has this prefix."""
         after = ""
         for _ in range(PAGES_MAX):
-            reply = self._get(signed_documents_api_path(prefix, after))
+            reply = self._get(paths.signed_documents_api_path(prefix, after))
             yield from envelope.unbundle(reply.body)
             after = reply.headers.get("tutti-next", "")
             if not after:
@@ -185,22 +170,20 @@ class HubClient:
         """Return all devices as the hub sees them."""
         return self.list_nodes_if_changed("", 0.0)[0] or ()
 
-    def list_nodes_if_changed(
-        self, etag: str, wait: float
-    ) -> tuple[tuple[NodeRow, ...] | None, str]:
-        """Return all devices and an ETag; None if the first page has not changed.
+    def list_nodes_if_changed(self, etag: str, wait: float) -> Polled[tuple[NodeRow, ...]]:
+        """Return all devices and an ETag, or None for the devices if nothing changed.
 
-        Watching the first page is enough: in a fleet with several pages, some device on it always
-        sends a new status.
+        Only the first page is watched for changes. That is enough, because in a fleet with several
+        pages some device on the first page is always sending a new status.
         """
-        page, etag = self._long_poll(NODES_PATH, Nodes, etag, wait)
+        page, etag = self._long_poll(paths.NODES_PATH, Nodes, etag, wait)
         if page is None:
             return None, etag
         rows = [*page.nodes]
         for _ in range(PAGES_MAX):
             if not page.next:
                 return tuple(rows), etag
-            page = _decode(self._get(next_nodes_page_path(page.next)), Nodes)
+            page = _decode(self._get(paths.next_nodes_page_path(page.next)), Nodes)
             rows += page.nodes
         raise WireError("cannot read the devices: the hub returns too many pages")
 
@@ -210,27 +193,25 @@ class HubClient:
 
     def list_replicas_if_changed(
         self, deployment: str, etag: str, wait: float
-    ) -> tuple[tuple[ReplicaRow, ...] | None, str]:
+    ) -> Polled[tuple[ReplicaRow, ...]]:
         """Return replicas and their ETag, None if nothing changed."""
-        response, etag = self._long_poll(replicas_path(deployment), Replicas, etag, wait)
+        response, etag = self._long_poll(paths.replicas_path(deployment), Replicas, etag, wait)
         return (response.replicas if response else None), etag
 
     def list_deployments_if_changed(
         self, etag: str, wait: float
-    ) -> tuple[tuple[DeploymentRow, ...] | None, str]:
+    ) -> Polled[tuple[DeploymentRow, ...]]:
         """Return deployment summaries and their ETag, None if nothing changed."""
         response, etag = self._long_poll("/v1/deployments", Deployments, etag, wait)
         return (response.deployments if response else None), etag
 
-    def status(
-        self, deployment: str, etag: str = "", wait: float = 0.0
-    ) -> tuple[Status | None, str]:
+    def status(self, deployment: str, etag: str = "", wait: float = 0.0) -> Polled[Status]:
         """Return a deployment's status and its ETag, None if nothing changed."""
         return self._long_poll(f"/v1/deployments/{quote(deployment, safe='')}", Status, etag, wait)
 
     def get_rollout_status(
         self, deployment: str, etag: str = "", wait: float = 0.0
-    ) -> tuple[RolloutView | None, str]:
+    ) -> Polled[RolloutView]:
         """Return a rollout's status and its ETag, None if nothing changed."""
         path = f"/v1/rollouts/{quote(deployment, safe='')}"
         view, etag = self._long_poll(path, RolloutView, etag, wait)
@@ -257,9 +238,9 @@ class HubClient:
     def events(
         self, after: str = "", wait: float = 0.0, about: Mapping[str, str] = NO_FILTERS
     ) -> Events:
-        """Return the events after the id ``after``, oldest first.
+        """Return the events that follow the event id ``after``, oldest first.
 
-        ``about`` filters by site, node, deployment and since; an older hub ignores it.
+        ``about`` holds filters (site, node, deployment, since), which an older hub ignores.
         """
         params = {"after": after, **({"wait": f"{wait:g}"} if wait else {}), **about}
         query = "&".join(f"{key}={quote(value, safe='')}" for key, value in params.items())
@@ -275,7 +256,7 @@ class HubClient:
             recent = (*recent, *newer)[-RECENT_EVENTS_MAX:]
         return recent
 
-    def list_alerts_if_changed(self, etag: str, wait: float) -> tuple[Alerts | None, str]:
+    def list_alerts_if_changed(self, etag: str, wait: float) -> Polled[Alerts]:
         """Return the alerts and their ETag, None if nothing changed."""
         try:
             return self._long_poll("/v1/alerts", Alerts, etag, wait)
@@ -285,7 +266,7 @@ class HubClient:
             raise _too_old("alerts") from error
 
     def list_join_tokens(self) -> tuple[VoucherRow, ...]:
-        """Return every join token on the hub, whether or not it is trusted here."""
+        """Return every join token on the hub, including those that this machine distrusts."""
         return _decode(self._get("/v1/vouchers"), Vouchers).vouchers
 
     def metrics(self, keys: Iterable[str]) -> tuple[FiguresRow, ...]:
@@ -294,7 +275,7 @@ class HubClient:
         query = f"limit=1000&keys={quote(','.join(keys), safe='')}"
         after = ""
         for _ in range(PAGES_MAX):
-            reply = self._get_unchecked(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
+            reply = self._get_raw(f"/v1/telemetry?{query}&after={quote(after, safe='')}")
             if reply.status == HTTP_NOT_FOUND:
                 raise _too_old("metrics")
             page = _decode(reply, Figures)
@@ -310,7 +291,7 @@ class HubClient:
 
     def get_rejection_counts(self) -> dict[str, int]:
         """Return the hub's rejection counts, keyed by ``<kind>: <reason>``."""
-        return _decode(self._get("/v1/counters"), Counters).counters
+        return _decode(self._get("/v1/counters"), hub_api.Counters).counters
 
     def check_broker(self) -> tuple[BrokerCheck, ...]:
         """Ask the hub to test its MQTT broker, which takes some seconds."""
@@ -326,20 +307,18 @@ class HubClient:
 
         The body is not sent again if its ETag is still ``tag``.
         """
-        reply = self._get_unchecked(path, {"If-None-Match": tag} if tag else {})
+        reply = self._get_raw(path, {"If-None-Match": tag} if tag else {})
         is_page = reply.headers.get("content-type", "").startswith("text/html")
         return reply if is_page or reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
 
     def stream_dashboard_events(self, path: str) -> Iterator[bytes]:
         """Return the endless event stream of a live dashboard page."""
         self._token = self._token or self._cached_token() or self._log_in()
-        reply, chunks = self._connection.stream(
-            path, self._auth_header(), idle_timeout=STREAM_IDLE_TIMEOUT
-        )
+        open_stream = partial(self._connection.stream, path, idle_timeout=STREAM_IDLE_TIMEOUT)
+        reply, chunks = open_stream(self._auth_header())
         if reply.status == HTTP_UNAUTHORISED:
             self._token = self._log_in()
-            signed = self._auth_header()
-            reply, chunks = self._connection.stream(path, signed, idle_timeout=STREAM_IDLE_TIMEOUT)
+            reply, chunks = open_stream(self._auth_header())
         _require_ok(reply)
         return chunks
 
@@ -357,7 +336,7 @@ class HubClient:
 
     def list_mqtt_certificates(self) -> tuple[CertificateRow, ...]:
         """Return the read-only MQTT certificates that have not expired."""
-        reply = self._get_unchecked("/v1/certificates")
+        reply = self._get_raw("/v1/certificates")
         if reply.status == HTTP_NOT_FOUND:
             raise _too_old("MQTT certificates")
         return _decode(reply, Certificates).certificates
@@ -369,7 +348,7 @@ class HubClient:
 
     def revoked_integrations(self) -> tuple[str, ...]:
         """Return the enabled integrations whose token the hub refuses."""
-        reply = self._get_unchecked("/v1/integrations/revoked")
+        reply = self._get_raw("/v1/integrations/revoked")
         is_older_hub = reply.status == HTTP_NOT_FOUND
         return () if is_older_hub else _decode(reply, RevokedIntegrations).names
 
@@ -386,14 +365,14 @@ class HubClient:
     def receive_frames_from_device(
         self, node: str, call: bytes, after: int, wait: float
     ) -> Inbound:
-        """Return a device's frames of a remote call (exec, logs…); wait up to ``wait`` s."""
+        """Return a device's frames of a remote call, waiting up to ``wait`` seconds for one."""
         path = f"/v1/nodes/{quote(node, safe='')}/calls/{call.hex()}"
         return _decode(self._get(f"{path}?after={after}&wait={wait:g}", wait=wait), Inbound)
 
     def _long_poll(
         self, path: str, model: type[ResponseT], etag: str, wait: float
-    ) -> tuple[ResponseT | None, str]:
-        """Return a response and its ETag, waiting for a change from ``etag``."""
+    ) -> Polled[ResponseT]:
+        """Return a response and its ETag, or None if it still matches ``etag`` after ``wait``."""
         headers = {"If-None-Match": etag} if etag else {}
         query = f"{'&' if '?' in path else '?'}wait={wait:g}" if wait else ""
         reply = self._get(f"{path}{query}", headers, wait)
@@ -401,22 +380,18 @@ class HubClient:
             return None, etag
         return _decode(reply, model), reply.headers.get("etag", "")
 
-    def _get(
-        self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
-    ) -> HttpReply:
+    def _get(self, path: str, headers: Headers | None = None, wait: float = 0.0) -> HttpReply:
         """Send an authenticated GET; raise `RequestError` if it is rejected."""
-        reply = self._get_unchecked(path, headers, wait)
+        reply = self._get_raw(path, headers, wait)
         return reply if reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
 
-    def _get_unchecked(
-        self, path: str, headers: dict[str, str] | None = None, wait: float = 0.0
-    ) -> HttpReply:
+    def _get_raw(self, path: str, headers: Headers | None = None, wait: float = 0.0) -> HttpReply:
         """Send an authenticated GET, and return the reply whatever its status."""
         return self._authenticated(
             lambda auth: self._connection.get(path, {**(headers or {}), **auth}, wait=wait)
         )
 
-    def _authenticated(self, request: Callable[[dict[str, str]], HttpReply]) -> HttpReply:
+    def _authenticated(self, request: Callable[[Headers], HttpReply]) -> HttpReply:
         """Send a request with the session header; log in again once if it has expired."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply = request(self._auth_header())
@@ -426,7 +401,7 @@ class HubClient:
         return reply
 
     def _send(self, method: str, path: str, body: bytes | None) -> HttpReply:
-        """Send a state-changing request that needs a session token but no signature."""
+        """Send a state-changing request with the session token; it is never retried."""
         self._get("/v1/links")  # renews the session, so that nothing is sent twice
         return _require_ok(self._connection.send(method, path, body, self._auth_header()))
 
@@ -439,26 +414,24 @@ class HubClient:
         return cached.token if cached and cached.hub == self.address else ""
 
     def _log_in(self) -> str:
-        """Answer the hub's challenge, and cache and return the session token."""
-        challenge = _decode(self._connection.get("/v1/challenge"), Challenge)
-        if challenge.hub not in self._credentials.hubs:
+        """Log in by signing the hub's challenge, then cache and return the session token."""
+        challenge = _decode(self._connection.get("/v1/challenge"), hub_api.Challenge)
+        login = self._credentials
+        if challenge.hub not in login.hubs:
             problem = f"cannot log in at {self.address}: the fleet trusts a different hub"
             raise TrustError("wrong-hub", f"{problem}; see `edgectl hub adopt`")
-        answer = documents.Session(
-            fleet=self._credentials.fleet, nonce=challenge.nonce, hub=challenge.hub
-        )
-        sealed = documents.sign(answer, self._credentials.signer())
-        token = _decode(self._connection.post("/v1/sessions", sealed), Token)
-        expires_at = self._credentials.now() + token.expires_in - SESSION_EXPIRY_MARGIN
+        answer = documents.Session(fleet=login.fleet, nonce=challenge.nonce, hub=challenge.hub)
+        sealed = documents.sign(answer, login.signer())
+        token = _decode(self._connection.post("/v1/sessions", sealed), hub_api.Token)
         cached = CachedSession(
             hub=self.address,
             token=token.token,
-            expires_at=expires_at,
-            ca=self._credentials.ca,
-            floor=self._credentials.floor,
-            trust=self._credentials.trust,
+            expires_at=login.now() + token.expires_in - SESSION_EXPIRY_MARGIN,
+            ca=login.ca,
+            floor=login.floor,
+            trust=login.trust,
         )
-        files.write(self._credentials.session, msgspec.json.encode(cached))
+        files.write(login.session, msgspec.json.encode(cached))
         return token.token
 
 
@@ -505,8 +478,7 @@ def _require_ok(reply: HttpReply) -> HttpReply:
 
 
 def _too_old(what: str) -> ConfigError:
-    problem = f"cannot get {what}: this fleet's hub is too old for this request"
-    return ConfigError(f"{problem}; upgrade edge-hub first")
+    return ConfigError(f"cannot get {what}: this fleet's hub is too old; upgrade edge-hub first")
 
 
 def _decode(reply: HttpReply, model: type[ResponseT]) -> ResponseT:

@@ -24,24 +24,29 @@ from edge.web import addresses, client, proxies
 
 CONNECT_TIMEOUT = 5.0  # seconds
 HUB_LEADER_TIMEOUT = 20.0
-"""Seconds for one of several hubs to respond; clients wait while there is no leader."""
+"""Seconds to wait for a TLS handshake with several hubs, which may be electing a leader."""
 RESPONSE_TIMEOUT = 30.0  # seconds; extended by long polls and by data received
-BODY_MAX = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
-IDLE_MAX = 30.0
-"""Seconds after which an idle connection is not reused.
+MAX_BODY_BYTES = 128 * 1024 * 1024  # bytes; 10,000 replicas have about 4 million
+MAX_IDLE_SECONDS = 30.0
+"""Seconds after which an idle connection is replaced instead of reused.
 
-The hub closes it after 75 s, which can pass at a prompt, and a POST is never retried.
+The hub closes an idle connection after 75 s, for example while the user is at a prompt. A POST on
+that connection would fail, and is never retried.
 """
 PREFETCH_MAX_AGE = 5.0
-"""Seconds after which prefetched responses are discarded, as when the user typed a
-passphrase meanwhile. They go stale, and the hub closes an unused connection after 10 s.
+"""Seconds after which prefetched responses are discarded, for example after a prompt.
+
+They may be stale by then, and the hub closes a connection that is unused for 10 s.
 """
-MAX_PREFETCH_REQUESTS = 16  # requests
+MAX_PREFETCHES = 16  # requests
 MAX_READ_BYTES = 64 * 1024  # bytes per read of a streaming response
 
 
+Headers = Mapping[str, str]
+
+
 class ServerAddress(msgspec.Struct, frozen=True, kw_only=True):
-    """A server's scheme, host and explicit port."""
+    """A server's scheme, host and port."""
 
     scheme: str
     host: str
@@ -58,7 +63,7 @@ class HttpReply(msgspec.Struct, frozen=True, kw_only=True):
 
     status: int
     body: bytes
-    headers: Mapping[str, str] = msgspec.field(default_factory=dict)
+    headers: Headers = msgspec.field(default_factory=dict)
     """Keyed by lower-case header name."""
 
 
@@ -84,7 +89,10 @@ class HubConnection:
         context: ssl.SSLContext | None,
         check_certificate: client.CertificateCheck | None = None,
     ) -> None:
-        """``check_certificate`` runs before any data is sent to the server."""
+        """Store the settings without connecting.
+
+        ``check_certificate`` is called with the server's certificate before any data is sent.
+        """
         self.at = at
         self.has_several_addresses = False
         """Whether the host name resolved to more than one address."""
@@ -116,7 +124,7 @@ class HubConnection:
         sock = self._inner.sock if self._inner is not None else None
         return (sock.getpeercert() or {}) if isinstance(sock, ssl.SSLSocket) else {}
 
-    def prefetch(self, paths: Iterable[str], headers: Mapping[str, str]) -> None:
+    def prefetch(self, paths: Iterable[str], headers: Headers) -> None:
         """Connect in the background and prefetch responses that `get` will need.
 
         Any error is raised when the connection is first used.
@@ -125,24 +133,19 @@ class HubConnection:
         self._prefetch = PrefetchThread(background, paths, headers)
 
     def adopt_prefetched_responses(self, prefetch: "PrefetchThread") -> None:
-        """Use the connection and responses of a prefetch started elsewhere."""
+        """Take over the connection and responses of a prefetch thread that is already running."""
         self._prefetch = prefetch
 
     def open(self) -> None:
         """Connect and verify the server's certificate, unless already connected."""
         if self._inner is None or self._inner.sock is None:  # the server closed it
-            problem = f"cannot reach {self.at}"
-            with (
-                client.translate_network_errors(problem),
-                client.translate_certificate_errors(self.at),
-            ):
+            network_errors = client.translate_network_errors(f"cannot reach {self.at}")
+            with network_errors, client.translate_certificate_errors(self.at):
                 self._inner = self._connect()
             self._inner.response_class = client.DeadlineHttpResponse
             self._used_at = time.monotonic()
 
-    def get(
-        self, path: str, headers: Mapping[str, str] | None = None, *, wait: float = 0.0
-    ) -> HttpReply:
+    def get(self, path: str, headers: Headers | None = None, *, wait: float = 0.0) -> HttpReply:
         """Send a GET request; ``wait`` seconds are added to the timeout."""
         self._join_prefetch()
         if (prefetched := self._prefetched.pop(path, None)) is not None:
@@ -156,24 +159,19 @@ class HubConnection:
                 raise
         return self._request("GET", path, None, headers or {}, wait)
 
-    def post(self, path: str, body: bytes, headers: Mapping[str, str] | None = None) -> HttpReply:
+    def post(self, path: str, body: bytes, headers: Headers | None = None) -> HttpReply:
         """Send a POST request with a JSON body; it is never retried."""
         return self.send("POST", path, body, headers or {})
 
     def send(
-        self,
-        method: str,
-        path: str,
-        body: bytes | None,
-        headers: Mapping[str, str],
-        wait: float = 0.0,
+        self, method: str, path: str, body: bytes | None, headers: Headers, wait: float = 0.0
     ) -> HttpReply:
         """Send a request that may change state; it is never retried."""
         content_type = {"Content-Type": "application/json"} if body is not None else {}
         return self._request(method, path, body, {**content_type, **headers}, wait)
 
     def stream(
-        self, path: str, headers: Mapping[str, str], *, idle_timeout: float
+        self, path: str, headers: Headers, *, idle_timeout: float
     ) -> tuple[HttpReply, Iterator[bytes]]:
         """Start a streaming GET; return the status and an iterator over the body.
 
@@ -212,7 +210,7 @@ class HubConnection:
             self.close()
 
     def _request(
-        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], wait: float
+        self, method: str, path: str, body: bytes | None, headers: Headers, wait: float
     ) -> HttpReply:
         response = self._start_request(method, path, body, headers, wait)
         with self._errors():
@@ -221,11 +219,11 @@ class HubConnection:
         return reply
 
     def _start_request(
-        self, method: str, path: str, body: bytes | None, headers: Mapping[str, str], wait: float
+        self, method: str, path: str, body: bytes | None, headers: Headers, wait: float
     ) -> http.client.HTTPResponse:
         """Send a request, and return the response once its headers have arrived."""
         self._join_prefetch()
-        if time.monotonic() - self._used_at > IDLE_MAX:
+        if time.monotonic() - self._used_at > MAX_IDLE_SECONDS:
             self.close()
         self.open()
         assert self._inner is not None  # noqa: S101 - `open` returned
@@ -251,9 +249,8 @@ class HubConnection:
         self.has_several_addresses = len(resolved) > 1
         try:
             if context and self.has_several_addresses:
-                inner.sock = addresses.connect_to_first_reachable(
-                    resolved, partial(self._connect_tls, context)
-                )
+                connect = partial(self._connect_tls, context)
+                inner.sock = addresses.connect_to_first_reachable(resolved, connect)
             else:
                 inner.connect()
             _enable_keepalive(inner.sock)
@@ -271,19 +268,19 @@ class HubConnection:
             return context.wrap_socket(plain, server_hostname=self.at.host)
 
     def _read_reply(self, response: http.client.HTTPResponse) -> HttpReply:
-        body = client.read_body(response, BODY_MAX, self.at)
+        body = client.read_body(response, MAX_BODY_BYTES, self.at)
         headers = {name.lower(): value for name, value in response.getheaders()}
         return HttpReply(status=response.status, body=body, headers=headers)
 
 
 class PrefetchThread(threading.Thread):
-    """A thread that connects and prefetches responses while the program loads."""
+    """A thread that connects to the hub and fetches responses while edgectl still imports."""
 
     def __init__(
         self,
         connection: HubConnection,
         paths: Iterable[str],
-        headers: Mapping[str, str],
+        headers: Headers,
         next_path: Callable[[HttpReply], str] = lambda _: "",
     ) -> None:
         """Start the thread, which has exclusive use of the connection until it ends.
@@ -293,7 +290,7 @@ class PrefetchThread(threading.Thread):
         super().__init__(name="prefetch", daemon=True)
         self.connection = connection
         self.replies: dict[str, HttpReply] = {}
-        """By path. Error responses are omitted: the caller may retry differently."""
+        """The successful responses by path. The caller repeats the failed requests itself."""
         self.error: Exception | None = None
         self._paths = list(paths)
         self._next_path = next_path
@@ -308,19 +305,17 @@ class PrefetchThread(threading.Thread):
                 reply = self.connection.get(path, self._headers)
                 if reply.status == http.HTTPStatus.OK:
                     self.replies[path] = reply
-                    if len(self._paths) < MAX_PREFETCH_REQUESTS and (
-                        more := self._next_path(reply)
-                    ):
+                    if len(self._paths) < MAX_PREFETCHES and (more := self._next_path(reply)):
                         self._paths.append(more)
         except Exception as error:  # noqa: BLE001 - re-raised by the joining thread
             self.error = error
 
 
 def _enable_keepalive(sock: socket.socket) -> None:
-    """Enable TCP keepalive, so a dead hub is noticed in about 9 s; see tcp(7).
+    """Enable TCP keepalive, so that a dead hub is noticed in about 9 s; see tcp(7).
 
-    A hub that loses power does not close its connections, so a 30 s long poll would
-    otherwise wait even longer than that.
+    A hub that loses power does not close its connections, so a long poll would otherwise wait for
+    its whole timeout.
     """
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 3)

@@ -6,7 +6,7 @@ NODES_PATH = "/v1/nodes?limit=1000"
 
 
 def deploy_prefetch_paths(trust_version: int) -> tuple[str, ...]:
-    """Return the hub API paths that `edgectl deploy` and `edgectl plan` request first."""
+    """Return the hub API paths that `edgectl deploy` and `edgectl plan` fetch in advance."""
     documents = signed_documents_api_path("deployment/")
     return documents, trusted_keys_api_path(trust_version), NODES_PATH, replicas_path()
 
@@ -23,7 +23,7 @@ def next_nodes_page_path(name: str) -> str:
 
 
 def trusted_keys_api_path(version: int) -> str:
-    """Return the API path of the fleet's signed key lists that are newer than ``version``."""
+    """Return the API path for the signed lists of trusted keys newer than ``version``."""
     return f"/v1/trust?since={version}"
 
 

@@ -7,7 +7,7 @@ class RolloutReplicaView(UnitRow, frozen=True, kw_only=True):
     """One replica in a rollout, with the log lines that this operator can decrypt."""
 
     last_lines: tuple[str, ...] = ()
-    """The decrypted content of ``log`` (`edge.ctl.fleet.log_tails`)."""
+    """The last lines of the replica's container log, decrypted on this machine."""
 
 
 class RolloutView(RolloutRow, frozen=True, kw_only=True):

@@ -18,11 +18,11 @@ class CachedSession(Struct, frozen=True, kw_only=True):
     token: str = ""
     expires_at: float = 0.0
     ca: str = ""
-    """The CA that verified the hub's certificate; "" in a file of an earlier release."""
+    """The CA certificate that verified the hub; "" if an older edgectl wrote the file."""
     floor: float = 0.0
-    """A time that certificates must be valid beyond, whatever the local clock says."""
+    """The hub's certificate must not have expired by this time, even if the local clock is slow."""
     trust: int = 0
-    """The version of the newest trust document."""
+    """The newest known version of the fleet's list of trusted keys."""
 
 
 def read(path: Path, now: float) -> CachedSession | None:

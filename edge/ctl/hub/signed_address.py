@@ -1,7 +1,8 @@
-"""Chooses the hub URL to sign with the fleet's root key; devices will use it for years.
+"""Chooses the hub URL that is signed into the fleet's configuration for devices to use.
 
-The operator typed an address that works. The hub's advertised URL is preferred if the typed address
-is loopback, or if the advertised URL has a host name, which survives address changes.
+The default is the address that the operator typed. The URL that the hub advertises is preferred if
+the typed address is loopback, or if only the advertised URL has a host name, which survives IP
+address changes.
 """
 
 import ipaddress
@@ -22,13 +23,11 @@ def has_hostname(url: str) -> bool:
     return False
 
 
-def choose_hub_and_broker_urls(
-    typed: str, info: HubWord, *, is_advertised_ok: bool
-) -> tuple[str, str]:
-    """Return the hub URL and the broker URL to sign.
+def choose_urls(typed: str, info: HubWord, *, is_advertised_ok: bool) -> tuple[str, str]:
+    """Return the hub URL and the broker URL that devices should use.
 
-    ``is_advertised_ok`` means that the same hub answered at its advertised URL. A
-    broker on the hub's machine gets the same host as the hub.
+    ``typed`` is the address that the operator entered. ``is_advertised_ok`` means that the hub also
+    answered at its advertised URL. A broker on the hub's machine gets the same host as the hub.
     """
     prefers_advertised = is_advertised_ok and has_hostname(info.url) and not has_hostname(typed)
     url = info.url if info.url and (_is_loopback(typed) or prefers_advertised) else typed

@@ -3,11 +3,9 @@
 import json
 from urllib.parse import urlsplit
 
-TOKEN_FILE, ALERT_RULES_FILE, GRAFANA_DASHBOARD_FILE = (
-    "tutti.token",
-    "tutti-rules.yml",
-    "tutti-dashboard.json",
-)
+TOKEN_FILE = "tutti.token"  # noqa: S105 - a file name
+ALERT_RULES_FILE = "tutti-rules.yml"
+GRAFANA_DASHBOARD_FILE = "tutti-dashboard.json"
 CONFIG_FILE = "tutti-prometheus.yml"
 CONFIG_TEMPLATE = """\
 # Run it as it is, or copy the job and the rules into the configuration you have.
@@ -31,12 +29,8 @@ scrape_configs:
 def render_config(url: str, ca: str) -> str:
     """Return the Prometheus configuration that scrapes a hub, with relative file paths."""
     parts = urlsplit(url)
-    values = {
-        "rules": ALERT_RULES_FILE,
-        "target": parts.netloc if parts.port else f"{parts.netloc}:443",
-        "token": TOKEN_FILE,
-        "ca": ca,
-    }
+    target = parts.netloc if parts.port else f"{parts.netloc}:443"
+    values = {"rules": ALERT_RULES_FILE, "target": target, "token": TOKEN_FILE, "ca": ca}
     # A JSON string is a valid YAML string, whatever it contains.
     quoted = {name: json.dumps(text) for name, text in values.items()}
     return CONFIG_TEMPLATE.format(**quoted)

@@ -12,7 +12,7 @@ from edge.lab import processes
 from edge.lab.layout import LabLayout
 
 LOGIN_LINK_TIMEOUT = 60.0
-"""Seconds to wait for the first link; an idle machine needs about one."""
+"""Seconds to wait for the dashboard's first login link, which normally takes about 1 s."""
 POLL_INTERVAL = 0.05
 STOP_TIMEOUT = 2.0
 MAX_LOGIN_LINK_BYTES = 1024  # bytes
@@ -59,9 +59,8 @@ def stop(lab: LabLayout) -> None:
     process = processes.load_process_record(_pid_file(lab))
     if process is not None:
         processes.terminate(process, within=STOP_TIMEOUT)
-    processes.kill_matching_processes(
-        processes.match_process_arguments("dashboard", str(_link_file(lab)))
-    )
+    is_dashboard = processes.match_process_arguments("dashboard", str(_link_file(lab)))
+    processes.kill_matching_processes(is_dashboard)
     files.remove(_pid_file(lab))
 
 

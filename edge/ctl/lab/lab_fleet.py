@@ -42,9 +42,9 @@ from node.device.device import CERTIFICATE_FILE
 
 HUB_PORT, BROKER_PORT = 8443, 8883
 ENROL_TIMEOUT = 90.0
-"""Seconds for all devices to enrol; three take about four on two cores."""
+"""Seconds to wait for all devices to enrol. Three devices take about 4 s on two cores."""
 SERVER_START_TIMEOUT = 90.0
-"""Seconds for a server to listen; a hub takes one, a cluster of brokers ten."""
+"""Seconds to wait for a server to listen. A hub takes 1 s, and a broker cluster 10 s."""
 POLL_INTERVAL = 0.2
 EXECUTABLE_MODE = 0o755
 SOURCE_ROOT = Path(__file__).parents[3]
@@ -52,8 +52,8 @@ HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
 JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
-"""Registries that the lab's registry mirrors, each in a folder of its name."""
-SPARE_JOIN_TOKEN_USES = 10
+"""Public registries for which the lab's own registry is configured as a mirror."""
+EXTRA_JOIN_TOKEN_USES = 10
 """Extra uses of a join token, so that a device can be wiped and enrol again."""
 
 BROKER_SCRIPT = """#!/bin/sh
@@ -131,7 +131,7 @@ class LabFleet:
             contexts.remove(self.context_name)
 
     def start(self, name: str) -> None:
-        """Start a machine's daemon if the machine is on and it is not running."""
+        """Start a lab machine's daemon if the machine is on and the daemon is not running."""
         program = self.machine_daemon_name(name)
         if not program or self.substrate.pid_of(name, program) is not None:
             return
@@ -155,7 +155,10 @@ class LabFleet:
         return argv, self._environment(machine)
 
     def machine_daemon_name(self, name: str) -> str:
-        """Return the name of a machine's daemon; the hub supervises a non-clustered broker."""
+        """Return the name of the daemon that a lab machine runs, such as ``edge-node``.
+
+        It is "" for a single broker, because the hub starts that broker.
+        """
         self.lab.machine(name)
         broker = BROKER_PROGRAM if self._has_cluster else ""
         servers = {
@@ -185,9 +188,7 @@ class LabFleet:
         return self.faults.describe_active_faults(self._programs())
 
     def _programs(self) -> dict[str, str]:
-        return {
-            machine.name: self.machine_daemon_name(machine.name) for machine in self.lab.machines
-        }
+        return {each.name: self.machine_daemon_name(each.name) for each in self.lab.machines}
 
     def boot(self, name: str) -> None:
         """Power a machine on and start its daemon, as init would."""
@@ -247,13 +248,10 @@ class LabFleet:
             f"--database={postgresql.database_url(each.state, each.address)}"
             for each in self.lab.machines_of_kind(DATABASE_MACHINE_NAME)
         ]
+        broker_url = f"mqtts://{self.lab.hub_or_broker_host(BROKER_MACHINE_NAME)}:{BROKER_PORT}"
         self._hub(
             *("init", "--state", str(self.lab.hub.state), "--root", context.anchor),
-            *("--url", self.hub_url, "--listen", self.lab.hub.address),
-            *(
-                "--broker",
-                f"mqtts://{self.lab.hub_or_broker_host(BROKER_MACHINE_NAME)}:{BROKER_PORT}",
-            ),
+            *("--url", self.hub_url, "--listen", self.lab.hub.address, "--broker", broker_url),
             *(() if self._has_cluster else ("--mosquitto", str(self._broker_script))),
             *shared,
         )
@@ -264,7 +262,7 @@ class LabFleet:
 
     @property
     def _rules(self) -> Path:
-        """Return the folder with the hub's configuration for the broker cluster."""
+        """Return the folder with the broker cluster's configuration, which the hub generates."""
         return self.lab.folder / "cluster"
 
     def _check_servers(self) -> None:
@@ -316,7 +314,7 @@ class LabFleet:
         for site in sorted({node.site for node in self.lab.nodes}):
             count = sum(node.site == site for node in self.lab.nodes)
             arguments = ("token", "create", "--site", site, "--expires", JOIN_TOKEN_LIFETIME)
-            uses = str(count + SPARE_JOIN_TOKEN_USES)
+            uses = str(count + EXTRA_JOIN_TOKEN_USES)
             token = self._edgectl(*arguments, "--uses", uses)
             files.write(self._token(site), token.encode())
 
@@ -347,7 +345,7 @@ class LabFleet:
         return self.lab.folder / f"join-{site}.toml"
 
     def _copy_join_file(self, machine: LabMachine) -> None:
-        """Give a new device its own copy of the join file, which it deletes later."""
+        """Copy the site's join file to a device that has not enrolled yet."""
         token = self._token(machine.site)
         if token.exists() and not (machine.state / CERTIFICATE_FILE).exists():
             files.write(_join_file(machine), token.read_bytes())
@@ -366,9 +364,8 @@ class LabFleet:
         for node in self.lab.nodes:
             command = " ".join(podman.podman_command(node))
             self._write(node, "podman", PODMAN_SCRIPT.format(command=command))
-            script = NODE_SCRIPT.format(
-                root=root, python=python, state=node.state, run=_run_folder(node)
-            )
+            run = _run_folder(node)
+            script = NODE_SCRIPT.format(root=root, python=python, state=node.state, run=run)
             self._write(node, NODE_PROGRAM, script)
 
     def _write(self, node: LabMachine, name: str, script: str) -> None:
@@ -387,7 +384,7 @@ class LabFleet:
         }
 
     def _edgectl(self, *arguments: str, bare: bool = False) -> str:
-        """Run edgectl in this process, where it is loaded; return its stdout."""
+        """Run an edgectl command in this process, which is faster; return its stdout."""
         context_args = () if bare else ("--context", self.context_name)
         stdout, stderr = io.StringIO(), io.StringIO()
         try:
@@ -413,7 +410,7 @@ class LabFleet:
 
 
 def _run_folder(machine: LabMachine) -> Path:
-    """Return edge-node's run folder, which is in memory and lost with the power."""
+    """Return edge-node's runtime folder, which is in memory and lost when power is cut."""
     return machine.run / "node"
 
 
@@ -424,11 +421,8 @@ def _join_file(machine: LabMachine) -> Path:
 def check_context_name_free(lab: LabLayout) -> None:
     """Reject a lab name that is already the context of a real fleet."""
     context = contexts.load().contexts.get(lab.name)
-    if (
-        context
-        and context.hub
-        and str(lab.subnet).rpartition(".")[0] not in context.hub
-        and urlsplit(context.hub).hostname != lab.hub_or_broker_host(HUB_MACHINE_NAME)
-    ):
+    if not context or not context.hub or str(lab.subnet).rpartition(".")[0] in context.hub:
+        return
+    if urlsplit(context.hub).hostname != lab.hub_or_broker_host(HUB_MACHINE_NAME):
         problem = f"cannot bring up lab {lab.name}: another context has that name"
         raise ConfigError(f"{problem}; use --name")

@@ -23,7 +23,7 @@ class LogFormatter(Struct, kw_only=True):
     has_times: bool = False
     has_colours: bool = False
     width: int = 0
-    """Characters of the longest name so far."""
+    """The width of the source name column: the longest name printed so far."""
 
     def format_line(self, line: LogLine) -> str:
         """Format a line for a terminal, including the newline."""
@@ -45,14 +45,14 @@ class LogFormatter(Struct, kw_only=True):
 
 
 def format_timestamp(at: int) -> str:
-    """Return a time as text that sorts, in UTC: ``2026-01-02T03:04:05.123Z``."""
+    """Format nanoseconds since the epoch in UTC, as in ``2026-01-02T03:04:05.123Z``."""
     thousandths = at % NANOS_PER_SECOND // 1_000_000
     day, _, clock = tables.format_time(at // NANOS_PER_SECOND).partition(" ")
     return f"{day}T{clock}.{thousandths:03}Z"
 
 
 def log_line_to_json(line: LogLine) -> dict[str, object]:
-    """Return a line for JSON output, with its text unfiltered."""
+    """Return a log line's fields for JSON output, keeping any control characters."""
     return {
         "at": line.at / NANOS_PER_SECOND,
         "node": line.node,

@@ -29,17 +29,17 @@ class LogLine(Struct, frozen=True, kw_only=True):
     """Nanoseconds since the epoch, by the device's clock."""
     node: str
     slot: str
-    """The replica, "" for the device itself."""
+    """The replica that wrote the line; "" for an event of the device itself."""
     text: bytes
     is_error: bool = False
 
 
 class LineAssembler(Struct):
-    """Reassembles one device's log lines and tracks the position in each source."""
+    """Joins the log chunks from one device into whole lines, and tracks how far it has read."""
 
     node: str
     marks: dict[str, str] = field(default_factory=dict)
-    """Source → the position to resume from after a lost connection."""
+    """Maps each log source to the position at which to resume after a lost connection."""
     _partial: dict[tuple[str, bool], LogLine] = field(default_factory=dict)
 
     def add(self, piece: LogChunk) -> list[LogLine]:

@@ -1,8 +1,8 @@
 """Merges the log lines of many containers in time order.
 
-One container's lines arrive in order, but lines of different containers can arrive out of order
-because devices send with a delay. So each line is buffered briefly. Past log lines are held until
-every source has sent all of its past lines, unless a device is down.
+Lines from different containers can arrive out of order, because devices send them with a delay.
+Each line is therefore buffered briefly. At the start, nothing is printed until every container's
+past lines have arrived, or until a timeout.
 """
 
 from collections.abc import Iterable
@@ -13,25 +13,25 @@ from edge.ctl.logs.lines import LogLine, LogTarget
 from node.logs.records import NANOS_PER_SECOND
 
 REORDER_DELAY = 0.3
-"""Seconds that a line is buffered; a device polls for new lines every 0.1 s."""
+"""Seconds that a log line is buffered for sorting. Devices poll for new lines every 0.1 s."""
 INITIAL_LINES_TIMEOUT = 2.0
-"""Seconds that the first lines wait for sources that have sent nothing."""
-MIN_CORRECTED_CLOCK_SKEW = 5.0
-"""Seconds; a smaller offset may just be the latency of the response."""
+"""Seconds to wait at the start for every log's past lines before printing any."""
+CLOCK_SKEW_THRESHOLD = 5.0
+"""A device's clock offset below this many seconds is ignored: it may be network latency."""
 
 
 class LogMerger(Struct, kw_only=True):
-    """Buffers lines and releases them in order; ``now`` is a monotonic clock."""
+    """Buffers log lines and returns them in time order. ``now`` is always monotonic time."""
 
     started_at: float
     awaited: set[LogTarget]
-    """The sources that have not yet sent their whole backlog."""
+    """The log sources that have not yet sent all of their past lines."""
     delay: float = REORDER_DELAY
     _has_begun: bool = False
     _waiting: list[tuple[float, LogLine]] = field(default_factory=list)
-    """Each line with its arrival time."""
+    """The buffered log lines, each with its arrival time."""
     _behind: dict[str, int] = field(default_factory=dict)
-    """Device → nanoseconds that its clock is behind, if it is skewed."""
+    """Maps each device with a wrong clock to the nanoseconds by which that clock is behind."""
 
     def add(self, lines: Iterable[LogLine], now: float) -> None:
         """Buffer lines that have just arrived."""
@@ -43,10 +43,10 @@ class LogMerger(Struct, kw_only=True):
 
     def set_clock_offset(self, node: str, behind: float) -> None:
         """Note how many seconds a device's clock is behind this machine's."""
-        if abs(behind) > MIN_CORRECTED_CLOCK_SKEW:
+        if abs(behind) > CLOCK_SKEW_THRESHOLD:
             self._behind[node] = int(behind * NANOS_PER_SECOND)
 
-    def pop_lines_ready_to_print(self, now: float, *, is_over: bool = False) -> list[LogLine]:
+    def pop_ready_lines(self, now: float, *, is_over: bool = False) -> list[LogLine]:
         """Return the lines whose reorder delay is over, oldest first; all if ``is_over``."""
         if not self._has_begun and not is_over:
             if self.awaited and now < self.started_at + INITIAL_LINES_TIMEOUT:

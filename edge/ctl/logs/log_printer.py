@@ -19,15 +19,15 @@ from edge.ctl.remote import call_client
 from edge.errors import EdgeError
 from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 
-MAX_QUEUED_LOG_UPDATES = 64
-"""Updates queued for a slow terminal; beyond that, the devices are slowed down."""
+QUEUE_SIZE = 64
+"""The size of the print queue. When a slow terminal fills it, reading from devices pauses."""
 FLUSH_INTERVAL = 0.05
-"""Seconds between checks for buffered lines that are due."""
+"""Seconds between checks for buffered log lines that are ready to print."""
 POLL_TIMEOUT = 20.0
-"""Seconds of one long poll."""
+"""Seconds that one long poll for changes to the replica list may wait."""
 RETRY_DELAY = 5.0
 REPLICA_WATCH_DELAY = 1.0
-"""Seconds before watching replicas, so that the hub serves the first lines first."""
+"""The longest delay in seconds before watching for new replicas, so that logs come first."""
 ReplicaRows = tuple[ReplicaRow, ...]
 
 
@@ -40,9 +40,7 @@ class LogPrinter(Struct, kw_only=True):
     """Formats a line for printing, including the newline."""
     find_targets: Callable[[ReplicaRows], tuple[LogTarget, ...]]
     """Returns the logs to read, given the current replicas."""
-    _updates: Queue[LogUpdate | ReplicaRows] = field(
-        default_factory=lambda: Queue(MAX_QUEUED_LOG_UPDATES)
-    )
+    _updates: Queue[LogUpdate | ReplicaRows] = field(default_factory=lambda: Queue(QUEUE_SIZE))
     _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
     _code: ExitCode = ExitCode.OK
@@ -52,12 +50,11 @@ class LogPrinter(Struct, kw_only=True):
         started = time.monotonic()
         # Fetch device keys and prompt for the passphrase before any thread starts.
         for target in targets:
-            call_client.verified_device_enrolment(self.fleet, target.node)
+            call_client.verify_enrolment(self.fleet, target.node)
         _ = self.fleet.operator_key
         is_alone = len(targets) == 1 and bool(targets[0].slot)
-        merger = LogMerger(
-            started_at=started, awaited=set(targets), delay=0.0 if is_alone else REORDER_DELAY
-        )
+        delay = 0.0 if is_alone else REORDER_DELAY
+        merger = LogMerger(started_at=started, awaited=set(targets), delay=delay)
         for target in targets:
             self._start_reader(target, self.request)
         if self.request.follow:
@@ -65,8 +62,8 @@ class LogPrinter(Struct, kw_only=True):
         try:
             while self._readers:
                 self._drain_updates(merger)
-                self._print(merger.pop_lines_ready_to_print(time.monotonic()))
-            self._print(merger.pop_lines_ready_to_print(time.monotonic(), is_over=True))
+                self._print(merger.pop_ready_lines(time.monotonic()))
+            self._print(merger.pop_ready_lines(time.monotonic(), is_over=True))
         finally:
             for log in self._readers.values():
                 log.close()
@@ -79,9 +76,9 @@ class LogPrinter(Struct, kw_only=True):
 
     def _call(self, target: LogTarget, request: DeviceLogsRequest) -> LogStream:
         if not target.slot:
-            return call_client.open_remote_session(self.fleet, target.node, "logs", request)
+            return call_client.open_call(self.fleet, target.node, "logs", request)
         body = ReplicaLogsRequest(slot=target.slot, **structs.asdict(request))
-        return call_client.open_remote_session(self.fleet, target.node, "log", body)
+        return call_client.open_call(self.fleet, target.node, "log", body)
 
     def _watch(self) -> None:
         """Queue the replica list whenever it changes, as replicas move or are added."""
@@ -101,7 +98,7 @@ class LogPrinter(Struct, kw_only=True):
         with suppress(Empty):
             update = self._updates.get(timeout=FLUSH_INTERVAL)
             self._has_begun.set()
-            for _ in range(MAX_QUEUED_LOG_UPDATES):
+            for _ in range(QUEUE_SIZE):
                 if isinstance(update, LogUpdate):
                     self._handle_update(update, merger)
                 else:
@@ -128,11 +125,10 @@ class LogPrinter(Struct, kw_only=True):
         with suppress(EdgeError):  # no replica is left, or the hub is down: retry later
             for target in self.find_targets(rows):
                 if target not in self._readers:
-                    call_client.verified_device_enrolment(self.fleet, target.node)
+                    call_client.verify_enrolment(self.fleet, target.node)
                     since = time.monotonic() - started_at
-                    self._start_reader(
-                        target, structs.replace(self.request, lines=None, since=since)
-                    )
+                    request = structs.replace(self.request, lines=None, since=since)
+                    self._start_reader(target, request)
 
     def _print(self, lines: Iterable[LogLine]) -> None:
         if content := b"".join(map(self.format_line, lines)):

@@ -15,7 +15,7 @@ from node.logs.messages import LogChunk, LogMessage, LogStreamDecoder
 
 RETRY_DELAYS = (0.2, 1.0, 2.0, 5.0)
 """Seconds between attempts to reconnect to an unreachable device."""
-MISSING_LINES_NOTICE = "lines are missing here: they were rotated away before they were read"
+MISSING_LINES_NOTICE = "lines are missing here: log rotation deleted them before they were read"
 
 
 class LogStream(Protocol):
@@ -34,7 +34,7 @@ class LogUpdate(Struct, frozen=True, kw_only=True):
     target: LogTarget
     lines: tuple[LogLine, ...] = ()
     clock: float | None = None
-    """The device's current time; set once the backlog has been sent."""
+    """The device's current time, which it sends once all past log lines have been sent."""
     notice: str = ""
     """A notice to print for the user."""
     end: EdgeError | None = None
@@ -62,7 +62,7 @@ class LogReader:
         self._tries = 0
 
     def run(self) -> None:
-        """Emit updates until the log ends; with ``follow``, retry unless rejected."""
+        """Read the log until it ends. With ``follow``, reconnect after a temporary error."""
         while True:
             try:
                 self._read()

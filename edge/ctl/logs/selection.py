@@ -8,7 +8,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import targets
 
 MAX_LOG_STREAMS = 64
-"""The most logs read at once; each takes two connections to the hub."""
+"""The most logs that one command reads. Each log needs two connections to the hub."""
 BUILTIN_SELECTOR_KEYS = ("site", "name")
 """Device attributes that can be selected like labels."""
 
@@ -55,9 +55,6 @@ def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeR
     from edge.ctl.fleet import device_rows  # imported late: it loads the scheduler
 
     plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTOR_KEYS}
-    matches = (
-        row
-        for row in rows
-        if all(labels.get(key) in {None, getattr(row, key)} for key in BUILTIN_SELECTOR_KEYS)
-    )
+    builtin = {key: labels[key] for key in BUILTIN_SELECTOR_KEYS if key in labels}
+    matches = (row for row in rows if all(getattr(row, key) == builtin[key] for key in builtin))
     return device_rows.filter_by_labels(matches, plain_labels.items())

@@ -13,7 +13,6 @@ from edge.services import explanations, firewalls, policy
 from edge.text_utils import closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
-"""Deployments by name."""
 ReplicaRows = Sequence[ReplicaRow]
 
 
@@ -41,8 +40,8 @@ def _resolve(known: Mapping[str, Workload], query: str) -> str:
     if len(matches) == 1:
         return matches[0]
     if matches:
-        unclear = f"cannot choose: {query!r} matches {join_truncated(matches)}"
-        raise CommandExit(ExitCode.USAGE, f"{unclear}; name one of them")
+        problem = f"{query!r} is ambiguous: it matches {join_truncated(matches)}"
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     near = closest_match(query, [*known, *(each.name for each in known.values())])
     hint = f"did you mean {near}?" if near else "see `edgectl get deployments`"
     raise not_found(f"cannot find a workload {query!r}; {hint}")
@@ -56,8 +55,8 @@ def check_connectivity(
 ) -> tuple[Finding, ...]:
     """Check whether one workload can connect to another, using only the hub's data.
 
-    Returns one finding for each condition. ``between`` holds the full names of caller and service
-    (`resolve_endpoints`).
+    ``between`` holds the full names of the calling workload and the service. Returns one finding
+    for each precondition, such as network policy and health.
     """
     caller, service = between
     owner, _, name = service.partition("/")
@@ -77,7 +76,7 @@ def check_connectivity(
 def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> Iterator[Finding]:
     """Yield findings for the network policy, and for the service's host names."""
     if why := explanations.explain_denied_connection(deployments, caller, service):
-        yield problem_finding("rule", why, "allow it in the manifest, then edgectl deploy")
+        yield problem_finding("rule", why, "allow the call in the manifest, then edgectl deploy")
         return
     yield passed_finding("rule", explanations.explain_allowed_connection(caller, service))
     owner, _, workload = caller.partition("/")
@@ -114,11 +113,11 @@ def _check_caller(caller: str, calling: ReplicaRows) -> Finding:
 def _check_reach(
     calling: ReplicaRows, called: ReplicaRows, nodes: Iterable[NodeRow], *, is_open: bool
 ) -> Iterator[Finding]:
-    """Yield a finding for callers that cannot reach any healthy replica of the service.
+    """Yield a finding if some calling replicas cannot reach any healthy replica of the service.
 
-    A service name resolves to replicas at the caller's site, and at other sites only if the service
-    ``is_open``. While any device of a site is too old for that, the name resolves only on the
-    caller's own device.
+    A service name resolves to the replicas at the caller's site. It also resolves to other sites if
+    the service is fleet-wide (``is_open``). If a site has a device with an old edge-node, the name
+    resolves only to replicas on the caller's own device.
     """
     since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
     old = {row.site for row in nodes if 0 < row.schema < since}
@@ -130,10 +129,10 @@ def _check_reach(
     blocked_sites = {row.site for row in far} & {row.site for row in healthy}
     if is_open and not blocked_sites:
         return
-    advice = 'open it to other sites (`reach = "fleet"`), or run both at one site'
+    advice = 'set `reach = "fleet"` on the service, or run caller and service at one site'
     if blocked_sites:
         advice = f"upgrade edge-node on every device of site {min(blocked_sites)}"
-    text = f"no healthy replica within reach of the client: {_format_locations(far)}"
+    text = f"no healthy replica of the service is reachable from {_format_locations(far)}"
     finding = problem_finding if len(far) == len(calling) else warning_finding
     yield finding("reach", text, advice)
 
@@ -148,9 +147,8 @@ def _check_firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[
             text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
             # Calls to a service name pass firewalld; calls to the LAN do not.
             finding = warning_finding if row.firewall == firewalls.FIREWALLD else problem_finding
-            yield finding(
-                "firewall", text, f"on it: {firewalls.allow_containers_command(row.firewall)}"
-            )
+            command = firewalls.allow_containers_command(row.firewall)
+            yield finding("firewall", text, f"on {row.name}: {command}")
 
 
 def _workload(row: ReplicaRow) -> str:

@@ -1,4 +1,4 @@
-"""The tunnels between a site's devices, as each end reports them."""
+"""Lists the network tunnels between a site's devices, for `edgectl net links`."""
 
 from collections.abc import Iterable, Mapping
 
@@ -15,11 +15,11 @@ class TunnelRow(Struct, frozen=True, kw_only=True):
     node: str
     peer: str
     endpoint: str = ""
-    """The address from which ``node`` last heard ``peer``, "" for never."""
+    """The address from which ``node`` last received packets from ``peer``; "" if never."""
     heard_ago: float | None = None
     """Seconds since the last handshake, which repeats every two minutes under traffic."""
     received: int = 0
-    """Bytes."""
+    """Bytes received through the tunnel."""
     sent: int = 0
 
 
@@ -34,7 +34,7 @@ class _Tunnel(Struct, frozen=True, kw_only=True):
 
 
 class _TunnelReport(Struct, frozen=True, kw_only=True):
-    """The part of a device's response used here; older devices report no tunnels."""
+    """The list of tunnels in a device's status report; empty for an older edge-node."""
 
     tunnels: tuple[_Tunnel, ...] = ()
 

@@ -19,14 +19,14 @@ from edge.remote.bodies import ConnectionAttempts, PingServiceRequest
 from edge.text_utils import join_truncated
 
 MAX_SOURCE_REPLICAS = 20
-"""The most callers tested, one on each device, to keep the output readable."""
+"""The most replicas that connections are tested from, to keep the output readable."""
 CONCURRENCY = 5
 RESPONSE_TIMEOUT = 15.0
 """Seconds to wait for a device's response."""
 MAX_RESPONSE_BYTES = units.MIB
-"""Bytes; a hundred replicas need about a hundredth of it."""
+"""The size limit of a device's response. Results for 100 replicas take about 10 KiB."""
 CONNECTION_REFUSED = "refused"
-NO_TARGETS_MESSAGE = "nothing to test: no reachable healthy replica, or only UDP ports"
+NO_TARGETS_MESSAGE = "nothing to test: the service has no reachable healthy replica or no TCP port"
 
 
 class PingResult(Struct, frozen=True, kw_only=True):
@@ -54,14 +54,14 @@ def pick_source_replicas(rows: Iterable[ReplicaRow], workload: str) -> tuple[Rep
 
 
 def ping_service(
-    fleet: Fleet, calling_rows: Sequence[ReplicaRow], service: str
+    fleet: Fleet, callers: Sequence[ReplicaRow], service: str
 ) -> tuple[PingResult, ...]:
-    """Test a service from each replica; may prompt for the passphrase."""
+    """Test connections to a service from each calling replica; may prompt for the passphrase."""
     _ = fleet.operator_key  # unlock now: threads cannot prompt
-    for row in calling_rows:
-        call_client.verified_device_enrolment(fleet, row.node)
+    for row in callers:
+        call_client.verify_enrolment(fleet, row.node)
     with ThreadPoolExecutor(CONCURRENCY, "ping") as pool:
-        results = pool.map(lambda row: _ping_from(fleet, row, service), calling_rows)
+        results = pool.map(lambda row: _ping_from(fleet, row, service), callers)
         return tuple(each for several in results for each in several)
 
 
@@ -88,7 +88,7 @@ def _ping_from(fleet: Fleet, row: ReplicaRow, service: str) -> tuple[PingResult,
 
 def _request_attempts(fleet: Fleet, row: ReplicaRow, service: str) -> ConnectionAttempts:
     body = PingServiceRequest(slot=row.slot, service=service)
-    with call_client.open_remote_session(fleet, row.node, "reach", body) as stream:
+    with call_client.open_call(fleet, row.node, "reach", body) as stream:
         response = stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT)
     try:
         return msgspec.json.decode(response, type=ConnectionAttempts)

@@ -14,9 +14,8 @@ from edge.services.policy import Service
 from edge.text_utils import LIST_ITEMS_SHOWN, closest_match, join_truncated
 
 DeploymentsByName = Mapping[str, Deployment]
-"""Deployments by name."""
 ALL_WORKLOADS_SUFFIX = "/*"
-"""As in ``shop/*``: every workload of a deployment may call its services."""
+"""The suffix that stands for every workload of a deployment, as in ``shop/*``."""
 DECLARE_SERVICE_HINT = "add `serves = [ … ]` to a workload's manifest to make it a service"
 
 
@@ -24,18 +23,18 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     """A service: a row of `edgectl net -o json`."""
 
     service: str
-    """``shop/db``."""
+    """The service's full name, such as ``shop/db``."""
     address: str
     ports: tuple[str, ...]
-    """As written in a manifest: ``5432``, ``53/udp``."""
+    """The service's ports as a manifest writes them, such as ``5432`` or ``53/udp``."""
     healthy: int
     replicas: int
     nodes: tuple[str, ...]
     """Devices with a healthy replica."""
     callers: tuple[str, ...]
-    """``shop/*`` and each workload of other deployments that may call it."""
+    """The workloads that may call the service; ``shop/*`` means all of deployment ``shop``."""
     lan: tuple[str, ...] = ()
-    """For a function, the device ports on which any LAN client can trigger it."""
+    """For an HTTP-triggered job, the device ports on which any LAN client can trigger it."""
 
 
 def service_rows(
@@ -51,9 +50,8 @@ def service_rows(
     for owner, deployment in deployments.items():
         for service in filter(ports.http_trigger_host_ports, deployment.workloads):
             name = f"{owner}/{service.name}"
-            lan[name] = tuple(
-                map(revision_diff.format_host_port, ports.http_trigger_host_ports(service))
-            )
+            host_ports = ports.http_trigger_host_ports(service)
+            lan[name] = tuple(map(revision_diff.format_host_port, host_ports))
             # A function signed with a host port has no service address and is open to
             # all.
             nameless = Service(deployment=owner, workload=service.name, address="", serves=())
@@ -79,6 +77,7 @@ def _row(
     service: Service, copies: Collection[ReplicaRow], callers: Iterable[str], lan: tuple[str, ...]
 ) -> ServiceRow:
     healthy = [row for row in copies if row.healthy]
+    allowed = (service.deployment + ALL_WORKLOADS_SUFFIX, *sorted(callers))
     return ServiceRow(
         service=service.name,
         address=service.address,
@@ -86,26 +85,22 @@ def _row(
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=(service.deployment + ALL_WORKLOADS_SUFFIX, *sorted(callers))
-        if service.serves
-        else (),
+        callers=allowed if service.serves else (),
         lan=lan,
     )
 
 
 def service_matches_name(row: ServiceRow, name: str) -> bool:
-    """Return whether ``name`` is a service's name, part of it, or its address."""
+    """Return whether ``name`` is a service's full name, deployment, workload or address."""
     return name in {"", *row.service.split("/"), row.service, row.address}
 
 
 def not_found_message(deployments: DeploymentsByName, query: str) -> str:
     """Return the error for an unknown service name, with a hint."""
-    known = {
-        query
-        for name, deployment in deployments.items()
-        for each in deployment.workloads
-        for query in (name, each.name, f"{name}/{each.name}")
-    }
+    known: set[str] = set()
+    for name, deployment in deployments.items():
+        for each in deployment.workloads:
+            known |= {name, each.name, f"{name}/{each.name}"}
     if query in known:
         return f"cannot find a service of {query}: {DECLARE_SERVICE_HINT}"
     near = closest_match(query, sorted(known))

@@ -1,29 +1,22 @@
 """The allowlist of the support bundle: which fields of each file may be included.
 
 A field that is not listed is replaced by ``[removed]``. List a field only if it can hold neither a
-secret nor anything a container printed; list free text as `FREE_TEXT_REDACTION_RULE`.
+secret nor anything a container printed; list free text as `FREE_TEXT`.
 """
 
 from collections.abc import Mapping
 
-from edge.ctl.output.scrub import (
-    MappingRedactionRule,
-    Rule,
-    TextRedactionRule,
-    keep_only_mapping_keys,
-    keep_only_program_name,
-    keep_only_url_origin,
-    keep_plain_value,
-)
+from edge.ctl.output import scrub
+from edge.ctl.output.scrub import MappingRedactionRule, Rule, TextRedactionRule
 
-FREE_TEXT_REDACTION_RULE = TextRedactionRule()
-KEEP_MAPPING_VALUES_RULE = MappingRedactionRule(keep_plain_value)
-"""Labels, counters and other mappings from a name to one plain value."""
+FREE_TEXT = TextRedactionRule()
+PLAIN_MAPPING = MappingRedactionRule(scrub.keep_plain_value)
+"""The rule that keeps a mapping of names to plain values, such as labels or counters."""
 
 
 def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
     """Return the redaction rule for an object; ``kept`` lists the fields to keep as they are."""
-    return dict.fromkeys(kept.split(), keep_plain_value) | others
+    return dict.fromkeys(kept.split(), scrub.keep_plain_value) | others
 
 
 PORT_FIELDS = _fields("host container protocol address")
@@ -35,30 +28,31 @@ WORKLOAD_FIELDS = _fields(
     aliases calls accepts reload values publish reach needs""",
     image=IMAGE_FIELDS,
     disk=IMAGE_FIELDS,
-    require=KEEP_MAPPING_VALUES_RULE,
-    prefer=KEEP_MAPPING_VALUES_RULE,
-    command=keep_only_program_name,
-    entrypoint=keep_only_program_name,
-    env=keep_only_mapping_keys,
-    secrets=keep_only_mapping_keys,
-    files=keep_only_mapping_keys,
+    require=PLAIN_MAPPING,
+    prefer=PLAIN_MAPPING,
+    command=scrub.keep_only_program_name,
+    entrypoint=scrub.keep_only_program_name,
+    env=scrub.keep_only_mapping_keys,
+    secrets=scrub.keep_only_mapping_keys,
+    files=scrub.keep_only_mapping_keys,
     ports=PORT_FIELDS,
     volumes=_fields("source target read_only size"),
     resources=_fields("memory cpus pids ephemeral_storage"),
     security=_fields("capabilities privileges seccomp read_only"),
     health=_fields(
         "tcp every timeout start_period fail_after",
-        http=keep_only_url_origin,
-        command=keep_only_program_name,
+        http=scrub.keep_only_url_origin,
+        command=scrub.keep_only_program_name,
     ),
     tmpfs=_fields("target size mode exec"),
     ulimits=MappingRedactionRule(_fields("soft hard")),
-    sysctls=KEEP_MAPPING_VALUES_RULE,
-    hosts=KEEP_MAPPING_VALUES_RULE,
+    sysctls=PLAIN_MAPPING,
+    hosts=PLAIN_MAPPING,
     log=_fields("keep size"),
     serves=_fields("port protocol"),
     run=_fields(
-        "at zone spread late called http retries timeout http_private", topic=keep_only_url_origin
+        "at zone spread late called http retries timeout http_private",
+        topic=scrub.keep_only_url_origin,
     ),
     hours=_fields("opens lasts zone"),
     scale=_fields("max cpu"),
@@ -78,73 +72,65 @@ NODE_FIELDS = _fields(
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
     volumes=_fields("deployment volume slot from_image replaced"),
-    labels=KEEP_MAPPING_VALUES_RULE,
-    revisions=KEEP_MAPPING_VALUES_RULE,
-    held=KEEP_MAPPING_VALUES_RULE,
-    alarm=FREE_TEXT_REDACTION_RULE,
-    reason=FREE_TEXT_REDACTION_RULE,
-    trouble=FREE_TEXT_REDACTION_RULE,
+    labels=PLAIN_MAPPING,
+    revisions=PLAIN_MAPPING,
+    held=PLAIN_MAPPING,
+    alarm=FREE_TEXT,
+    reason=FREE_TEXT,
+    trouble=FREE_TEXT,
     facts=_fields(
         """architecture memory cpus disk disk_total model serial cameras devices
         device_marks unlimited firewall""",
         ports=PORT_FIELDS,
-        trouble=FREE_TEXT_REDACTION_RULE,
+        trouble=FREE_TEXT,
     ),
 )
 REPLICA_FIELDS = _fields(
     """deployment workload replica revision node site state healthy address since slot
     term restarts device wanted scale data_left_on""",
-    reason=FREE_TEXT_REDACTION_RULE,
+    reason=FREE_TEXT,
     job=JOB_FIELDS,
 )
 ROLLOUT_FIELDS = _fields(
     """name version fallback strategy phase wave waves since deadline unavailable
     allowed stranded""",
-    reason=FREE_TEXT_REDACTION_RULE,
+    reason=FREE_TEXT,
     control=_fields("version action target"),
     units=_fields(
         "slot node site wave version wanted state healthy proved bad online",
-        reason=FREE_TEXT_REDACTION_RULE,
-        log=keep_only_mapping_keys,
+        reason=FREE_TEXT,
+        log=scrub.keep_only_mapping_keys,
     ),
 )
 ALERT_FIELDS = _fields(
-    "id kind began_at ended_at subjects count sites",
-    text=FREE_TEXT_REDACTION_RULE,
-    advice=FREE_TEXT_REDACTION_RULE,
+    "id kind began_at ended_at subjects count sites", text=FREE_TEXT, advice=FREE_TEXT
 )
 EVENT_FIELDS = _fields(
     """id seq at kind subject happened_at site node peer deployment slot version term
     operator dead_after taken_after served_after run outcome attempt code took""",
-    text=FREE_TEXT_REDACTION_RULE,
-    cause=FREE_TEXT_REDACTION_RULE,
+    text=FREE_TEXT,
+    cause=FREE_TEXT,
 )
 DEVICE_STATUS_FIELDS = _fields(
     """name device fleet site scheduling ready trust generation pid firewall
     written_at""",
-    labels=KEEP_MAPPING_VALUES_RULE,
-    refusals=KEEP_MAPPING_VALUES_RULE,
-    hub=FREE_TEXT_REDACTION_RULE,
-    trouble=FREE_TEXT_REDACTION_RULE,
+    labels=PLAIN_MAPPING,
+    refusals=PLAIN_MAPPING,
+    hub=FREE_TEXT,
+    trouble=FREE_TEXT,
     replicas=_fields(
         """slot deployment workload version state term healthy since restarts proved
         ended""",
-        reason=FREE_TEXT_REDACTION_RULE,
+        reason=FREE_TEXT,
         job=JOB_FIELDS,
     ),
     trials=_fields("slot version healthy_for"),
-    bad=_fields("slot deployment version at", reason=FREE_TEXT_REDACTION_RULE),
+    bad=_fields("slot deployment version at", reason=FREE_TEXT),
     site_view=_fields(
         "leaving handed_over",
-        peers=_fields(
-            "name device state for heard path address has_hub", reason=FREE_TEXT_REDACTION_RULE
-        ),
-        slots=_fields(
-            "slot holder mine term lease_left",
-            waits=FREE_TEXT_REDACTION_RULE,
-            homeless=FREE_TEXT_REDACTION_RULE,
-        ),
-        switches=MappingRedactionRule(FREE_TEXT_REDACTION_RULE),
+        peers=_fields("name device state for heard path address has_hub", reason=FREE_TEXT),
+        slots=_fields("slot holder mine term lease_left", waits=FREE_TEXT, homeless=FREE_TEXT),
+        switches=MappingRedactionRule(FREE_TEXT),
     ),
 )
 PROGRAM_INFO_FIELDS = _fields("name package path executable version")
@@ -158,7 +144,7 @@ PODMAN_INFO_FIELDS = _fields(
         slirp4netns=PROGRAM_INFO_FIELDS,
         pasta=PROGRAM_INFO_FIELDS,
         networkBackendInfo=_fields("backend package path version", dns=PROGRAM_INFO_FIELDS),
-        cpuUtilization=KEEP_MAPPING_VALUES_RULE,
+        cpuUtilization=PLAIN_MAPPING,
         distribution=_fields("distribution version codename variant"),
         idMappings=MappingRedactionRule(_fields("container_id host_id size")),
         remoteSocket=_fields("path exists"),
@@ -170,12 +156,12 @@ PODMAN_INFO_FIELDS = _fields(
     store=_fields(
         """configFile graphDriverName graphRoot graphRootAllocated graphRootUsed
         imageCopyTmpDir runRoot transientStore volumePath""",
-        containerStore=KEEP_MAPPING_VALUES_RULE,
-        imageStore=KEEP_MAPPING_VALUES_RULE,
-        graphStatus=KEEP_MAPPING_VALUES_RULE,
-        graphOptions=keep_only_mapping_keys,
+        containerStore=PLAIN_MAPPING,
+        imageStore=PLAIN_MAPPING,
+        graphStatus=PLAIN_MAPPING,
+        graphOptions=scrub.keep_only_mapping_keys,
     ),
-    registries=keep_only_mapping_keys,
+    registries=scrub.keep_only_mapping_keys,
     plugins=_fields("volume network log authorization"),
     version=_fields("APIVersion Version GoVersion GitCommit BuiltTime Built OsArch Os"),
 )
@@ -184,18 +170,17 @@ DEVICE_REPORT_FIELDS = _fields(
     podman=_fields(
         info=PODMAN_INFO_FIELDS,
         containers=_fields("Names Image State ExitCode Created StartedAt ExitedAt"),
-        trouble=FREE_TEXT_REDACTION_RULE,
+        trouble=FREE_TEXT,
     ),
     tunnels=_fields("node endpoint heard_ago received sent"),
     events=EVENT_FIELDS,
 )
 FILES: Mapping[str, Rule] = {
-    "edgectl.json": _fields("edgectl python system fleet trust", hub=keep_only_url_origin),
-    "doctor.json": _fields(
-        "level subject", text=FREE_TEXT_REDACTION_RULE, advice=FREE_TEXT_REDACTION_RULE
-    ),
+    "edgectl.json": _fields("edgectl python system fleet trust", hub=scrub.keep_only_url_origin),
+    "doctor.json": _fields("level subject", text=FREE_TEXT, advice=FREE_TEXT),
     "hub.json": _fields(
-        "fleet key version adopted asks_for schema learns_names broker", url=keep_only_url_origin
+        "fleet key version adopted asks_for schema learns_names broker",
+        url=scrub.keep_only_url_origin,
     ),
     "nodes.json": NODE_FIELDS,
     "replicas.json": REPLICA_FIELDS,
@@ -203,7 +188,7 @@ FILES: Mapping[str, Rule] = {
     "rollouts.json": MappingRedactionRule(ROLLOUT_FIELDS),
     "alerts.json": _fields(alerts=ALERT_FIELDS, ended=ALERT_FIELDS),
     "events.json": EVENT_FIELDS,
-    "refusals.json": KEEP_MAPPING_VALUES_RULE,
+    "refusals.json": PLAIN_MAPPING,
     "devices.json": MappingRedactionRule(DEVICE_REPORT_FIELDS),
 }
-"""File name in the bundle → the fields that it may contain."""
+"""Maps each file of the support bundle to the fields that it may contain."""

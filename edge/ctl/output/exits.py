@@ -23,7 +23,7 @@ class ExitCode(enum.IntEnum):
     TIMED_OUT = 7
     OVERTAKEN = 8
     INTERRUPTED = 130
-    """The shell's convention for SIGINT: 128 + 2."""
+    """Ended by Ctrl-C. By shell convention, the code is 128 plus SIGINT (2)."""
 
 
 EXIT_CODE_DESCRIPTIONS = {
@@ -51,7 +51,6 @@ class CommandExit(EdgeError):  # noqa: N818 - not always an error
     """Ends a command with a specific exit code and a message."""
 
     def __init__(self, code: ExitCode, problem: str) -> None:
-        """Store the exit code with the message."""
         super().__init__(problem)
         self.code = code
 
@@ -80,7 +79,7 @@ def not_found(problem: str) -> CommandExit:
 
 @contextmanager
 def add_unreachable_hub_hint() -> Iterator[None]:
-    """Add a hint to the error if a hub address that was just typed is unreachable."""
+    """If the hub is unreachable in the ``with`` block, advise checking the typed address."""
     try:
         yield
     except Unreachable as error:

@@ -6,9 +6,9 @@ from typing import Literal
 from msgspec import Struct
 
 FindingLevel = Literal["ok", "warning", "problem"]
-MARKS: dict[FindingLevel, str] = {"ok": "✓", "warning": "!", "problem": "✗"}
+SYMBOL_BY_LEVEL: dict[FindingLevel, str] = {"ok": "✓", "warning": "!", "problem": "✗"}
 SUBJECT_COLUMN_WIDTH = 12
-"""Characters of the longest subject."""
+"""The width of the column that names each check, such as ``certificate``."""
 
 
 class Finding(Struct, frozen=True, kw_only=True):
@@ -47,4 +47,5 @@ def format_findings(findings: Iterable[Finding]) -> str:
 
 def _line(finding: Finding) -> str:
     advice = f"\n  {'':{SUBJECT_COLUMN_WIDTH}} → {finding.advice}" if finding.advice else ""
-    return f"{MARKS[finding.level]} {finding.subject:{SUBJECT_COLUMN_WIDTH}} {finding.text}{advice}"
+    symbol = SYMBOL_BY_LEVEL[finding.level]
+    return f"{symbol} {finding.subject:{SUBJECT_COLUMN_WIDTH}} {finding.text}{advice}"

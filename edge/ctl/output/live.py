@@ -1,7 +1,7 @@
-"""Live progress: redrawn in place on a terminal, or appended as a log elsewhere.
+"""Shows live progress: redrawn in place on a terminal, or else printed line by line.
 
-Lines that do not fit are counted, not scrolled, because a moving screen is unreadable.
-Every line is truncated to the width: a wrapped line would break the redraw.
+On a terminal, lines that do not fit on the screen are replaced by a count, because scrolling would
+be unreadable. Long lines are truncated, because wrapping would break the redraw.
 """
 
 import sys
@@ -12,7 +12,7 @@ from edge.ctl.output import terminal
 from edge.text_utils import replace_unprintable
 
 ANSI_CURSOR_UP, ANSI_CLEAR_BELOW = "\x1b[{}F", "\x1b[J"
-PROMPT_MARGIN_LINES = 1  # lines of the screen left for the prompt
+LINES_RESERVED_FOR_PROMPT = 1  # lines of the screen left for the prompt
 ELLIPSIS = "…"
 
 
@@ -21,10 +21,10 @@ class RolloutProgressView(Protocol):
 
     @property
     def redraws_in_place(self) -> bool:
-        """Return whether the view is redrawn as time passes."""
+        """Return whether the view overwrites its previous output, as on a terminal."""
 
     def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:
-        """Display the state: a terminal draws ``frame``, a log prints the new ``messages``."""
+        """Show progress: redraw ``frame`` on a terminal, or else print the new ``messages``."""
 
 
 class PlainTextProgressView:
@@ -51,7 +51,7 @@ class TerminalProgressView:
     redraws_in_place = True
 
     def __init__(self, out: TextIO, size: Callable[[], tuple[int, int]] = terminal.size) -> None:
-        """``size`` returns columns and lines."""
+        """Draw on ``out``; ``size`` returns the terminal's columns and lines."""
         self._out = out
         self._size = size
         self._drawn = 0
@@ -61,7 +61,7 @@ class TerminalProgressView:
         columns, rows = self._size()
         lines = [
             _truncate(replace_unprintable(line), columns)
-            for line in truncate_lines_to_fit(frame, rows - PROMPT_MARGIN_LINES)
+            for line in truncate_lines_to_fit(frame, rows - LINES_RESERVED_FOR_PROMPT)
         ]
         up = ANSI_CURSOR_UP.format(self._drawn) if self._drawn else ""
         self._out.write(f"{up}{ANSI_CLEAR_BELOW}" + "".join(f"{line}\n" for line in lines))

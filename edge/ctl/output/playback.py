@@ -1,6 +1,6 @@
-"""Runs a simulation and formats its timeline and the outcome for each replica.
+"""Runs a fleet simulation, and formats its timeline and the outcome for each replica.
 
-Second 0 of the timeline is when all devices had found each other and everything ran.
+The timeline starts after a warm-up, in which the devices find each other and start all replicas.
 """
 
 from collections.abc import Callable
@@ -15,13 +15,13 @@ from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 
 SIMULATION_WARMUP_SECONDS = 30.0
-"""The simulated time of the timeline's second 0."""
+"""Simulated seconds that the fleet gets to start up before the timeline begins."""
 PROGRESS_INTERVAL = 10.0
 """Simulated seconds between progress updates."""
 HIDDEN_EVENT_KINDS = frozenset({"alive", "moved"})
-"""Events that every device reports about every other; shown only in JSON."""
+"""Routine events that are left out of the text timeline, but included in JSON."""
 MIN_REPORTED_OUTAGE = 0.05
-"""Seconds; shorter outages are not reported."""
+"""Outages shorter than this many seconds are not reported."""
 
 
 class SimulatedReplicaOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,16 +29,16 @@ class SimulatedReplicaOutcome(msgspec.Struct, frozen=True, kw_only=True):
 
     replica: str
     nodes: tuple[str, ...]
-    """The devices that run it at the end."""
+    """The devices that run the replica at the end of the simulation."""
     term: int
     gaps: tuple[tuple[float, float], ...]
-    """Its outages, each as start and end."""
+    """The start and end time of each period in which the replica was not running."""
     takeovers: int
     doubled_seconds: float
     why: str
-    """Why no device runs it, "" if one does."""
+    """Why the replica is not running at the end; "" if it is running."""
     job: str = ""
-    """For a job: its final state and device."""
+    """The final state and device of a job; "" if the replica is not a job."""
 
 
 class TimelineEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -58,13 +58,13 @@ class SimulationResult(msgspec.Struct, frozen=True, kw_only=True):
     seed: int
     seconds: float
     devices: dict[str, int]
-    """Site → number of devices."""
+    """The number of devices at each site."""
     timeline: tuple[TimelineEntry, ...]
     replicas: tuple[SimulatedReplicaOutcome, ...]
     unmatched: tuple[str, ...]
     """Workloads that match no device."""
     digest: str
-    """A hash of every datagram; equal for the same scenario and Tutti version."""
+    """A hash of all simulated network traffic, for checking that a run is reproducible."""
 
 
 def run_simulation(
@@ -77,14 +77,13 @@ def run_simulation(
         tick(world.kernel.now - before)
     entries = (_entry(line) for line in world.trace.lines if line.at > SIMULATION_WARMUP_SECONDS)
     unmatched = world.hub.state.placement.unmatched
+    summaries = availability.summarise_replicas(world, SIMULATION_WARMUP_SECONDS)
     return SimulationResult(
         seed=scenario.seed,
         seconds=scenario.duration - SIMULATION_WARMUP_SECONDS,
         devices=dict(scenario.sites),
         timeline=(*_initial_entries(world), *entries),
-        replicas=tuple(
-            map(_replica, availability.summarise_replicas(world, SIMULATION_WARMUP_SECONDS))
-        ),
+        replicas=tuple(map(_replica, summaries)),
         unmatched=tuple(f"{each.deployment}/{each.workload}" for each in unmatched),
         digest=world.trace.digest,
     )
@@ -95,9 +94,7 @@ def format_simulation_result(result: SimulationResult) -> str:
     lines = [_line(each) for each in result.timeline if each.kind not in HIDDEN_EVENT_KINDS]
     titles = ("REPLICA", "FINAL NODE", "DOWNTIME", "TAKEOVERS", "RAN TWICE")
     rows = (_row(each) for each in result.replicas)
-    unmatched = [
-        f"{each}: no device matches; set device labels with --label" for each in result.unmatched
-    ]
+    unmatched = [f"{each}: no device matches; add labels with --label" for each in result.unmatched]
     return "\n".join([*lines, "", tables.format_table(titles, rows), *unmatched])
 
 
@@ -105,8 +102,7 @@ def _initial_entries(world: Simulation) -> list[TimelineEntry]:
     """Return an entry for each replica that is running at second 0."""
     ran = availability.containers_running_at(world.container_runs, SIMULATION_WARMUP_SECONDS)
     return [
-        TimelineEntry(at=0.0, node=each.node, kind="runs", replica=each.slot, term=each.term)
-        for each in ran
+        TimelineEntry(at=0.0, node=e.node, kind="runs", replica=e.slot, term=e.term) for e in ran
     ]
 
 
@@ -122,11 +118,8 @@ def _entry(line: TraceEntry) -> TimelineEntry:
 
 
 def _replica(summary: ReplicaAvailability) -> SimulatedReplicaOutcome:
-    gaps = (
-        (a - SIMULATION_WARMUP_SECONDS, b - SIMULATION_WARMUP_SECONDS)
-        for a, b in summary.gaps
-        if b - a >= MIN_REPORTED_OUTAGE
-    )
+    start = SIMULATION_WARMUP_SECONDS
+    gaps = ((a - start, b - start) for a, b in summary.gaps if b - a >= MIN_REPORTED_OUTAGE)
     return SimulatedReplicaOutcome(
         replica=summary.slot,
         nodes=summary.nodes,

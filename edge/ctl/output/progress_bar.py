@@ -11,10 +11,10 @@ from edge.text_utils import replace_unprintable
 
 ProgressCallback = Callable[[str, float], None]
 BAR_RESOLUTION = 1000
-"""The resolution of the bar; finer than any terminal is wide."""
+"""The number of steps in the progress bar; more than any terminal has columns."""
 BAR_WIDTH = 24
 STEP_TEXT_MAX = 40
-"""Characters shown of the current step; package names can be longer."""
+"""The most characters of the current step's description that are shown beside the bar."""
 
 
 @contextmanager

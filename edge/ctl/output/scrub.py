@@ -1,7 +1,7 @@
 """Redacts secrets from data that is shared with others.
 
-`select` keeps the fields that an allowlist names and replaces all others, so a new
-field is left out until it is listed. Text that is kept also goes through `redact`,
+`filter_by_allowlist` keeps only the listed fields, so a new field is hidden until it is listed.
+Text that is kept also goes through `redact`,
 because error messages can quote a URL or a command.
 """
 
@@ -11,9 +11,9 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-REDACTED_PLACEHOLDER = "[removed]"
+REDACTED = "[removed]"
 MIN_REDACTED_LENGTH = 8
-"""Shorter values are not searched for in messages: they would match ordinary words."""
+"""Secret values shorter than this are not redacted from messages: they match normal words."""
 _NAMED = r"pass(?:word|wd|phrase)?|pwd|secret|token|api[_-]?key|credential|private[_-]?key"
 SECRET_NAME_PATTERN = re.compile(rf"(?:^|[\W_])(?:{_NAMED})(?:$|[\W_\d])", re.IGNORECASE)
 SECRET_OPTION_PATTERN = re.compile(rf"--?[\w-]*(?:{_NAMED})[\w-]*", re.IGNORECASE)
@@ -24,51 +24,53 @@ SECRET_PATTERNS = (
         re.compile(
             r"-----BEGIN [^-]*(?:PRIVATE|SEALED)[^-]*-----.*?(?:-----END[^-]*-----|\Z)", re.DOTALL
         ),
-        REDACTED_PLACEHOLDER,
+        REDACTED,
     ),
-    (re.compile(r"(://)\S+@(?!sha256:)"), rf"\1{REDACTED_PLACEHOLDER}@"),
+    (re.compile(r"(://)\S+@(?!sha256:)"), rf"\1{REDACTED}@"),
     # A webhook's path is its password. A registry's (/v2/) names an image.
-    (re.compile(r"(https?://[^/\s]*/)(?!v2/)[^\s\"'`]+"), rf"\1{REDACTED_PLACEHOLDER}"),
-    (re.compile(r"(://[^\s?]*\?)[^\s\"'`]+"), rf"\1{REDACTED_PLACEHOLDER}"),
-    (re.compile(r"\b(bearer|basic)\s+[\w.~+/=-]+", re.IGNORECASE), rf"\1 {REDACTED_PLACEHOLDER}"),
+    (re.compile(r"(https?://[^/\s]*/)(?!v2/)[^\s\"'`]+"), rf"\1{REDACTED}"),
+    (re.compile(r"(://[^\s?]*\?)[^\s\"'`]+"), rf"\1{REDACTED}"),
+    (re.compile(r"\b(bearer|basic)\s+[\w.~+/=-]+", re.IGNORECASE), rf"\1 {REDACTED}"),
     (
         re.compile(
             rf"""([\w-]*(?:{_NAMED})[\w-]*["']?\s*[=:]\s*)("[^"]*"|'[^']*'|[^\s,;&]+)""",
             re.IGNORECASE,
         ),
-        rf"\1{REDACTED_PLACEHOLDER}",
+        rf"\1{REDACTED}",
     ),
     (
         re.compile(rf"({SECRET_OPTION_PATTERN.pattern}\s+)[^\s-]\S*", re.IGNORECASE),
-        rf"\1{REDACTED_PLACEHOLDER}",
+        rf"\1{REDACTED}",
     ),
-    (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REDACTED_PLACEHOLDER),
-    (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REDACTED_PLACEHOLDER),
+    (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REDACTED),
+    (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REDACTED),
 )
 """Patterns that look like a secret anywhere, each with its replacement."""
 
 
 class MappingRedactionRule(Struct, frozen=True):
-    """A redaction rule for a mapping with any keys; ``rule`` covers each value."""
+    """A redaction rule for a mapping with arbitrary keys: it applies ``rule`` to each value."""
 
     rule: "Rule"
 
 
 class TextRedactionRule(Struct, frozen=True):
-    """A redaction rule for free text, which may quote values removed elsewhere."""
+    """A redaction rule that keeps free text, but removes any secrets that the text quotes."""
 
 
 Rule: TypeAlias = (
     Mapping[str, "Rule"] | MappingRedactionRule | TextRedactionRule | Callable[[object], object]
 )
-"""What is kept of a value. A mapping lists the fields of an object, or of each object
-in a list."""
+"""A redaction rule: it decides which parts of a JSON value are kept.
+
+A mapping gives a rule for each allowed field of an object, or of each object in a list.
+"""
 
 
 def redact(message: str, quoted: Sequence[str] = ()) -> str:
     """Remove the ``quoted`` values and anything that looks like a secret from text."""
     for value in quoted:
-        message = message.replace(value, REDACTED_PLACEHOLDER)
+        message = message.replace(value, REDACTED)
     for pattern, replacement in SECRET_PATTERNS:
         message = pattern.sub(replacement, message)
     return message
@@ -97,11 +99,8 @@ def filter_by_allowlist(data: object, rule: Rule, quoted: Sequence[str] = ()) ->
 def _rule_for(parent: Mapping[str, Rule] | MappingRedactionRule, key: str, value: object) -> Rule:
     if not isinstance(parent, MappingRedactionRule):
         return parent.get(key, redact_whole_value)
-    return (
-        redact_whole_value
-        if isinstance(value, str) and SECRET_NAME_PATTERN.search(key)
-        else parent.rule
-    )
+    is_secret = isinstance(value, str) and SECRET_NAME_PATTERN.search(key)
+    return redact_whole_value if is_secret else parent.rule
 
 
 def keep_plain_value(data: object) -> object:
@@ -116,22 +115,22 @@ def keep_plain_value(data: object) -> object:
 def redact_whole_value(data: object) -> object:
     """Redaction rule: hide the value, and show only whether one was set."""
     if isinstance(data, list | tuple):
-        return [REDACTED_PLACEHOLDER] * len(data)
-    return REDACTED_PLACEHOLDER if data else data
+        return [REDACTED] * len(data)
+    return REDACTED if data else data
 
 
 def keep_only_mapping_keys(data: object) -> object:
     """Redaction rule: keep only a mapping's keys, such as environment variable names."""
     if not isinstance(data, Mapping):
         return redact_whole_value(data)
-    return {redact(str(key)): REDACTED_PLACEHOLDER for key in data}
+    return {redact(str(key)): REDACTED for key in data}
 
 
 def keep_only_program_name(data: object) -> object:
     """Redaction rule: keep only a command's program, as any argument may be a password."""
     match data:
         case [str(program), *arguments] if PROGRAM_NAME_PATTERN.fullmatch(program):
-            return [redact(program), *[REDACTED_PLACEHOLDER] * len(arguments)]
+            return [redact(program), *[REDACTED] * len(arguments)]
         case _:
             return redact_whole_value(data)
 
@@ -142,14 +141,14 @@ def keep_only_url_origin(data: object) -> object:
     if match is None:
         return redact_whole_value(data)
     scheme, host, rest = match.groups()
-    return scheme + host + (rest if rest in {"", "/"} else f"/{REDACTED_PLACEHOLDER}")
+    return scheme + host + (rest if rest in {"", "/"} else f"/{REDACTED}")
 
 
 def collect_redacted_values(data: object, rule: Rule) -> tuple[str, ...]:
     """Return the lines of text that ``rule`` removes from ``data``, longest first.
 
-    A line that also appears in a field that is kept, such as a service's name in a
-    variable, is not secret.
+    A line is not returned if it also appears in a field that is kept, since it is then no secret.
+    An example is a service name in an environment variable.
     """
     kept = "\n".join(_lines(filter_by_allowlist(data, rule)))
     lines = {line for line in _lines(data) if len(line) >= MIN_REDACTED_LENGTH}

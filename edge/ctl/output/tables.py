@@ -1,8 +1,7 @@
 """Formats edgectl's output: tables for people, and JSON with a stable schema.
 
-`ps` and `get nodes` have exactly the fields that were first released; other outputs may
-gain fields but never lose any. Times are seconds since the epoch in JSON and ages in
-tables.
+The JSON fields of `ps` and `get nodes` never change. Other commands may gain fields, but never lose
+any. Times are Unix timestamps in JSON, and ages in tables.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -36,7 +35,7 @@ NODE_FIELDS = ("name", "id", "site", "labels", "state", "address", "revisions", 
 COLUMN_GAP = "  "
 EMPTY_CELL = "-"
 IDLE_JOB_STATES = frozenset({"ready", "done"})
-"""States of a job between runs, in which its next run and last result are shown."""
+"""The states of a job that is waiting for its next run."""
 AGE_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
@@ -46,7 +45,7 @@ def to_json(value: object) -> str:
 
 
 def to_yaml(value: object) -> str:
-    """Return a value as YAML, with the fields that it has as JSON."""
+    """Return a value as YAML, with the same fields as its JSON form."""
     import msgspec.yaml
 
     plain_value = msgspec.json.decode(msgspec.json.encode(value))

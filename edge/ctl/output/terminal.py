@@ -37,6 +37,6 @@ def print_message(text: str) -> None:
 
 
 def print_lines(text: str) -> None:
-    """Print several lines to stderr; use it for our own text only, not remote input."""
+    """Print a multi-line message to stderr. Untrusted text must use `print_message` instead."""
     for line in text.split("\n"):
         print_message(line)

@@ -5,12 +5,12 @@ import re
 from collections.abc import Iterator, Mapping
 
 LINE_WIDTH = 88
-"""Characters; a longer array or table gets one line for each item."""
+"""An array or inline table longer than this many characters is written one item per line."""
 _BARE = re.compile(r"[A-Za-z0-9_-]+")
 
 
 def table_lines(table: Mapping[str, object]) -> Iterator[str]:
-    """Yield the lines of a table, one for each key where that is short enough."""
+    """Yield the ``key = value`` lines of a TOML table, wrapping long arrays and inline tables."""
     for name, value in table.items():
         line = f"{format_key(name)} = {format_value(value)}"
         if len(line) <= LINE_WIDTH or not value or isinstance(value, str):
@@ -25,7 +25,7 @@ def table_lines(table: Mapping[str, object]) -> Iterator[str]:
 
 
 def format_value(value: object) -> str:
-    """Format a value as TOML, whose strings are almost the same as JSON's."""
+    """Format a value as inline TOML."""
     if isinstance(value, Mapping):
         pairs = (f"{format_key(name)} = {format_value(each)}" for name, each in value.items())
         return f"{{ {', '.join(pairs)} }}" if value else "{}"
@@ -42,7 +42,7 @@ def format_key(name: str) -> str:
 
 
 def format_manifest(content: Mapping[str, object]) -> str:
-    """Return a whole manifest, with a header for each workload."""
+    """Format a manifest as TOML, with a ``[workload.NAME]`` table for each workload."""
     head = {name: each for name, each in content.items() if name != "workload"}
     plain = {name: each for name, each in head.items() if not isinstance(each, Mapping)}
     output = [*table_lines(plain)]

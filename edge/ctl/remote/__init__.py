@@ -1,4 +1,4 @@
 """Remote calls from `edgectl` to devices: exec, cp, port-forward and volumes.
 
-`call_client.call(fleet, device, name, body)` returns a byte stream to the device.
+`call_client` opens a call and returns an encrypted byte stream to the device.
 """

@@ -11,13 +11,13 @@ import tarfile
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from tarfile import TarInfo
+from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
 
 from edge.errors import ConfigError, WireError
 
 BLOCK_SIZE = 16 * 1024
-DEFAULT_TOP_FOLDER_NAME = "…"
+PLACEHOLDER_FOLDER_NAME = "…"
 """A placeholder for an archive's top folder if it has no name."""
 
 
@@ -31,8 +31,8 @@ class ByteStream(Protocol):
         """Return the next bytes, None at the end."""
 
 
-class ByteStreamFileAdapter:
-    """Adapts the byte stream to a device to the file object that `tarfile` needs."""
+class StreamFile:
+    """Wraps a byte stream in the file interface (``read`` and ``write``) that `tarfile` needs."""
 
     def __init__(self, stream: ByteStream) -> None:
         """Start with an empty buffer."""
@@ -56,16 +56,14 @@ class ByteStreamFileAdapter:
 
 
 def pack(source: Path, name: str, stream: ByteStream) -> None:
-    """Send a file or folder under ``name``; symlinks inside it stay symlinks."""
+    """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks."""
     resolved = source.resolve()
     if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
     try:
+        file = cast("IO[bytes]", StreamFile(stream))
         with tarfile.open(
-            fileobj=cast("IO[bytes]", ByteStreamFileAdapter(stream)),
-            mode="w|",
-            format=tarfile.PAX_FORMAT,
-            bufsize=BLOCK_SIZE,
+            fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE
         ) as archive:
             archive.add(resolved, name, filter=_strip_owner)
     except OSError as error:
@@ -76,9 +74,8 @@ def pack(source: Path, name: str, stream: ByteStream) -> None:
 def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     """Extract the stream to ``target``; yield a message for each skipped entry."""
     try:
-        with tarfile.open(
-            fileobj=cast("IO[bytes]", ByteStreamFileAdapter(stream)), mode="r|", bufsize=BLOCK_SIZE
-        ) as archive:
+        file = cast("IO[bytes]", StreamFile(stream))
+        with tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive:
             for member in _rooted_members(archive):
                 yield from _write(archive, member, target)
     except tarfile.TarError as error:
@@ -89,15 +86,18 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
 
 
 def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
-    """Yield entries below one top folder; Podman gives a mount's root no name."""
+    """Yield an archive's entries, adding a top folder if it has none.
+
+    Podman's archive of a mount point has no named top folder.
+    """
     is_bare = None
     for member in archive:
         if is_bare is None:
             is_bare = member.name.strip("/") in {"", "."}
         if is_bare:
-            member.name = f"{DEFAULT_TOP_FOLDER_NAME}/{member.name.lstrip('/')}"
+            member.name = f"{PLACEHOLDER_FOLDER_NAME}/{member.name.lstrip('/')}"
             if member.islnk():
-                member.linkname = f"{DEFAULT_TOP_FOLDER_NAME}/{member.linkname.lstrip('/')}"
+                member.linkname = f"{PLACEHOLDER_FOLDER_NAME}/{member.linkname.lstrip('/')}"
         yield member
 
 
@@ -147,16 +147,15 @@ def _safe_path(target: Path, name: str) -> Path:
 
 
 def _stays_inside(destination: str, link: Path) -> bool:
-    """Return whether a symlink at ``link``, relative to the copy, stays inside it.
+    """Return whether a symlink at ``link`` to ``destination`` stays inside the copied folder.
 
-    ``..`` is safe only at the start, where it climbs real folders. After a name it
-    could climb from wherever another symlink leads.
+    ``..`` is allowed only at the start of the destination. After a name, which may itself be a
+    symlink, it could lead anywhere.
     """
     steps = [each for each in destination.split("/") if each not in {"", "."}]
     climbs = steps.count("..")
-    return (
-        not destination.startswith("/") and ".." not in steps[climbs:] and climbs < len(link.parts)
-    )
+    is_relative = not destination.startswith("/")
+    return is_relative and ".." not in steps[climbs:] and climbs < len(link.parts)
 
 
 def _write_atomically(content: IO[bytes], path: Path, mode: int) -> None:

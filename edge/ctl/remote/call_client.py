@@ -1,7 +1,7 @@
-"""Opens a remote call (exec, logs…): finds the device's keys, handshakes and signs.
+"""Opens an end-to-end encrypted remote call (exec, logs…) to a device through the hub.
 
-The keys come from the device's enrolment record, which is backed by an operator's join token. The
-hub can therefore neither impersonate the device nor read the call.
+The device's public keys come from its enrolment record, which is verified against an operator's
+join token. The hub can therefore neither impersonate the device nor read the call.
 """
 
 import os
@@ -12,7 +12,7 @@ import msgspec
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote.stream import HubFrameTransport, RemoteSessionStream
+from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
 from edge.documents import Command, Member
 from edge.model import Value
 from edge.remote import frames, handshake
@@ -20,20 +20,18 @@ from edge.remote.channel import RemoteCallChannel
 from edge.remote.handshake import KEY_BYTES, EphemeralKey
 
 HANDSHAKE_TIMEOUT = 15.0
-"""Seconds for a device to answer the handshake; a mobile link needs about one."""
+"""Seconds to wait for a device's handshake, which takes about 1 s over a mobile network."""
 
 
-def open_remote_session(fleet: Fleet, node: str, name: str, body: Value) -> RemoteSessionStream:
+def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     """Open a remote call (exec, logs…) to a device and return its byte stream, or raise.
 
     ``name`` is a key in `node.remote.handlers`, and ``body`` is the request, of a type from
     `edge.remote.bodies`. Several calls may run at once, each in its own thread.
     """
-    member = verified_device_enrolment(fleet, node)
+    member = verify_enrolment(fleet, node)
     call_id, ephemeral = (os.urandom(frames.CALL_ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
-    transport = HubFrameTransport(
-        node, call_id, out=fleet.new_hub_client(), back=fleet.new_hub_client()
-    )
+    transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
     transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral))
     answer = _await_handshake(transport)
     device_key = handshake.verify_device_hello(call_id, ephemeral, answer, member.keys.sign)
@@ -48,15 +46,15 @@ def open_remote_session(fleet: Fleet, node: str, name: str, body: Value) -> Remo
     )
     channel = RemoteCallChannel(key=ephemeral.shared_key(device_key), is_device=False)
     transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))
-    return RemoteSessionStream(channel, transport)
+    return DeviceStream(channel, transport)
 
 
 def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
-    """Return the replicas that a name may refer to; fetch all only if necessary."""
+    """Return the replicas to search for a name: those of the named deployment, or else all."""
     return fleet.hub.replicas(text.partition("/")[0]) or fleet.hub.replicas()
 
 
-def verified_device_enrolment(fleet: Fleet, node: str) -> Member:
+def verify_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
     if fleet.ledger.member_named(node) is None:
         known = fleet.ledger.names.get(node)
@@ -80,6 +78,5 @@ def _await_handshake(transport: HubFrameTransport) -> bytes:
             if frame.kind == frames.DEVICE_HELLO_FRAME:
                 return frame.content
     problem = f"cannot connect to {transport.node}: it does not answer"
-    raise CommandExit(
-        ExitCode.TIMED_OUT, f"{problem}; see `edgectl describe node {transport.node}`"
-    )
+    advice = f"see `edgectl describe node {transport.node}`"
+    raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; {advice}")

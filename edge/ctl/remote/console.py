@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import BinaryIO
 
-from edge.ctl.remote.stream import RemoteSessionStream
+from edge.ctl.remote.stream import DeviceStream
 from edge.errors import EdgeError, StoreError
 from edge.remote import exec_stream
 from edge.remote.bodies import TerminalSize
@@ -30,11 +30,10 @@ class OutputSanitizer:
     """
 
     def __init__(self) -> None:
-        """Start with no partial character."""
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
 
     def clean(self, content: bytes) -> bytes:
-        """Return the sanitised chunk; a split character waits for the next chunk."""
+        """Return the sanitised chunk. An incomplete UTF-8 character is kept for the next call."""
         return self._replace_controls(self._decoder.decode(content))
 
     def flush(self) -> bytes:
@@ -42,12 +41,11 @@ class OutputSanitizer:
         return self._replace_controls(self._decoder.decode(b"", final=True))
 
     def _replace_controls(self, text: str) -> bytes:
-        text = text.replace("\r\n", "\n")
-        shown = (
-            e if e.isprintable() or e in ALLOWED_CONTROL_CHARS else REPLACEMENT_CHARACTER
-            for e in text
-        )
-        return "".join(shown).encode()
+        return "".join(map(_printable, text.replace("\r\n", "\n"))).encode()
+
+
+def _printable(char: str) -> str:
+    return char if char.isprintable() or char in ALLOWED_CONTROL_CHARS else REPLACEMENT_CHARACTER
 
 
 def terminal_size() -> TerminalSize:
@@ -71,7 +69,7 @@ def raw_mode() -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
-def forward_stdin(stream: RemoteSessionStream) -> None:
+def forward_stdin(stream: DeviceStream) -> None:
     """Send stdin to the device from a separate thread, until end of file."""
 
     def read() -> None:
@@ -83,7 +81,7 @@ def forward_stdin(stream: RemoteSessionStream) -> None:
     threading.Thread(target=read, name="input", daemon=True).start()
 
 
-def forward_resizes(stream: RemoteSessionStream) -> None:
+def forward_resizes(stream: DeviceStream) -> None:
     """Send the new terminal size to the device whenever the window is resized."""
 
     def on_resize(_number: int, _frame: object) -> None:
@@ -97,17 +95,14 @@ def forward_resizes(stream: RemoteSessionStream) -> None:
     signal.signal(signal.SIGWINCH, on_resize)
 
 
-def print_output(stream: RemoteSessionStream, *, is_raw: bool) -> int:
+def print_output(stream: DeviceStream, *, is_raw: bool) -> int:
     """Print the remote program's output until it exits; return its exit code.
 
     Control characters are replaced on a terminal, unless ``is_raw``.
     """
     outputs = {exec_stream.STDOUT: sys.stdout.buffer, exec_stream.STDERR: sys.stderr.buffer}
-    sanitizers = {
-        kind: OutputSanitizer()
-        for kind, output in outputs.items()
-        if output.isatty() and not is_raw
-    }
+    terminals = [kind for kind, output in outputs.items() if output.isatty()]
+    sanitizers = {} if is_raw else {kind: OutputSanitizer() for kind in terminals}
     code = 0
     while (piece := stream.take()) is not None:
         kind, content = piece[:1], piece[1:]

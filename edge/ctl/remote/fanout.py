@@ -15,17 +15,17 @@ from edge.remote.bodies import DeviceDiagnosticsRequest
 from edge.units import MIB
 
 DEVICES_MAX = 20
-"""Devices queried when none is named, to keep the report readable."""
+"""The most devices that are queried when the user names none, to keep the output readable."""
 CONCURRENCY = 5
 RESPONSE_TIMEOUT = 60.0
-"""Seconds for all devices together; the rest then count as unreachable."""
+"""Seconds to wait for all devices together. A device that is slower is reported as failed."""
 EVENTS_PER_DEVICE = 200
 MAX_RESPONSE_BYTES = 2 * MIB
-"""Bytes; a device with a hundred containers sends about a tenth of it."""
+"""The size limit of a device's response. With 100 containers, it has about 200 KiB."""
 
 
 class FanoutResult(Struct, frozen=True, kw_only=True):
-    """The devices' responses, and the error of each device that gave none."""
+    """The result of querying many devices: a response or an error message for each device."""
 
     responses: Mapping[str, object]
     errors: Mapping[str, str]
@@ -53,7 +53,7 @@ def fetch_device_status_reports(fleet: Fleet, named: Collection[str]) -> FanoutR
 def query_devices_in_parallel(
     fleet: Fleet, names: Iterable[str], call: str, body: Value, within: float | None = None
 ) -> FanoutResult:
-    """Return each device's JSON response; ``within`` is the timeout for all."""
+    """Make the same remote call to each device; ``within`` is the overall timeout in seconds."""
     responses: dict[str, object] = {}
     errors: dict[str, str] = {}
     # Threads must not prompt for a passphrase or fetch device keys from the hub.
@@ -62,7 +62,7 @@ def query_devices_in_parallel(
     futures: dict[Future[object], str] = {}
     for name in names:
         try:
-            call_client.verified_device_enrolment(fleet, name)
+            call_client.verify_enrolment(fleet, name)
         except EdgeError as error:
             errors[name] = str(error)
         else:
@@ -81,7 +81,7 @@ def query_devices_in_parallel(
 
 def _call_device(fleet: Fleet, name: str, call: str, body: Value) -> object:
     try:
-        with call_client.open_remote_session(fleet, name, call, body) as stream:
+        with call_client.open_call(fleet, name, call, body) as stream:
             return msgspec.json.decode(stream.read_all(MAX_RESPONSE_BYTES, RESPONSE_TIMEOUT))
     except TimeoutError as error:
         raise WireError(f"the response stalled for {RESPONSE_TIMEOUT:g} s") from error

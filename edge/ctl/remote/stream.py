@@ -1,7 +1,7 @@
-"""The operator's end of a remote call's encrypted byte stream.
+"""edgectl's end of the encrypted byte stream of a remote call (exec, logs…).
 
-One thread polls the hub for incoming frames while the call lasts; senders and readers
-wait on it. All encryption and decryption happens on this machine.
+A background thread polls the hub for incoming frames until the call ends. The hub only relays the
+frames, and cannot decrypt them.
 """
 
 import threading
@@ -22,9 +22,10 @@ from edge.units import MIB
 
 POLL_TIMEOUT = 20.0  # seconds of one long poll
 FIRST_KEEPALIVE_DELAY, KEEPALIVE_INTERVAL = 5.0, 45.0
-"""Seconds between keepalives.
+"""Seconds until a remote call's first keepalive, and between later ones.
 
-A device ends a call after 150 s without one, and replies to one for an unknown call.
+A device ends a call after 150 s without a keepalive. If the device no longer knows the call, it
+says so in reply to a keepalive.
 """
 CLOSE_TIMEOUT = 2.0
 """Seconds to wait for the device to confirm that the call is closed."""
@@ -59,8 +60,8 @@ class HubFrameTransport:
         return tuple(map(frames.decode, inbound.frames))
 
 
-class RemoteSessionStream:
-    """A two-way byte stream to a device; leaving its ``with`` block closes it."""
+class DeviceStream:
+    """The two-way byte stream of a remote call (exec, logs…); usable as a context manager."""
 
     def __init__(self, sealed: RemoteCallChannel, transport: HubFrameTransport) -> None:
         """Start the receiving thread."""
@@ -84,7 +85,7 @@ class RemoteSessionStream:
         self.close()
 
     @property
-    def has_session_ended(self) -> bool:
+    def has_ended(self) -> bool:
         """Return whether the remote call has ended."""
         return self._end is not None or self._failure is not None
 
@@ -94,9 +95,9 @@ class RemoteSessionStream:
             while not self._encode_and_send(partial(self._encode_chunk, chunk)):
                 with self._changed:
                     self._changed.wait_for(
-                        lambda each=chunk: self.has_session_ended or self._channel.can_send(each)  # type: ignore[misc]
+                        lambda each=chunk: self.has_ended or self._channel.can_send(each)  # type: ignore[misc]
                     )
-                if self.has_session_ended:
+                if self.has_ended:
                     self._raise_error()
                     return
 
@@ -107,9 +108,7 @@ class RemoteSessionStream:
         seconds.
         """
         with self._changed:
-            is_ready = self._changed.wait_for(
-                lambda: self._chunks or self.has_session_ended, within
-            )
+            is_ready = self._changed.wait_for(lambda: self._chunks or self.has_ended, within)
             if not is_ready:
                 raise TimeoutError
             chunk = self._chunks.popleft() if self._chunks else None
@@ -129,7 +128,7 @@ class RemoteSessionStream:
                 raise WireError(f"the response exceeds {limit // MIB} MiB")
         return response
 
-    def wait_for_session_end(self) -> None:
+    def wait_for_end(self) -> None:
         """Discard the remaining input until the call ends; raise if it fails."""
         while self.take() is not None:
             pass
@@ -140,19 +139,19 @@ class RemoteSessionStream:
 
     def close(self) -> None:
         """End the remote call on this machine and on the device."""
-        if not self.has_session_ended:
+        if not self.has_ended:
             with suppress(EdgeError):  # the device times out by itself
                 self._encode_and_send(lambda: self._channel.encode_call_result(RemoteCallResult()))
         self._receiver.join(CLOSE_TIMEOUT)
 
     def _encode_chunk(self, chunk: bytes) -> bytes | None:
         """Encode a chunk; return None if the remote call ended or flow control blocks it."""
-        if self.has_session_ended or not self._channel.can_send(chunk):
+        if self.has_ended or not self._channel.can_send(chunk):
             return None
         return self._channel.encode_chunk(chunk)
 
     def _encode_and_send(self, encode: Callable[[], bytes | None]) -> bool:
-        """Encode a frame under the locks and send it; return whether there was one."""
+        """Call ``encode`` under the locks and send its frame; return False if it made none."""
         with self._send_lock:
             with self._changed:
                 frame = encode()
@@ -172,7 +171,7 @@ class RemoteSessionStream:
     def _receive(self) -> None:
         """Receive frames until the call ends."""
         try:
-            while not self.has_session_ended:
+            while not self.has_ended:
                 left = self._keepalive_at - time.monotonic()
                 if left <= 0:
                     self._keepalive_at = time.monotonic() + KEEPALIVE_INTERVAL
@@ -183,10 +182,8 @@ class RemoteSessionStream:
             self._failure = error
         finally:
             with self._changed:
-                if not self.has_session_ended:  # Python prints the traceback
-                    self._failure = WireError(
-                        "cannot continue the remote session: a bug in edgectl"
-                    )
+                if not self.has_ended:  # Python prints the traceback
+                    self._failure = WireError("the remote call failed because of a bug in edgectl")
                 self._changed.notify_all()
 
     def _handle_frame(self, frame: RemoteCallFrame) -> None:

@@ -8,13 +8,13 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.text_utils import join_truncated
 
 ReplicaRows = tuple[ReplicaRow, ...]
-NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (
+REPLICA_NAME_FORMS: tuple[Callable[[ReplicaRow], tuple[str, ...]], ...] = (
     lambda row: (row.slot, names.replica_of(row.slot)),
     lambda row: (f"{row.deployment}/{row.workload}",),
     lambda row: (row.deployment,),
     lambda row: (row.workload,),
 )
-"""The names that refer to a replica, most specific first."""
+"""Functions that return the names by which a user can select a replica, most specific first."""
 
 
 def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
@@ -23,7 +23,7 @@ def matching_replicas(rows: Iterable[ReplicaRow], text: str) -> ReplicaRows:
     The name is tried as a replica, a workload and a deployment; the first match wins.
     """
     placed = [each for each in rows if each.node]
-    for name_of in NAME_FORMS:
+    for name_of in REPLICA_NAME_FORMS:
         matches = tuple(each for each in placed if text in name_of(each))
         if matches:
             return tuple(sorted(matches, key=lambda each: names.slot_order(each.slot)))
@@ -38,6 +38,6 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     matches = matching_replicas(rows, text)
     workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
     if len(workloads) > 1:
-        problem = f"cannot choose: {text!r} matches {join_truncated(workloads)}"
+        problem = f"{text!r} is ambiguous: it matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))

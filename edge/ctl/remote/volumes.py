@@ -20,8 +20,8 @@ from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority
 
 VOLUME_PATH_PREFIX = "volume/"
-"""Distinguishes a volume from a workload in an argument that accepts both."""
-VOLUME_STATE_LEFT_BEHIND = "left-behind"
+"""The prefix that marks a path in `edgectl cp` as a volume rather than a workload."""
+
 NAME_PATTERN = names.NAME.pattern
 VOLUME_REFERENCE_PATTERN = re.compile(
     rf"(?:{VOLUME_PATH_PREFIX})?(?P<of>{NAME_PATTERN})/(?P<volume>{NAME_PATTERN})(?:@(?P<node>{NAME_PATTERN}))?"
@@ -35,12 +35,12 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     volume: str
     node: str
     size: int | None
-    """Bytes, None where they were not counted."""
+    """The volume's size in bytes, or None if it was not measured."""
     state: str
-    """``in-use``, ``unused``, ``left-behind``, or ``orphaned`` (no deployment)."""
+    """``in-use``, ``unused``, ``left-behind`` (replica moved) or ``orphaned`` (no deployment)."""
     used_by: tuple[str, ...]
     scope: str
-    """The operator scope that owns it, in addition to unscoped operators."""
+    """The permission scope that owns the volume. Unrestricted operators also have access."""
 
     @property
     def name(self) -> str:
@@ -49,7 +49,7 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
 
 
 class FleetVolumes(Struct, frozen=True, kw_only=True):
-    """The devices' volumes, and the error of each device that could not list them."""
+    """The volumes of a fleet's devices, and an error for each device that did not answer."""
 
     volumes: tuple[VolumeRow, ...]
     unheard: Mapping[str, str]
@@ -59,8 +59,7 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
     """Parse ``shop/data@n1`` into volume and device; the device is optional."""
     match = VOLUME_REFERENCE_PATTERN.fullmatch(text)
     if match is None:
-        problem = f"cannot parse the volume name {text!r}"
-        raise CommandExit(ExitCode.USAGE, f"{problem}: write DEPLOYMENT/VOLUME@NODE")
+        raise CommandExit(ExitCode.USAGE, f"invalid volume {text!r}: write DEPLOYMENT/VOLUME@NODE")
     return VolumeRequest(deployment=match["of"], volume=match["volume"]), match["node"] or ""
 
 
@@ -73,10 +72,8 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     scope = fleet.local_operator_entry.scope
     own = {e.name for e in rows if authority.scope_covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
-        raise CommandExit(
-            ExitCode.NOT_ALLOWED,
-            f"cannot query {join_truncated(beyond)}: outside your scope of permissions",
-        )
+        problem = f"cannot query {join_truncated(beyond)}: outside your scope of permissions"
+        raise CommandExit(ExitCode.NOT_ALLOWED, problem)
     selected = {*nodes} or own
     offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumesRequest(has_sizes=has_sizes)
@@ -84,21 +81,18 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     listing = merge_device_volume_lists(result, offline, fleet.ledger)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
-    return mark_volumes_of_moved_replicas(listing, rows, fleet.hub.replicas(), fleet.ledger)
+    return mark_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
 
 
-def mark_volumes_of_moved_replicas(
+def mark_left_behind(
     listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
     left = {each.name for each in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
-    left.update(
-        unused_image_volumes(ledger.deployments, device_rows.scheduler_node_views(nodes, ledger))
-    )
+    views = device_rows.scheduler_node_views(nodes, ledger)
+    left.update(unused_image_volumes(ledger.deployments, views))
     rows = (
-        replace(row, state=VOLUME_STATE_LEFT_BEHIND)
-        if row.state == "unused" and row.name in left
-        else row
+        replace(row, state="left-behind") if row.state == "unused" and row.name in left else row
         for row in listing.volumes
     )
     return replace(listing, volumes=tuple(rows))
@@ -107,9 +101,9 @@ def mark_volumes_of_moved_replicas(
 def volumes_of_moved_replicas(
     listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
-    """Return the volumes whose replica moved to another device.
+    """Return the volumes whose replica has moved to another device.
 
-    Older devices do not report these, so their volume listings are used instead.
+    An older edge-node omits its volumes from its status, so ``listing`` is used for such devices.
     """
     by_node: dict[str, list[VolumeStatusRow]] = {}
     for row in listing.volumes:
@@ -155,22 +149,24 @@ def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
 
 
 def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
-    """Return the volume with this name; raise if several devices have one, or might have."""
+    """Return the named volume; raise unless it is certain that exactly one device has it."""
     key = (wanted.deployment, wanted.volume)
     rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
-    unlisted = join_truncated(
-        (f"{node}: {why}" for node, why in listing.unheard.items()), separator="; "
-    )
+    errors = (f"{node}: {why}" for node, why in listing.unheard.items())
+    unlisted = join_truncated(errors, separator="; ")
     if not rows and unlisted:
         raise CommandExit(ExitCode.FAILURE, f"cannot find {wanted.title} ({unlisted})")
     if not rows:
         raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
     if len(rows) > 1 or unlisted:
-        why = f"others may have it, too ({unlisted})" if unlisted else "several devices have it"
-        problem = f"cannot choose a device for {wanted.title}: {why}"
-        raise CommandExit(
-            ExitCode.USAGE, f"{problem}; name one: {join_truncated(e.name for e in rows)}"
+        why = (
+            f"unreachable devices may have it too ({unlisted})"
+            if unlisted
+            else "several devices have it"
         )
+        problem = f"cannot choose a device for {wanted.title}: {why}"
+        choices = join_truncated(row.name for row in rows)
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {choices}")
     return rows[0]
 
 
@@ -181,15 +177,8 @@ def format_volume_size(row: VolumeRow) -> str:
 
 def format_volumes(listing: FleetVolumes) -> str:
     """Format the table of `edgectl volumes`."""
-    rows = (
-        (
-            f"{e.deployment}/{e.volume}",
-            e.node,
-            format_volume_size(e),
-            e.state,
-            join_truncated(e.used_by),
-            e.scope,
-        )
-        for e in listing.volumes
-    )
+    rows = []
+    for row in listing.volumes:
+        name, size = f"{row.deployment}/{row.volume}", format_volume_size(row)
+        rows.append((name, row.node, size, row.state, join_truncated(row.used_by), row.scope))
     return tables.format_table(("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows)

@@ -142,7 +142,7 @@ def test_reports_a_full_disk():
 
 def test_truncates_a_long_list_of_unhealthy_replicas():
     result = issues(replicas=tuple(replica(replica=f"web.{n}") for n in range(9)))
-    assert len(result) == diagnostics.MAX_LISTED_ITEMS + 1
+    assert len(result) == diagnostics.MAX_LISTED + 1
     assert result[-1].text == "and 4 more that are not healthy"
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from edge.ctl import listing
-from edge.ctl.listing import ListCommandCallbacks
+from edge.ctl.listing import ListCommand
 from edge.ctl.options import GlobalOptions
 
 
@@ -25,7 +25,7 @@ def watch(opts, *responses):
     def table(rows):
         return "\n".join(["NAME  STATE", *(f"{r['name']}  {r['state']}" for r in rows)])
 
-    shown = ListCommandCallbacks(fetch=fetch_rows, data=lambda row: row, table=table, key=("name",))
+    shown = ListCommand(fetch=fetch_rows, data=lambda row: row, table=table, key=("name",))
     with pytest.raises(StopWatchingError):
         listing.show(opts, shown, is_watched=True)
 

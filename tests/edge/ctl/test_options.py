@@ -28,7 +28,7 @@ def cli(ctx, context_name, output_as):
 
 @cli.command()
 @click.argument("name", default="")
-@options.with_global_options
+@options.global_options
 def show(opts, name):
     """Print the global options."""
     click.echo(f"{opts.context} {opts.output} {name}".rstrip())

@@ -64,17 +64,17 @@ def test_link_can_be_restricted_to_one_user() -> None:
 def test_rejects_other_host_names() -> None:
     """This prevents DNS rebinding."""
     for host in ("evil.example:8440", "evil.example", "", "127.0.0.1.evil.example"):
-        assert access_control.host_or_origin_rejection(request(host=host))
+        assert access_control.rejection_reason(request(host=host))
         assert not DashboardAuth(link="first").log_in(request("/enter/first", host=host), "c", "n")
     for host in (HOST, "localhost:9000", "127.0.0.1"):
-        assert not access_control.host_or_origin_rejection(request(host=host))
+        assert not access_control.rejection_reason(request(host=host))
 
 
 def test_rejects_cross_site_requests() -> None:
-    assert access_control.host_or_origin_rejection(
+    assert access_control.rejection_reason(
         request(sec_fetch_site="cross-site", sec_fetch_mode="no-cors")
     )
-    assert not access_control.host_or_origin_rejection(request(sec_fetch_site="same-origin"))
+    assert not access_control.rejection_reason(request(sec_fetch_site="same-origin"))
 
 
 def test_evicts_the_oldest_session_at_the_limit() -> None:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from edge.ctl.dashboard import server
-from edge.ctl.dashboard.server import DashboardServer, find_socket_owner_uid, peer_uid
+from edge.ctl.dashboard.server import DashboardServer, peer_uid, socket_owner_uid
 from edge.ctl.hub.http_client import HttpReply
 from edge.errors import RequestError, Unreachable
 from edge.web import pages
@@ -172,7 +172,5 @@ def test_finds_the_peer_uid_by_both_socket_addresses() -> None:
 
 
 def test_ignores_a_truncated_line_of_the_tcp_table() -> None:
-    assert find_socket_owner_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
-    assert (
-        find_socket_owner_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
-    )
+    assert socket_owner_uid("", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None
+    assert socket_owner_uid("head\n 0: 0100007F:0001", ("127.0.0.1", 1), ("127.0.0.1", 2)) is None

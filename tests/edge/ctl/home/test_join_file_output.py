@@ -16,7 +16,7 @@ PRINT = "from edge.ctl.home import join_file_output as m; m.print_join_file('see
 def test_writes_the_file_before_the_token_is_submitted(tmp_path):
     """A full disk is then noticed before a token exists."""
     path = tmp_path / "join.toml"
-    with join_file_output.write_join_file_on_submit(path, "seed", "v-1"):
+    with join_file_output.provisional_join_file(path, "seed", "v-1"):
         assert path.read_text() == "seed"
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
     assert path.read_text() == "seed"
@@ -27,7 +27,7 @@ def test_submits_no_token_if_the_file_already_exists(tmp_path):
     path.write_text("another")
     with (
         pytest.raises(StoreError, match="it already exists"),
-        join_file_output.write_join_file_on_submit(path, "seed", "v-1"),
+        join_file_output.provisional_join_file(path, "seed", "v-1"),
     ):
         pytest.fail("submitted")
     assert path.read_text() == "another"
@@ -45,7 +45,7 @@ def test_removes_the_file_if_submitting_fails(tmp_path, capsys, error, is_unclea
     """If the hub may have accepted the token, a message names it."""
     with (
         pytest.raises(type(error)),
-        join_file_output.write_join_file_on_submit(tmp_path / "join.toml", "seed", "v-1"),
+        join_file_output.provisional_join_file(tmp_path / "join.toml", "seed", "v-1"),
     ):
         raise error
     assert list(tmp_path.iterdir()) == []

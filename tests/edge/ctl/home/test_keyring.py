@@ -8,7 +8,7 @@ from edge.ctl.home import keyring, keys
 from edge.ctl.home.keyring import (
     AddKeyRequest,
     DecryptRequest,
-    DropAllKeysRequest,
+    DropKeysRequest,
     Keyring,
     ListKeysRequest,
     SignRequest,
@@ -78,7 +78,7 @@ def test_drops_a_key_when_it_expires(ring):
 
 
 def test_lock_drops_every_key(ring):
-    send(ring, DropAllKeysRequest())
+    send(ring, DropKeysRequest())
     assert send(ring, ListKeysRequest()).keys == ()
 
 

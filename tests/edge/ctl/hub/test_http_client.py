@@ -43,7 +43,7 @@ def server():
 
 def test_post_reconnects_after_a_long_idle_time(server, monkeypatch):
     """The hub closes the connection while the user is at a prompt."""
-    monkeypatch.setattr(http_client, "IDLE_MAX", 0.1)
+    monkeypatch.setattr(http_client, "MAX_IDLE_SECONDS", 0.1)
     at = http_client.parse_address(f"http://127.0.0.1:{server.server_port}")
     with http_client.HubConnection(at, None) as connection:
         assert connection.post("/", b"1").status == 200

@@ -19,7 +19,7 @@ def choose(
         broker=broker or f"mqtts://{advertised}:8883",
     )
     at = f"https://{typed}:8443"
-    url, chosen = signed_address.choose_hub_and_broker_urls(at, info, is_advertised_ok=is_reachable)
+    url, chosen = signed_address.choose_urls(at, info, is_advertised_ok=is_reachable)
     return url.removeprefix("https://"), chosen.removeprefix("mqtts://")
 
 

@@ -22,7 +22,7 @@ def texts(merged: list[LogLine]) -> list[str]:
 def caught_up(**fields) -> LogMerger:
     """Return a merger whose sources have all sent their backlog."""
     merger = LogMerger(started_at=0.0, awaited=set(), **fields)
-    assert merger.pop_lines_ready_to_print(0.0) == []
+    assert merger.pop_ready_lines(0.0) == []
     return merger
 
 
@@ -30,31 +30,31 @@ def test_holds_the_backlog_until_all_sources_catch_up():
     merger = LogMerger(started_at=0.0, awaited={ONE, TWO})
     merger.add(lines("n1", 1, 3), 0.0)
     merger.mark_source_caught_up(ONE)
-    assert merger.pop_lines_ready_to_print(0.1) == []
+    assert merger.pop_ready_lines(0.1) == []
     merger.add(lines("n2", 2), 0.1)
     merger.mark_source_caught_up(TWO)
-    assert texts(merger.pop_lines_ready_to_print(0.1)) == ["1", "2", "3"]
+    assert texts(merger.pop_ready_lines(0.1)) == ["1", "2", "3"]
 
 
 def test_releases_the_backlog_after_a_timeout():
     merger = LogMerger(started_at=0.0, awaited={ONE, TWO})
     merger.add(lines("n1", 1), 0.0)
-    assert texts(merger.pop_lines_ready_to_print(INITIAL_LINES_TIMEOUT)) == ["1"]
+    assert texts(merger.pop_ready_lines(INITIAL_LINES_TIMEOUT)) == ["1"]
 
 
 def test_buffers_a_line_until_older_ones_can_arrive():
     merger = caught_up()
     merger.add(lines("n1", 5), 0.0)
     merger.add(lines("n2", 4, 6), 0.1)
-    assert merger.pop_lines_ready_to_print(REORDER_DELAY - 0.01) == []
-    assert texts(merger.pop_lines_ready_to_print(REORDER_DELAY)) == ["4", "5"]
-    assert texts(merger.pop_lines_ready_to_print(REORDER_DELAY + 0.1)) == ["6"]
+    assert merger.pop_ready_lines(REORDER_DELAY - 0.01) == []
+    assert texts(merger.pop_ready_lines(REORDER_DELAY)) == ["4", "5"]
+    assert texts(merger.pop_ready_lines(REORDER_DELAY + 0.1)) == ["6"]
 
 
 def test_releases_lines_at_once_without_a_delay():
     merger = caught_up(delay=0.0)
     merger.add(lines("n1", 5), 1.0)
-    assert texts(merger.pop_lines_ready_to_print(1.0)) == ["5"]
+    assert texts(merger.pop_ready_lines(1.0)) == ["5"]
 
 
 def test_corrects_a_skewed_device_clock():
@@ -63,10 +63,10 @@ def test_corrects_a_skewed_device_clock():
     merger.add(lines("n1", 1_000_001, 1_000_003) + lines("n2", 2), 0.0)
     merger.set_clock_offset("n1", 0.4)
     merger.set_clock_offset("n2", 1_000_000.0)
-    assert texts(merger.pop_lines_ready_to_print(0.0)) == ["1e+06", "2", "1e+06"]
+    assert texts(merger.pop_ready_lines(0.0)) == ["1e+06", "2", "1e+06"]
 
 
 def test_releases_all_lines_at_the_end():
     merger = caught_up()
     merger.add(lines("n1", 2, 1), 0.0)
-    assert texts(merger.pop_lines_ready_to_print(0.0, is_over=True)) == ["1", "2"]
+    assert texts(merger.pop_ready_lines(0.0, is_over=True)) == ["1", "2"]

@@ -113,7 +113,7 @@ def test_workload_keeps_its_fields_and_their_types() -> None:
     assert [(key, type(value)) for key, value in after.items()] == [
         (key, type(value)) for key, value in before.items()
     ]
-    assert after["env"] == after["files"] == {"name": scrub.REDACTED_PLACEHOLDER}
+    assert after["env"] == after["files"] == {"name": scrub.REDACTED}
 
 
 def test_plain_deployment_adds_no_values_to_redact() -> None:

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from edge.ctl.output import bundle_fields, scrub
-from edge.ctl.output.scrub import REDACTED_PLACEHOLDER
+from edge.ctl.output.scrub import REDACTED
 from edge.model import Health
 from tests.support import builders
 
@@ -38,7 +38,7 @@ def test_redacts_text_that_looks_like_a_secret(message: str) -> None:
     assert PLANTED not in json.dumps(
         scrub.filter_by_allowlist({"a": [message]}, {"a": scrub.keep_plain_value})
     )
-    assert REDACTED_PLACEHOLDER in scrub.redact(message)
+    assert REDACTED in scrub.redact(message)
 
 
 @pytest.mark.parametrize(
@@ -67,9 +67,9 @@ def test_workload_keeps_its_structure_but_not_its_values() -> None:
         msgspec.to_builtins(workload), bundle_fields.WORKLOAD_FIELDS
     )
     assert PLANTED not in json.dumps(selected)
-    assert selected["env"] == {"GREETING": REDACTED_PLACEHOLDER}
-    assert selected["command"] == ["serve", REDACTED_PLACEHOLDER]
-    assert selected["health"]["http"] == f"http://:80/{REDACTED_PLACEHOLDER}"
+    assert selected["env"] == {"GREETING": REDACTED}
+    assert selected["command"] == ["serve", REDACTED]
+    assert selected["health"]["http"] == f"http://:80/{REDACTED}"
 
 
 def test_redacts_removed_values_from_messages() -> None:
@@ -82,7 +82,7 @@ def test_redacts_removed_values_from_messages() -> None:
     reason = scrub.filter_by_allowlist(
         f"database: cannot start {command}", scrub.TextRedactionRule(), quoted
     )
-    assert reason == f"database: cannot start {REDACTED_PLACEHOLDER}"
+    assert reason == f"database: cannot start {REDACTED}"
 
 
 @pytest.mark.parametrize(
@@ -96,5 +96,5 @@ def test_removes_a_field_that_became_an_object(rule: scrub.Rule) -> None:
 def test_removes_a_label_named_like_a_secret() -> None:
     """Labels can be substituted into environment variables."""
     labels = {"api-token": PLANTED, "role": "till"}
-    expected = {"api-token": REDACTED_PLACEHOLDER, "role": "till"}
-    assert scrub.filter_by_allowlist(labels, bundle_fields.KEEP_MAPPING_VALUES_RULE) == expected
+    expected = {"api-token": REDACTED, "role": "till"}
+    assert scrub.filter_by_allowlist(labels, bundle_fields.PLAIN_MAPPING) == expected
