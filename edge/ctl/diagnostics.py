@@ -39,7 +39,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """When this machine's operator key expires; None if the fleet does not trust the key."""
     certificate_ends_at: float | None = None
     hubs: tuple[HubRow, ...] = ()
-    """The hub instances that share a database."""
+    """The hub's instances: the leader and any standbys."""
     hub_clock: float | None = None
     hub_asks_for: str = ""
     """The data that a restored hub is still recovering from the devices; "" if none."""
@@ -56,7 +56,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """Maps each site in maintenance to the time when its maintenance ends."""
     events: tuple[Event, ...] = ()
     counters: Mapping[str, int] = field(default_factory=dict)
-    """Counts of the hub's rejections, by kind and reason."""
+    """How many messages the hub has rejected, by message kind and reason."""
     missing_secrets: tuple[str, ...] = ()
     unsealed_secrets: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Maps each secret to the devices that lack its newest version."""
@@ -79,7 +79,9 @@ def _key(fleet: DoctorInput) -> Iterator[Finding]:
     name, ends = fleet.operator, fleet.key_ends_at
     if ends is None:
         text = "this machine's key is not a trusted operator key"
-        yield problem_finding("key", text, "edgectl operator add, on the machine with the root key")
+        yield problem_finding(
+            "key", text, "run edgectl operator add on the machine with the root key"
+        )
     elif diagnosis := health_rules.check_operator_key_expiry(name, ends - fleet.now):
         yield (problem_finding if ends <= fleet.now else warning_finding)("key", *diagnosis)
     else:
@@ -114,7 +116,7 @@ def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
         yield warning_finding("hub", text, advice)
     if not fleet.are_hub_keys_backed_up:
         text = "the hub's keys are not backed up: if its disk fails, devices must re-enrol"
-        advice = "edgectl hub adopt URL --fingerprint F, as shown by edge-hub status"
+        advice = "edgectl hub adopt URL --fingerprint FINGERPRINT (edge-hub status shows both)"
         yield warning_finding("hub", text, advice)
 
 
@@ -136,7 +138,7 @@ def _broker(fleet: DoctorInput) -> Iterator[Finding]:
         advice = "edge-hub broker FOLDER --for PRODUCT"
         yield problem_finding("broker", MQTT5_REQUIRED_MESSAGE, advice)
     elif fleet.broker_problem:
-        advice = "start the broker or the hub that runs it; workloads keep running"
+        advice = "start the MQTT broker, or the hub that runs it; workloads are not affected"
         yield problem_finding("broker", fleet.broker_problem, advice)
     else:
         yield passed_finding("broker", "reachable, with a valid fleet certificate")
@@ -200,7 +202,7 @@ def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
-    """Report devices on which another firewall drops container traffic."""
+    """Report devices on which a host firewall drops container traffic."""
     for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED]:
         text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
         command = firewalls.allow_containers_command(row.firewall)
@@ -216,7 +218,7 @@ def _disks(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
-    """Report the hub's alerts, which also cover problems that show only over time."""
+    """Report the hub's active alerts, and the sites whose alerts are silenced."""
     # `_volumes` reports the current state; an alert outlasts its cause.
     alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
     for alert in alerts[:MAX_LISTED]:
@@ -225,7 +227,7 @@ def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     if len(alerts) > MAX_LISTED:
         yield warning_finding("alerts", f"and {len(alerts) - MAX_LISTED} more", "edgectl alerts")
     for site, until in sorted(fleet.maintenance.items()):
-        text = f"silenced at site {site} until {tables.format_time(until)}"
+        text = f"alerts are silenced at site {site} until {tables.format_time(until)}"
         yield warning_finding("alerts", text, f"edgectl maintenance {site} --end")
 
 
@@ -244,7 +246,7 @@ def _sites(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"site {site}: {excess}, so their replicas cannot fail over"
         advice = f"enrol some devices at another site: {limit} devices is the limit per site"
         if limit < FAILOVER_PLAN_DEVICES_MAX:
-            advice = f"upgrade edge-node on {_list_names(old)}: its limit is {limit} devices a site"
+            advice = f"upgrade edge-node on {_list_names(old)} to exceed {limit} devices per site"
         yield warning_finding("sites", text, advice)
 
 
@@ -272,7 +274,7 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
         advice = f"edgectl describe node {row.node}" if row.node else UNSCHEDULABLE_ADVICE
         yield problem_finding("replicas", text, extract_suggested_command(row.reason, advice))
     if len(unhealthy) > MAX_LISTED:
-        text = f"and {len(unhealthy) - MAX_LISTED} more that are not healthy"
+        text = f"and {len(unhealthy) - MAX_LISTED} more replicas that are not healthy"
         yield problem_finding("replicas", text, "edgectl ps")
     if not unhealthy:
         count = pluralise(len(fleet.replicas), "replica")
@@ -288,7 +290,7 @@ def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
-        advice = "add the volume to `volumes` in the manifest, or edgectl volumes remove"
+        advice = "add the volume to `volumes` in the manifest, or run edgectl volumes remove"
         yield warning_finding("volumes", text, advice)
 
 
@@ -325,7 +327,8 @@ def _refusals(fleet: DoctorInput) -> Iterator[Finding]:
         return
     refused = (each.text for each in fleet.events if each.kind == "refused")
     last = [text for text in refused if not text.startswith(f"{REVOKED_DEVICE_REJECTION}:")][-1:]
-    text = f"{sum(counts.values())} messages rejected since the hub started ({_list_names(counts)})"
+    total = pluralise(sum(counts.values()), "message")
+    text = f"{total} rejected since the hub started ({_list_names(counts)})"
     suffix = "".join(f", the last: {each}" for each in last)
     advice = "find the sender of the rejected messages with edgectl events"
     yield warning_finding("refusals", text + suffix, advice)

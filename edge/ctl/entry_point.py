@@ -6,7 +6,7 @@ from edge.ctl.command_server import client
 
 
 def main() -> None:
-    """Run the command in the command server if there is one, else in this process."""
+    """Run the command in the preloaded command server if one is running, or else here."""
     client.run(sys.argv[1:])
     # Imported late: a command that the server runs needs none of this.
     from edge.ctl import startup

@@ -35,7 +35,7 @@ class ListCommand(Generic[Row]):
 
 
 def show(opts: GlobalOptions, listing: ListCommand[Row], *, is_watched: bool) -> None:
-    """Print the rows, then keep printing changes if ``is_watched``."""
+    """Print a list command's rows; with ``is_watched``, keep printing changes until Ctrl-C."""
     if is_watched:
         _watch(opts, listing)
         return

@@ -1,7 +1,7 @@
 """The `edgectl` entry point: the command table and error handling.
 
 A command's module is imported only when the command is called, so `edgectl --help`
-loads nothing but click. Every error ends here as one sentence and one exit code;
+loads nothing but click. Every error is turned into a one-line message and an exit code here.
 ``EDGE_DEBUG=1`` adds the traceback.
 """
 
@@ -178,7 +178,7 @@ def _report_interrupt(error: BaseException) -> int:
     return ExitCode.INTERRUPTED
 
 
-NO_TERMINAL_ERROR = "cannot prompt without a terminal: confirm with --yes, see --help"
+NO_TERMINAL_ERROR = "cannot prompt without a terminal: confirm with --yes (see --help)"
 HUB_DOWN_HINT = "devices keep running without the hub; run `edgectl doctor` to diagnose"
 BUG_HINT = "this is a bug in edgectl; set EDGE_DEBUG=1 for a traceback"
 

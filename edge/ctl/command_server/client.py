@@ -1,7 +1,6 @@
 """Sends a command to the command server, a preloaded `edgectl` that starts faster.
 
-Every command pays for this module's imports. Until the server has taken over, the module imports
-only what Python has loaded anyway.
+Every edgectl command loads this module first, so it imports only what Python has already loaded.
 """
 
 import _socket

@@ -46,7 +46,7 @@ class CommandRequest(Struct, frozen=True, kw_only=True):
     """A client's command line, with the working directory and environment to run it in."""
 
     fingerprint: str
-    """The client's startup attributes (`client.describe_process_attributes`)."""
+    """The client's startup settings, such as its namespaces; they must match the server's."""
     umask: int
     streams: tuple[str, ...]
     """The encoding and error handler of stdin, stdout and stderr."""
@@ -85,7 +85,7 @@ def parse_request(data: bytes) -> CommandRequest:
 
 
 def main(arguments: list[str]) -> None:
-    """Fork a child that serves on the inherited socket, and exit at once."""
+    """Start the command server as a daemon: fork, and serve the inherited socket in the child."""
     if os.fork():
         os._exit(0)
     with socket.socket(fileno=int(arguments[0])) as listener:

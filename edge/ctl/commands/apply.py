@@ -22,7 +22,7 @@ from edge.errors import ConfigError
 @click.argument("folder", type=click.Path(path_type=Path, exists=True, file_okay=False))
 @click.option("--prune", is_flag=True, help="Delete deployments not in FOLDER.")
 @click.option("--adopt", is_flag=True, help="Take over deployments applied from another folder.")
-@click.option("--timeout", type=DURATION_PARAM, help="How long to watch each deployment.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait for each deployment.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."

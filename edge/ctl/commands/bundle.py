@@ -112,7 +112,7 @@ def _hub_files(fleet: Fleet, nodes: tuple[str, ...]) -> Iterator[BundleFile]:
         ("rollouts.json", "rollout status of each deployment", rollouts),
         ("alerts.json", "active and resolved alerts", lambda: hub.list_alerts_if_changed("", 0)[0]),
         ("events.json", "events of the hub and devices", lambda: hub.events().events),
-        ("refusals.json", "the hub's rejection counts", hub.get_rejection_counts),
+        ("refusals.json", "counts of messages that the hub rejected", hub.get_rejection_counts),
         ("devices.json", "reports from devices: status, Podman, recent events", reports),
     ):
         yield BundleFile(name=name, description=description, collect=collect)
@@ -153,7 +153,7 @@ def _render(parts: tuple[BundleFile, ...]) -> Iterator[tuple[str, str]]:
         data = msgspec.to_builtins(answer, str_keys=True)
         allowed = scrub.filter_by_allowlist(data, bundle_fields.FILES[part.name], quoted)
         yield part.name, f"{tables.to_json(allowed)}\n"
-    lines.append(f"\nPossible secrets and container output show {scrub.REDACTED}.")
+    lines.append(f"\nPossible secrets and container output are replaced by {scrub.REDACTED}.")
     yield CONTENTS_FILE, "\n".join(lines)
 
 

@@ -44,7 +44,7 @@ def use(name: str) -> None:
     """Switch to context NAME."""
     contexts.use(name)
     if (selected := contexts.selected_context_name(contexts.load())) != name:
-        terminal.print_message(f"warning: EDGE_CONTEXT={selected} overrides this context; unset it")
+        terminal.print_message(f"warning: EDGE_CONTEXT={selected} overrides this choice; unset it")
         return
     terminal.print_message(f"switched to context {name}")
 

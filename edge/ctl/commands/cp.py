@@ -25,13 +25,13 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 @click.argument("target")
 @global_options
 def cp(opts: GlobalOptions, source: str, target: str) -> None:
-    """Copy SOURCE to TARGET; one of them is WORKLOAD:/PATH.
+    """Copy files between this machine and a container or volume.
 
-    Folders are copied recursively. If TARGET is a folder, the copy is placed inside it;
-    FOLDER/. copies only the contents. A file appears only once it is complete.
+    Either SOURCE or TARGET must be remote: WORKLOAD:/PATH for a container, or
+    volume/DEPLOYMENT/VOLUME[@NODE]:/PATH for a volume, which needs no running container.
 
-    volume/DEPLOYMENT/VOLUME[@NODE]:/PATH is a path in a volume, whether or not a
-    container is running.
+    Folders are copied recursively, and FOLDER/. copies only the contents. If TARGET is a folder,
+    the copy is placed inside it. A file appears only once it is complete.
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):

@@ -31,7 +31,7 @@ DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
     type=click.Path(dir_okay=False, path_type=Path),
     help="Keep writing a fresh one-time login link to this file.",
 )
-@click.option("--wall", "kind", flag_value="wall", help="Create a wall display link.")
+@click.option("--wall", "kind", flag_value="wall", help="Create a link for a wall display.")
 @click.option("--phone", "kind", flag_value="phone", help="Create a phone link.")
 @click.option("--name", help="Name of the share link (default: wall or phone).")
 @click.option("--for", "lasts", type=LIFETIME_PARAM, help="How long the share link is valid.")

@@ -1,7 +1,6 @@
 """`edgectl deploy` and `edgectl delete`.
 
-Each step imports its modules when it starts, so that the deployment reaches the hub as
-early as possible.
+Modules are imported just before they are needed, so that the deployment reaches the hub sooner.
 """
 
 import sys

@@ -21,7 +21,7 @@ HTTP_SERVER_ERROR = 500
 
 @click.command()
 @click.option("--follow", "-f", is_flag=True, help="Stream new events until Ctrl-C.")
-@click.option("--after", default="", metavar="ID", help="Only events after this id.")
+@click.option("--after", default="", metavar="ID", help="Only events after this event id.")
 @click.option("--since", type=DURATION_PARAM, help="Only events newer than this, such as 2h.")
 @LABEL_OPTION
 @global_options
@@ -49,7 +49,7 @@ def events(
 def _batches(
     fleet: Fleet, after: str, query: EventFilter, *, follow: bool
 ) -> Iterator[list[Event]]:
-    """Yield all existing events as one batch, then new ones if ``follow``."""
+    """Yield all past events as one batch; with ``follow``, then yield new ones as they come."""
     backlog: list[Event] = []
     while batch := fleet.hub.events(after, about=_filters(query)).events:
         backlog += batch

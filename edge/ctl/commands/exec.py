@@ -25,14 +25,15 @@ from edge.virtual_machines import CONSOLE_PROGRAM
 def execute(
     opts: GlobalOptions, workload: str, command: tuple[str, ...], *, stdin: bool, tty: bool
 ) -> int:
-    """Run COMMAND in a container of WORKLOAD, and exit with its code.
+    """Run COMMAND in a container of WORKLOAD, and exit with the command's exit code.
 
-    WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. For
-    a shell, use `edgectl exec -it web -- sh`. The connection is encrypted end to end.
-    Without COMMAND, open the console of a virtual machine; Ctrl-] exits it.
+    WORKLOAD is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2). For a shell,
+    use `edgectl exec -it web -- sh`. The connection is encrypted end to end.
+
+    Without COMMAND, open the console of a virtual machine. Press Ctrl-] to leave it.
     """
     if tty and not (sys.stdin.isatty() and stdin):
-        raise CommandExit(ExitCode.USAGE, "-t needs -i and a terminal on stdin")
+        raise CommandExit(ExitCode.USAGE, "cannot use -t without -i and a terminal on stdin")
     argv = command[1:] if command[:1] == ("--",) else command
     with open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.remote_command_prefetch_paths(workload), calls=1)

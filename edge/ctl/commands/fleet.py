@@ -31,7 +31,7 @@ def fleet() -> None:
 )
 @click.option("--hub", help="Also add the hub at this URL to the fleet.")
 @click.option("--fingerprint", help="The hub's fingerprint, printed by `edge-hub init`.")
-@click.option("--site", type=NAME_PARAM, help="Also print a join command for this site.")
+@click.option("--site", type=NAME_PARAM, help="Also print a join command for devices at this site.")
 @click.option(
     "--uses", type=click.IntRange(1), default=1, help="How many devices may join (default: 1)."
 )
@@ -48,10 +48,11 @@ def init(  # noqa: PLR0913 - a fleet, its hub and its first devices in one go
     site: str | None,
     uses: int,
 ) -> None:
-    """Create fleet NAME with a root key and an operator key.
+    """Create fleet NAME, with a root key and an operator key.
 
-    With --hub, --fingerprint and --site, this also runs `hub adopt` and `token create
-    --print-join-command`, so that the first devices can join at once.
+    The root key decides who may operate the fleet, and the operator key signs deployments. With
+    --hub, --fingerprint and --site, this also adds the hub and prints a command with which the
+    first devices can join.
     """
     if bool(hub) != bool(fingerprint) or (site and not hub):
         raise click.UsageError(

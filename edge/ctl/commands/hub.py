@@ -137,7 +137,7 @@ def _refuse_adopted(info: HubWord, addr: http_client.ServerAddress) -> None:
 
 
 def _sign_move(fleet: Fleet, site: HubSite, root_key: Path | None) -> tuple[bytes, ...]:
-    """Sign a new version of the fleet's trusted-key list if the hub's address has changed."""
+    """Sign a new list of trusted keys with the hub's new address; empty if it has not moved."""
     if fleet.trusted_keys.hubs == (site,):
         return ()
     version = fleet.store.next_document_version("trust")
@@ -173,11 +173,11 @@ def _show(opts: GlobalOptions, site: HubSite, version: int) -> None:
 
 
 def parse_fingerprint(text: str) -> tuple[str, str]:
-    """Split ``--fingerprint`` into the hub's fingerprint and its one-time code (or "")."""
+    """Split ``FINGERPRINT[:CODE]`` into the hub's certificate hash and its one-time setup code."""
     match = FINGERPRINT_PATTERN.fullmatch(text.strip())
     if match is None:
-        problem = "cannot read the fingerprint: expected 64 hexadecimal digits"
-        raise ConfigError(f"{problem}, a colon and the one-time code printed by `edge-hub init`")
+        expected = "64 hexadecimal digits, a colon and the one-time code printed by `edge-hub init`"
+        raise ConfigError(f"cannot read the fingerprint: expected {expected}")
     return match[1].replace(":", "").lower(), match[2] or ""
 
 

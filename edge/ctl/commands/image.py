@@ -39,7 +39,7 @@ SSH_KEY_PREFIXES = ("ssh-", "ecdsa-", "sk-")
 MEGABYTE = 1_000_000
 PATH_PARAM = click.Path(path_type=Path)
 RECIPES_OPTION = click.option(
-    "--recipes", type=PATH_PARAM, default=DEFAULT_RECIPES, help="Folder with the image recipes."
+    "--recipes", type=PATH_PARAM, default=DEFAULT_RECIPES, help="Folder with the build recipes."
 )
 HUB_OPTION = click.option("--hub", "hubs", multiple=True, help="Override the join file's hub URL.")
 NETWORK_OPTION = click.option(
@@ -63,7 +63,7 @@ image.add_command(push_disk)
 @RECIPES_OPTION
 @global_options
 def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
-    """List the image recipes."""
+    """List the recipes from which bootable device images can be built."""
     names = recipe.list_image_recipes(recipes)
     available = [recipe.read_image_recipe(recipes, name) for name in names]
     fields = ("name", "title", "architecture", "suite")
@@ -74,7 +74,7 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 
 @image.command()
 @click.argument("name", metavar="RECIPE")
-@click.option("--join", type=PATH_PARAM, required=True, help="Join file to embed.")
+@click.option("--join", type=PATH_PARAM, required=True, help="Join file (from `token create`).")
 @NETWORK_OPTION
 @WIFI_OPTION
 @HUB_OPTION

@@ -88,7 +88,7 @@ def list_integrations(opts: GlobalOptions) -> None:
             for name, each in sorted(fleet.ledger.integrations.items())
         ]
     for name in revoked:
-        advice = "`edgectl integrations enable` creates a new one"
+        advice = "`edgectl integrations enable` creates a new token"
         terminal.print_message(f"the token of {name} was revoked by the hub; {advice}")
     data = [tables.pick_fields(each, ("name", "kind", "is_on", "issued_at")) for each in entries]
     rows = [

@@ -44,8 +44,8 @@ def unlock(opts: GlobalOptions, hold_for: float) -> None:
 
 @key.command()
 def lock() -> None:
-    """Remove all keys from the key agent now."""
-    was_running = agent.stop_agent()
+    """Lock your operator keys again, by removing them from the key agent."""
+    was_running = agent.drop_keys_and_stop_agent()
     server.stop()
     terminal.print_message("locked" if was_running else "nothing was unlocked")
 
@@ -65,7 +65,10 @@ def list_keys(opts: GlobalOptions) -> None:
 @click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted.")
 @global_options
 def make(opts: GlobalOptions, name: str, *, no_passphrase: bool) -> None:
-    """Create an operator key, to be added with `edgectl operator add`."""
+    """Create an operator key on this machine.
+
+    It is not trusted until `edgectl operator add` is run on the machine with the fleet's root key.
+    """
     with open_fleet(opts.context) as fleet:
         path = fleet.folder / OPERATOR_KEY_FILE
     if path.exists():

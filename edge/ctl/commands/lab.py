@@ -42,7 +42,7 @@ def lab() -> None:
 @NAME_OPTION_WITH_DEFAULT
 @click.option("--nodes", type=int, help="Number of devices (default: 3).")
 @click.option("--site", "sites", help="Number of devices at each site, such as a:3,b:2.")
-@click.option("--subnet", help="A private /24 (default: a free one).")
+@click.option("--subnet", help="The lab's private /24 subnet (default: a free one).")
 @click.option("--hubs", type=int, help="Number of hub instances (default: 1).")
 @click.option(
     "--database",
@@ -199,7 +199,7 @@ def delay(machine: str, span: str, name: str | None) -> None:
 @NAME_OPTION
 @click.argument("groups", nargs=-1, required=True)
 def partition(groups: tuple[str, ...], name: str | None) -> None:
-    """Partition the network into groups, such as n1,n2 n3."""
+    """Split the lab's network into GROUPS of machines, such as `n1,n2 n3`."""
     _fleet(name).faults.partition(layout.parse_partition_groups(groups))
     _log(f"partitioned: {' | '.join(groups)}; unlisted machines can still reach every group")
 
@@ -243,7 +243,8 @@ def hog(machine: str, loops: int, seconds: float, name: str | None) -> None:
 def execute(machine: str, command: tuple[str, ...], name: str | None) -> None:
     """Run a command on a lab machine.
 
-    `podman` runs that machine's own Podman. All arguments after MACHINE belong to the command.
+    All arguments after MACHINE belong to the command. There, `podman` talks to that machine's
+    containers.
     """
     trailing_name, command = split_name_option(command)
     argv = _fleet(trailing_name or name).command(machine, command)

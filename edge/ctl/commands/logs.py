@@ -58,8 +58,8 @@ def logs(
 ) -> int:
     """Print the container logs of NAME, merged in time order.
 
-    NAME is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. It can
-    also be a device, to show all of its containers and its own events.
+    NAME is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2). If NAME is a
+    device, the logs of all its containers and the device's events are shown.
     """
     if not name and not labels:
         raise click.UsageError("name a workload or a device, or select devices with -l")

@@ -1,4 +1,4 @@
-"""`edgectl mqtt`: issue, list and revoke read-only certificates for dashboards."""
+"""`edgectl mqtt`: issues, lists and revokes certificates for read-only MQTT clients."""
 
 from pathlib import Path
 
@@ -60,9 +60,9 @@ def list_certificates(opts: GlobalOptions) -> None:
 @click.argument("name")
 @global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
-    """Revoke NAME's certificates and disconnect its client.
+    """Revoke the certificates of MQTT client NAME, and disconnect the client.
 
-    An external broker must also load the hub's new revocation list.
+    If you run your own broker, it must also load the hub's new revocation list.
     """
     mqtt_certificates.check_client_name(name)
     with open_fleet(opts.context) as fleet:

@@ -104,11 +104,13 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @node.command()
 @node_names_argument
 @click.option("--wait", is_flag=True, help="Wait until all replicas have left the devices.")
-@click.option("--timeout", type=DURATION_PARAM, default=DRAIN_TIMEOUT, help="How long to wait.")
+@click.option(
+    "--timeout", type=DURATION_PARAM, default=DRAIN_TIMEOUT, help="Time limit for --wait."
+)
 @click.option(
     "--leave-data",
     is_flag=True,
-    help='Also move failover = "none" replicas; they start with empty volumes.',
+    help='Also move replicas with failover = "none", leaving their data behind.',
 )
 @global_options
 def drain(

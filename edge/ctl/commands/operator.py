@@ -87,8 +87,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
         host=host,
     )
     if host and not limits.name:
-        problem = "cannot add --host to an operator without a scope"
-        raise ConfigError(f"{problem}: such an operator has host access anyway; omit --host")
+        raise ConfigError("omit --host: an operator without a scope has host access anyway")
     now = time.time()
     entry = Operator(name=name, key=key, seal=seal, expires_at=now + expires, scope=limits)
     with open_fleet(opts.context) as fleet:
@@ -188,7 +187,10 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
 
 
 def _certificate_lines(fleet: Fleet, removed: Operator) -> list[str]:
-    """Describe the MQTT certificates that removing an operator revokes; call before removal."""
+    """Return messages about the MQTT certificates that are revoked along with an operator.
+
+    Call this before the operator is removed.
+    """
     if removed.scope.name:
         return []
     try:

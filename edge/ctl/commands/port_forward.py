@@ -27,10 +27,10 @@ READ_SIZE = 16 * 1024  # bytes
 @click.argument("ports", metavar="[LOCAL:]PORT")
 @global_options
 def port_forward(opts: GlobalOptions, workload: str, ports: str) -> None:
-    """Forward a port on 127.0.0.1 to PORT of a WORKLOAD container.
+    """Forward a local port to PORT of a WORKLOAD container, until Ctrl-C.
 
-    It runs until Ctrl-C. Only this machine can connect, and no port is opened on the
-    device. LOCAL 0 picks a free port.
+    The local port listens on 127.0.0.1 only, and no port is opened on the device. LOCAL defaults to
+    PORT, and 0 picks a free port.
     """
     local, remote = _parse_ports(ports)
     with open_fleet(opts.context) as fleet, _listen(local) as listener:

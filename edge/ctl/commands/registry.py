@@ -146,7 +146,7 @@ def mirror(
             access = mirrors.access_with_mirror(access, place, _mirror_login(fleet, place))
         _distribute(fleet, distributor, access)
         _save_mirror(fleet, access)
-    terminal.print_message(f"{host}: {f'{place} is tried first' if place else 'no mirror'}")
+    terminal.print_message(f"{host}: {place} is tried first" if place else f"{host}: no mirror")
 
 
 @registry.command("list")
@@ -231,7 +231,7 @@ def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
 
 
 def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
-    """Save a mirror in the context for edgectl's own use, without its password."""
+    """Save a registry's mirror, without its password, in the context, so edgectl uses it too."""
     context = contexts.get(fleet.name)[1]
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:

@@ -15,7 +15,7 @@ from edge.remote.bodies import RestartRequest
 def restart(opts: GlobalOptions, workload: str) -> None:
     """Restart the containers of WORKLOAD, one at a time.
 
-    WORKLOAD is a deployment, a workload or a replica: web, web/nginx, web/nginx.2.
+    WORKLOAD is a deployment (web), a workload (web/nginx) or a replica (web/nginx.2).
     """
     with open_fleet(opts.context) as fleet:
         candidates = call_client.candidate_replicas(fleet, workload)

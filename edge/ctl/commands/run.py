@@ -25,26 +25,34 @@ from edge.runs.history import JobRunRow
 @click.command()
 @click.argument("job", shell_complete=COMPLETE_DEPLOYMENTS)
 @click.option(
-    "--on", "node", default="", metavar="NODE", shell_complete=COMPLETE_NODES,
+    "--on",
+    "node",
+    default="",
+    metavar="NODE",
+    shell_complete=COMPLETE_NODES,
     help="Device to run on (default: any that has the job).",
-)  # fmt: skip
+)
 @click.option(
-    "--in", "message", type=click.File("rb"), metavar="FILE",
+    "--in",
+    "message",
+    type=click.File("rb"),
+    metavar="FILE",
     help="Send this file as the job's input message; - reads stdin.",
-)  # fmt: skip
+)
 @click.option(
-    "--again", is_flag=True,
+    "--again",
+    is_flag=True,
     help="Treat JOB as the name of a failed run, and retry it with the same input.",
-)  # fmt: skip
+)
 @global_options
 def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, again: bool) -> None:
     """Run JOB now and print its output; exit with 6 if it fails.
 
-    JOB is a deployment, workload or replica that has `run` in its manifest, such as night or
-    night/backup. Ctrl-C stops the output, but not the job.
+    JOB is a deployment, workload or replica that has `run` in its manifest, such as nightly/backup.
+    Ctrl-C stops the output, but not the job.
     """
     if again and message is not None:
-        raise click.UsageError("--again reuses the original message of the failed run: omit --in")
+        raise click.UsageError("--again reuses the input of the failed run: omit --in")
     payload = _read(message) if message is not None else None
     failed_run, job = (job, re.split("[@]", job)[0]) if again else ("", job)
     with open_fleet(opts.context) as fleet:
@@ -74,7 +82,7 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
 def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
     """List job runs and their results, newest last.
 
-    NAME is a deployment or one of its jobs: night, night/backup.
+    NAME limits the list to a deployment (nightly) or to one of its jobs (nightly/backup).
     """
     with open_fleet(opts.context) as fleet:
         rows = list(history.job_runs_from_events(_events(fleet, name)))

@@ -50,7 +50,7 @@ def secret() -> None:
 def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> None:
     """Create or update a secret.
 
-    Running replicas get the new value in place.
+    Running replicas receive the new value without being recreated.
     """
     owner, short = sealed.split_secret_name(name)
     content = sealed.check_secret_size(_content(source))
@@ -168,7 +168,7 @@ def _require_delivered(*parts: SecretChanges) -> None:
 
 
 def submit_secrets(fleet: Fleet, result: SecretChanges) -> int:
-    """Submit encrypted secrets to the hub and print notes; return the number of documents."""
+    """Submit encrypted secrets to the hub and print notices; return how many were submitted."""
     if result.documents:
         fleet.submit(*result.documents)
     for note in result.notes:

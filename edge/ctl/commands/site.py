@@ -20,10 +20,10 @@ def site() -> None:
 
 @site.command("voters")
 @click.argument("site_name", metavar="SITE")
-@click.option("--set", "named", metavar="N1,N2,…", help="Make exactly these devices the voters.")
+@click.option("--set", "named", metavar="N1,N2,…", help="Replace the voters with these devices.")
 @click.option("--add", metavar="NODE", help="Add a voter.")
 @click.option("--remove", metavar="NODE", help="Remove a voter.")
-@click.option("--force", is_flag=True, help="Proceed even if the last change is unfinished.")
+@click.option("--force", is_flag=True, help="Do not wait for the last voter change to finish.")
 @global_options
 def manage_voters(
     opts: GlobalOptions, /, *, site_name: str, force: bool, **changes: str | None

@@ -56,7 +56,7 @@ def token() -> None:
     help="How long the token is valid (default: 24h).",
 )
 @click.option("--approve", is_flag=True, help="Require `edgectl node approve` for new devices.")
-@click.option("--hub", "hubs", multiple=True, help="Hub URL for devices; repeatable.")
+@click.option("--hub", "hubs", multiple=True, help="Hub URL that the devices use; repeatable.")
 @click.option("--replaces", type=NAME_PARAM, help="Revoke and replace this device.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @click.option(
@@ -190,7 +190,7 @@ def revoke(opts: GlobalOptions, identity: str, *, yes: bool) -> None:
         uses = len(fleet.ledger.uses.get(identity, ()))
         devices = pluralise(max(uses, *(each.used for each in matches), 0), "device")
         if not yes:
-            click.confirm(f"Revoke the token and its {devices}?", abort=True, err=True)
+            click.confirm(f"Revoke the token and the {devices} it admitted?", abort=True, err=True)
         fleet.submit(build_next_revocation_list(fleet, vouchers=(identity,)))
     terminal.print_message(f"revoked token {identity} and {devices}")
 
@@ -204,7 +204,7 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
     path = (folder or INSTALLED_PACKAGES_FOLDER) / CHECKSUMS_FILE
     sums = files.read(path, at_most=MAX_CHECKSUMS_BYTES)
     if sums is None and folder is None:  # installed by pip, as devices may be
-        terminal.print_message("this command requires edge-node to be installed on the device")
+        terminal.print_message("the join command requires edge-node to be installed on the device")
         return {}
     if sums is None:
         raise ConfigError(f"cannot build the join command: there is no file {path}")

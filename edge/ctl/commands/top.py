@@ -18,7 +18,7 @@ from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import call_client, targets
 
 WATCH_INTERVAL = 3.0
-"""Seconds between refreshes of `edgectl top --watch`."""
+"""Seconds between refreshes of `top --watch`. Most devices report metrics once a minute."""
 SORT_CHOICES = tuple({**usage.DEVICE_SORT_KEYS, **usage.WORKLOAD_SORT_KEYS})
 
 
@@ -35,8 +35,8 @@ def top(
 ) -> None:
     """Show the resource usage of devices, or of the replicas of NAME.
 
-    NAME is a deployment, a workload or a replica: web, web/nginx, web/nginx.2. It can
-    also be a device, to show all of its replicas. AGE is the age of the metrics.
+    NAME is a deployment (web), a workload (web/nginx), a replica (web/nginx.2) or a device. The AGE
+    column shows how old the metrics are.
     """
     orders = usage.WORKLOAD_SORT_KEYS if name else usage.DEVICE_SORT_KEYS
     if order and order not in orders:

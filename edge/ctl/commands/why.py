@@ -79,7 +79,7 @@ def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> d
 
 
 def _text(explanation: StateExplanation) -> str:
-    """Format an explanation: the state, what it waits for, and its history."""
+    """Format an explanation: the current state, what blocks progress, and the past events."""
     notes = (explanation.waits_for, *explanation.elsewhere)
     waits = (f"  {each}" for each in notes if each)
     width = max((len(step.by) for step in explanation.steps), default=0)

@@ -45,7 +45,7 @@ Headers = Iterable[tuple[str, str]]
 
 
 class DashboardServer(ThreadingHTTPServer):
-    """The local dashboard proxy; serves until `shutdown`."""
+    """The HTTP server on 127.0.0.1 that proxies the hub's dashboard to the browser."""
 
     daemon_threads = True
     allow_reuse_address = True
@@ -87,7 +87,7 @@ class DashboardServer(ThreadingHTTPServer):
 def listen(
     port: int | None, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
 ) -> DashboardServer:
-    """Start a server on ``port``; None tries the default, then any free port."""
+    """Open the dashboard proxy on ``port``; without one, try 8440 and then any free port."""
     for candidate in (DEFAULT_PORT, 0) if port is None else (port,):
         try:
             return DashboardServer(candidate, hub, on_link, allowed_uid)

@@ -98,7 +98,7 @@ def add_key(name: str, seeds: bytes, hold_for: float) -> None:
     _request_value(address, request)
 
 
-def stop_agent() -> bool:
+def drop_keys_and_stop_agent() -> bool:
     """Make the agent drop every key and exit; return whether one was running."""
     return _request(socket_path(), keyring.DropKeysRequest()) is not None
 

@@ -29,7 +29,7 @@ PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
 def main(arguments: list[str]) -> None:
-    """Fork a child that serves on the inherited socket until no key is left; exit at once."""
+    """Start the key agent as a daemon: fork, and serve the inherited socket in the child."""
     if os.fork():
         os._exit(0)
     descriptor, path = int(arguments[0]), Path(arguments[1])

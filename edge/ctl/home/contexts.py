@@ -99,7 +99,7 @@ def selected_context_name(stored: Contexts) -> str:
 
 
 def create_context(name: str, context: Context, home: Path | None = None) -> Path:
-    """Add a context, make its folder and return it; does not make it current."""
+    """Add a context without switching to it, and return its newly created folder."""
     check_name(name)
     with _editing(home) as stored:
         if name in stored.contexts:
@@ -153,9 +153,9 @@ def use(name: str, home: Path | None = None) -> None:
 
 
 def remove(name: str, home: Path | None = None) -> None:
-    """Delete a context and its keys; the previous context becomes current again.
+    """Delete a context and its keys, and switch back to the previous context if it was current.
 
-    Removing a missing context is no error: `edgectl lab down` runs after crashes too.
+    A missing context is not an error, so that `edgectl lab down` can clean up after a crash.
     """
     with _editing(home) as stored:
         remaining = {key: context for key, context in stored.contexts.items() if key != name}
@@ -215,9 +215,8 @@ def hold_file_lock(path: Path) -> Iterator[None]:
 def read_text(path: Path, at_most: int, error: type[EdgeError] = ConfigError) -> str:
     """Return the text of a file, without a byte order mark.
 
-    Raises:
-        EdgeError: the file is missing or larger than ``at_most`` bytes; ``error`` if
-            it is not text.
+    Raises if the file is missing or larger than ``at_most`` bytes. If the content is not text, the
+    exception has the type ``error``.
     """
     content = files.read(path, at_most=at_most)
     if content is None:
@@ -226,7 +225,7 @@ def read_text(path: Path, at_most: int, error: type[EdgeError] = ConfigError) ->
 
 
 def decode_text(content: bytes, origin: object, error: type[EdgeError]) -> str:
-    """Decode bytes that were read from ``origin``; raise ``error`` if not text."""
+    """Decode a file's bytes as text; on failure, raise ``error`` with ``origin`` as the name."""
     try:
         return text_utils.decode_text(content)
     except ValueError as problem:

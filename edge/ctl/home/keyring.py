@@ -98,7 +98,7 @@ class Keyring(Struct):
         return min((until for _, until in self.held.values()), default=None)
 
     def handle_agent_request(self, data: bytes, now: float) -> AgentResponse:
-        """Return the response to an encoded request; bad input never raises."""
+        """Answer an encoded request to the key agent; an invalid one gets an error response."""
         try:
             request = msgspec.json.decode(data, type=AnyAgentRequest)
         except (msgspec.MsgspecError, RecursionError) as error:

@@ -102,13 +102,15 @@ def read(path: Path, kind: KeyKind = "operator") -> KeyFile:
     """
     content = files.read(path, at_most=MAX_KEY_FILE_BYTES)
     if content is None:
-        problem = f"cannot sign: there is no key at {path}; run this on the machine"
-        raise KeyMissing(f"{problem} that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}")
+        advice = f"run this on the machine that holds the {kind} key, or {MISSING_KEY_HINTS[kind]}"
+        raise KeyMissing(f"cannot sign: there is no key at {path}; {advice}")
     _check_private(path)
     try:
         return msgspec.json.decode(content, type=KeyFile)
     except msgspec.MsgspecError as error:
-        raise StoreError(f"cannot read the key {path}: {error}; restore its backup") from error
+        raise StoreError(
+            f"cannot read the key {path}: {error}; restore it from a backup"
+        ) from error
 
 
 def decrypt_private_key_seeds(key: KeyFile, passphrase: str | None) -> bytes:
@@ -152,7 +154,7 @@ def operator_key_from_seeds(name: str, body: bytes) -> OperatorKey:
 
 
 def new_passphrase(subject: str) -> str:
-    """Return a passphrase for a new key, typed twice or read from its file."""
+    """Prompt twice for a new key's passphrase, or read it from ``EDGE_PASSPHRASE_FILE``."""
     from_file = _passphrase_from_file()
     passphrase = _prompt(f"New passphrase for {subject}: ", from_file, NO_PASSPHRASE_HINT)
     if len(passphrase) < MIN_PASSPHRASE_LENGTH:

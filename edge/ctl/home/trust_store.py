@@ -133,7 +133,7 @@ class TrustStore(Struct, kw_only=True):
         self.save()
 
     def save_completion_names(self) -> None:
-        """Cache the names that the hub served during this command, for completion."""
+        """Cache the device and deployment names seen during this command, for shell completion."""
         before = load_completion_names(self.folder)
         after = _new_names(before, self.ledger, self.served)
         if after != before:
@@ -251,7 +251,7 @@ def _all_names(ledger: Ledger, stored: DocumentVersionsFile) -> dict[str, str]:
 
 
 def _all_approvals(ledger: Ledger, stored: DocumentVersionsFile) -> dict[str, Approval]:
-    """Return the approvals seen here, merged with those that other commands saved."""
+    """Merge the device approvals seen by this command with those saved by other commands."""
     approvals = {}
     for device, seen in ledger.approvals.items():
         other = stored.approvals.get(device, seen)

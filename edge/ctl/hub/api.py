@@ -136,8 +136,8 @@ class HubClient:
     ) -> tuple[Result, ...]:
         """Submit signed documents in order; raise `RequestError` at the first rejection.
 
-        ``code`` is the one-time code that adds a new hub to the fleet. ``keys`` are the keys of a
-        lost hub, whose identity this hub then takes.
+        ``code`` is the one-time code that is needed to add a new hub to the fleet. ``keys`` are the
+        private keys of a lost hub, and make this hub its replacement.
         """
         optional = {"Tutti-Adoption": code, "Tutti-Hub-Keys": keys}
         headers = {name: value for name, value in optional.items() if value}
@@ -290,7 +290,7 @@ class HubClient:
         return _decode(self._get("/v1/costs"), Costs)
 
     def get_rejection_counts(self) -> dict[str, int]:
-        """Return the hub's rejection counts, keyed by ``<kind>: <reason>``."""
+        """Return how many messages the hub has rejected, keyed by ``<kind>: <reason>``."""
         return _decode(self._get("/v1/counters"), hub_api.Counters).counters
 
     def check_broker(self) -> tuple[BrokerCheck, ...]:
@@ -303,10 +303,7 @@ class HubClient:
         return _decode(reply, BrokerChecks).checks
 
     def page(self, path: str, tag: str = "") -> HttpReply:
-        """Return a dashboard page or one of its assets.
-
-        The body is not sent again if its ETag is still ``tag``.
-        """
+        """Fetch a dashboard page or asset; the reply is 304 if its ETag is still ``tag``."""
         reply = self._get_raw(path, {"If-None-Match": tag} if tag else {})
         is_page = reply.headers.get("content-type", "").startswith("text/html")
         return reply if is_page or reply.status == HTTP_NOT_MODIFIED else _require_ok(reply)
@@ -392,7 +389,7 @@ class HubClient:
         )
 
     def _authenticated(self, request: Callable[[Headers], HttpReply]) -> HttpReply:
-        """Send a request with the session header; log in again once if it has expired."""
+        """Send a request with the session token; on HTTP 401, log in again and retry once."""
         self._token = self._token or self._cached_token() or self._log_in()
         reply = request(self._auth_header())
         if reply.status == HTTP_UNAUTHORISED:
@@ -451,7 +448,7 @@ def _batches(sealed: Iterable[bytes]) -> Iterator[list[bytes]]:
 
 
 def _results(reply: HttpReply) -> tuple[Result, ...]:
-    """Return the result for each document; raise `RequestError` for a rejection."""
+    """Parse the hub's result for each submitted document; raise if one was rejected."""
     try:
         results = msgspec.json.decode(reply.body, type=Results).results
     except (msgspec.MsgspecError, RecursionError):

@@ -64,7 +64,7 @@ class HttpReply(msgspec.Struct, frozen=True, kw_only=True):
     status: int
     body: bytes
     headers: Headers = msgspec.field(default_factory=dict)
-    """Keyed by lower-case header name."""
+    """The response headers, with lower-case names."""
 
 
 def parse_address(url: str, *, port: int = 0) -> ServerAddress:
@@ -173,11 +173,10 @@ class HubConnection:
     def stream(
         self, path: str, headers: Headers, *, idle_timeout: float
     ) -> tuple[HttpReply, Iterator[bytes]]:
-        """Start a streaming GET; return the status and an iterator over the body.
+        """Start a streaming GET; return the reply and an iterator over the body.
 
-        The iterator ends with the stream, or raises `Unreachable` after
-        ``idle_timeout`` seconds without data. An error response is returned complete in
-        the reply.
+        The iterator raises `Unreachable` after ``idle_timeout`` seconds without data. For an error
+        status, the whole body is in the reply and the iterator is empty.
         """
         response = self._start_request("GET", path, None, headers, 0.0)
         if response.status != http.HTTPStatus.OK:

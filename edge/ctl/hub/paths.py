@@ -28,7 +28,7 @@ def trusted_keys_api_path(version: int) -> str:
 
 
 def signed_documents_api_path(prefix: str, after: str = "") -> str:
-    """Return the API path of the newest signed documents whose names have a prefix."""
+    """Return the API path that lists the signed documents whose names start with ``prefix``."""
     return f"/v1/documents?prefix={quote(prefix, safe='')}&after={quote(after, safe='')}"
 
 

@@ -1,9 +1,8 @@
-"""Runs a fleet on the lab's machines: a hub, its broker and self-enrolling devices.
+"""Runs a test fleet on the lab's machines: a hub, its MQTT broker and the devices.
 
-The programs are those of a real fleet, started as their systemd units start them, and `edgectl`
-creates the keys in the caller's own home. Only the broker differs: the hub supervises Mosquitto
-through a script that runs it on its own machine, so hub and broker can be cut off, killed and
-booted separately.
+The programs are the real ones, started as their systemd units would start them. Only the broker
+differs: the hub still starts Mosquitto, but on a separate lab machine, so that hub and broker can
+fail independently.
 """
 
 import io
@@ -85,7 +84,7 @@ class LabFleet:
     """Starts, stops and inspects the programs of one lab."""
 
     def __init__(self, substrate: LabController, log: ProgressLogger) -> None:
-        """Start nothing yet; ``log`` is called with a message for each step."""
+        """Store the lab's controller, and a callback that prints progress messages."""
         self.substrate = substrate
         self.faults = FaultInjector(substrate)
         self.lab: LabLayout = substrate.lab
@@ -124,7 +123,7 @@ class LabFleet:
             lab_dashboard.wait_for_login_link(self.lab)
 
     def down(self) -> None:
-        """Stop and remove everything, and restore the previous context."""
+        """Stop and remove the whole lab, and switch back to the previous edgectl context."""
         lab_dashboard.stop(self.lab)
         self.substrate.down()
         if self.context_name in contexts.load().contexts:

@@ -12,7 +12,7 @@ from node.logs.messages import DEVICE_LOG_SOURCE_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 ANSI_COLOUR_CODES = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
-"""ECMA-48 colour codes; red is left out because it would suggest an error."""
+"""The terminal colours for log source names. Red is left out, as it would suggest an error."""
 PREFIX_SEPARATOR = " | "
 
 

@@ -26,7 +26,7 @@ class LogLine(Struct, frozen=True, kw_only=True):
     """One line of container output, or one event of a device."""
 
     at: int
-    """Nanoseconds since the epoch, by the device's clock."""
+    """When the line was written, in nanoseconds since the epoch by the device's clock."""
     node: str
     slot: str
     """The replica that wrote the line; "" for an event of the device itself."""

@@ -109,7 +109,7 @@ class LogReader:
 
 
 def _is_final(error: EdgeError) -> bool:
-    """Return whether retrying cannot help."""
+    """Return whether an error is permanent, so that reconnecting would not help."""
     if isinstance(error, CommandExit):
         return error.code in {ExitCode.NOT_ALLOWED, ExitCode.NOT_FOUND, ExitCode.USAGE}
     return isinstance(error, TrustError)

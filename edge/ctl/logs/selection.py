@@ -19,10 +19,10 @@ def find_log_sources(
     replicas: Collection[ReplicaRow],
     nodes: Callable[[], Collection[NodeRow]],
 ) -> tuple[LogTarget, ...]:
-    """Return the logs to read; raise if there are none or too many.
+    """Return the replicas or devices whose logs to read; raise if there are none or too many.
 
-    A name that matches no replica may be a device. Without a name, all devices with the
-    labels are selected. ``nodes`` is called only if the device list is needed.
+    ``name`` is tried as a replica, workload or deployment, and then as a device. Without it, all
+    devices with the labels are selected. ``nodes`` is called only if the device list is needed.
     """
     selector = dict(labels)
     if selector:

@@ -40,7 +40,7 @@ def _resolve(known: Mapping[str, Workload], query: str) -> str:
     if len(matches) == 1:
         return matches[0]
     if matches:
-        problem = f"{query!r} is ambiguous: it matches {join_truncated(matches)}"
+        problem = f"cannot choose a workload: {query!r} matches {join_truncated(matches)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     near = closest_match(query, [*known, *(each.name for each in known.values())])
     hint = f"did you mean {near}?" if near else "see `edgectl get deployments`"
@@ -84,7 +84,7 @@ def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> 
     matches = [each for each in reached if each.service.name == service]
     names = " and ".join(each.name for each in matches)
     ports = join_truncated(map(revision_diff.format_served_port, matches[0].service.serves))
-    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows the names in the container"
+    advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows the container's host names"
     yield passed_finding("names", f"{names}: {matches[0].address}, port {ports}", advice)
 
 
@@ -99,7 +99,7 @@ def _check_service(deployments: DeploymentsByName, service: str, called: Replica
     owner, _, name = service.partition("/")
     workloads = deployments[owner].workloads
     is_probed = any(each.health for each in workloads if each.name == name)
-    advice = f"the service has no health check: `edgectl logs {service}` may show if it listens"
+    advice = f"the service has no health check; see `edgectl logs {service}` to check it is up"
     text = f"healthy: {_format_locations(healthy)}{others}"
     return passed_finding("service", text, "" if is_probed else advice)
 

@@ -70,7 +70,7 @@ class SimulationResult(msgspec.Struct, frozen=True, kw_only=True):
 def run_simulation(
     scenario: Scenario, tick: Callable[[float], None] = lambda _: None
 ) -> SimulationResult:
-    """Run a scenario; ``tick`` is called with the simulated seconds of each step."""
+    """Run a scenario, calling ``tick`` after each step with the simulated seconds it took."""
     world = Simulation(scenario)
     while (before := world.kernel.now) < scenario.duration:
         world.run(min(scenario.duration, before + PROGRESS_INTERVAL))
@@ -99,7 +99,7 @@ def format_simulation_result(result: SimulationResult) -> str:
 
 
 def _initial_entries(world: Simulation) -> list[TimelineEntry]:
-    """Return an entry for each replica that is running at second 0."""
+    """Return a timeline entry for each replica that is running when the timeline starts."""
     ran = availability.containers_running_at(world.container_runs, SIMULATION_WARMUP_SECONDS)
     return [
         TimelineEntry(at=0.0, node=e.node, kind="runs", replica=e.slot, term=e.term) for e in ran

@@ -45,7 +45,7 @@ SECRET_PATTERNS = (
     (re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]*"), REDACTED),
     (re.compile(r"\b(?:whsec_|gh[a-z]_|glpat-|xox[a-z]-|AKIA)[\w+/=-]+"), REDACTED),
 )
-"""Patterns that look like a secret anywhere, each with its replacement."""
+"""Regular expressions that find secrets in any text, each with its replacement."""
 
 
 class MappingRedactionRule(Struct, frozen=True):
@@ -68,7 +68,7 @@ A mapping gives a rule for each allowed field of an object, or of each object in
 
 
 def redact(message: str, quoted: Sequence[str] = ()) -> str:
-    """Remove the ``quoted`` values and anything that looks like a secret from text."""
+    """Remove the known secret values (``quoted``) and anything that looks secret from text."""
     for value in quoted:
         message = message.replace(value, REDACTED)
     for pattern, replacement in SECRET_PATTERNS:
@@ -77,10 +77,10 @@ def redact(message: str, quoted: Sequence[str] = ()) -> str:
 
 
 def filter_by_allowlist(data: object, rule: Rule, quoted: Sequence[str] = ()) -> object:
-    """Return a copy of JSON data with only the values that the allowlist ``rule`` permits.
+    """Return a copy of JSON data in which every value that ``rule`` does not allow is redacted.
 
-    All field names and their order stay. Data of another type than the rule expects is removed.
-    ``quoted`` are values to remove from messages.
+    Field names and their order are kept. A value of an unexpected type is redacted. ``quoted``
+    holds known secret values to remove from free text.
     """
     if callable(rule):
         return rule(data)

@@ -74,10 +74,10 @@ def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
 
 
 def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
-    """Format the table of `edgectl ps`, with a reason where there is one.
+    """Format the table of `edgectl ps`.
 
-    The TERM column is a replica's takeover counter: above 1, the replica has moved to another
-    device. If no replica has moved, the column is left out.
+    The TERM column is a counter that starts at 1 and rises when a replica moves to another device.
+    It is shown only in wide output, or if some replica has moved.
     """
     replica_rows = tuple(rows)
     has_terms = is_wide or any(row.term > 1 for row in replica_rows)
@@ -188,7 +188,7 @@ def format_replica_state(row: ReplicaRow) -> str:
 
 
 def format_permission_scope(limits: Scope) -> str:
-    """Format an operator's permission scope; "" if the operator is unrestricted."""
+    """Describe the sites and labels that an operator is limited to; "" if unrestricted."""
     if limits == Scope():
         return ""
     sites = ",".join(limits.sites) or "any site"

@@ -25,8 +25,8 @@ ALLOWED_CONTROL_CHARS = frozenset("\n\t")
 class OutputSanitizer:
     """Replaces control characters in a container's output, chunk by chunk.
 
-    Escape sequences could move the cursor, change colours or make the terminal type
-    something. Only ``exec -t`` passes them through.
+    Escape sequences could otherwise move the cursor, change colours or inject terminal input. Only
+    ``edgectl exec -t`` passes them through.
     """
 
     def __init__(self) -> None:

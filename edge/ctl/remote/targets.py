@@ -38,6 +38,6 @@ def pick_replica(rows: Iterable[ReplicaRow], text: str) -> ReplicaRow:
     matches = matching_replicas(rows, text)
     workloads = {f"{each.deployment}/{each.workload}": None for each in matches}
     if len(workloads) > 1:
-        problem = f"{text!r} is ambiguous: it matches {join_truncated(workloads)}"
+        problem = f"cannot choose a workload: {text!r} matches {join_truncated(workloads)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return max(matches, key=lambda each: (each.healthy, each.state == "running"))

@@ -69,14 +69,14 @@ def test_reports_a_blocking_firewall_with_its_fix():
     """On the device itself, everything looks healthy."""
     (result,) = issues(nodes=(node(firewall="ufw"),))
     assert (result.level, result.text[:8]) == ("problem", "n1: ufw ")
-    assert result.advice.startswith("on it: ufw route allow from")
+    assert result.advice.startswith("on n1: ufw route allow from")
 
 
 @pytest.mark.parametrize(
     ("count", "old", "text", "advice"),
     [
         (251, 0, "1 of 251 devices", "another site: 250 devices"),
-        (101, 1, "1 of 101 devices", "upgrade edge-node on n0: it supports 100"),
+        (101, 1, "1 of 101 devices", "upgrade edge-node on n0 to exceed 100"),
     ],
 )
 def test_warns_about_a_site_with_too_many_devices(count, old, text, advice):
@@ -143,7 +143,7 @@ def test_reports_a_full_disk():
 def test_truncates_a_long_list_of_unhealthy_replicas():
     result = issues(replicas=tuple(replica(replica=f"web.{n}") for n in range(9)))
     assert len(result) == diagnostics.MAX_LISTED + 1
-    assert result[-1].text == "and 4 more that are not healthy"
+    assert result[-1].text == "and 4 more replicas that are not healthy"
 
 
 def test_truncates_a_long_list_of_offline_devices():
@@ -183,7 +183,10 @@ def test_ignores_messages_from_a_revoked_device():
     first = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
     counters = {"report: revoked": 9, "member: unsigned": 1}
     (result,) = issues(counters=counters, events=(first, late))
-    assert result.text == "1 since the hub started (member: unsigned), the last: forged"
+    assert (
+        result.text
+        == "1 message rejected since the hub started (member: unsigned), the last: forged"
+    )
 
 
 def test_extracts_the_quoted_command_as_advice():
@@ -214,7 +217,10 @@ def test_reports_a_rejected_registry_login():
 def test_quotes_the_last_rejection():
     event = Event(id=1, at=a.NOW, kind="refused", subject="member", text="forged")
     (result,) = issues(counters={"member: unsigned": 2}, events=(event,))
-    assert result.text == "2 since the hub started (member: unsigned), the last: forged"
+    assert (
+        result.text
+        == "2 messages rejected since the hub started (member: unsigned), the last: forged"
+    )
 
 
 def voters(**changes):
@@ -230,7 +236,7 @@ def test_accepts_an_offline_minority_of_voters():
 
 def test_warns_if_too_few_voters_are_online_for_a_lease():
     (result,) = voters(voters=("n2", "n3", "n4"))
-    assert result.text == "site home: n3, n4 unreachable, 2 needed for a lease"
+    assert result.text == "site home: n3, n4 unreachable; quorum needs 2"
 
 
 def test_suggests_removing_a_voter_that_left_the_site():

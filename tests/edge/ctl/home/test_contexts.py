@@ -151,5 +151,5 @@ def test_edge_context_overrides_the_current_context_but_not_an_argument(tmp_path
     assert contexts.get(home=path)[0] == "shop"
     assert contexts.get("lab", path)[0] == "lab"
     monkeypatch.setenv("EDGE_CONTEXT", "farm")
-    with pytest.raises(CommandExit, match="'farm' of EDGE_CONTEXT; available: lab, shop"):
+    with pytest.raises(CommandExit, match=r"'farm' \(set by EDGE_CONTEXT\); available: lab, shop"):
         contexts.get(home=path)

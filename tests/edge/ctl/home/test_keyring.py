@@ -56,7 +56,7 @@ def test_signs_a_document(ring):
 def test_refuses_to_sign_anything_else(ring, message):
     """A program of the same user must not use the key against another system."""
     response = send(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
-    assert response.problem == "cannot sign: it is not a Tutti document"
+    assert response.problem == "cannot sign: the data is not a Tutti document"
 
 
 def test_opens_a_sealed_box(ring):

@@ -99,7 +99,7 @@ def test_reads_the_passphrase_from_a_file_without_its_newline(monkeypatch, tmp_p
 def test_rejects_a_short_passphrase(monkeypatch, tmp_path):
     (tmp_path / "phrase").write_text("seven77")
     monkeypatch.setenv("EDGE_PASSPHRASE_FILE", str(tmp_path / "phrase"))
-    with pytest.raises(ConfigError, match="7 characters: at least 8"):
+    with pytest.raises(ConfigError, match="at least 8 characters"):
         keys.new_passphrase("the key")
 
 
@@ -120,9 +120,9 @@ def test_error_without_a_terminal_has_a_hint_that_fits_the_command(tmp_path, loc
         check=True,
     )
     unlock, before, new = done.stdout.splitlines()
-    assert unlock.endswith(f"no terminal; set {FILE} to a file that contains it")
-    assert before.endswith("contains it, or run `edgectl key unlock` at a terminal first")
-    assert new.endswith("contains it, or create an unencrypted key with --no-passphrase")
+    assert unlock.endswith(f"no terminal; set {FILE} to a file that contains the passphrase")
+    assert before.endswith("contains the passphrase, or run `edgectl key unlock` at a terminal first")
+    assert new.endswith("contains the passphrase, or create an unencrypted key with --no-passphrase")
 
 
 def test_key_file_must_be_private(tmp_path):
@@ -135,7 +135,7 @@ def test_key_file_must_be_private(tmp_path):
 
 def test_root_key_cannot_be_used_as_an_operator_key(tmp_path):
     path = write_key(tmp_path, keys.generate("root", "shop", None))
-    with pytest.raises(ConfigError, match="it is the root key, not operator"):
+    with pytest.raises(ConfigError, match="it is the root key, not the operator key"):
         keys.unlock_operator(path)
     assert keys.unlock_root_key(path).public == keys.read(path).public
 
@@ -148,7 +148,7 @@ def test_reports_a_damaged_key_file(tmp_path, content):
     path = tmp_path / "operator.key"
     path.write_bytes(content)
     path.chmod(0o600)
-    with pytest.raises(StoreError, match="restore it from its backup"):
+    with pytest.raises(StoreError, match="restore it from a backup"):
         keys.read(path)
 
 

@@ -150,7 +150,7 @@ def test_detects_a_trust_file_older_than_the_heads_file(tmp_path):
     old = (tmp_path / trust_store.TRUST_CHAIN_FILE).read_bytes()
     store_with(tmp_path, a.signed(a.trusted(2)))
     (tmp_path / trust_store.TRUST_CHAIN_FILE).write_bytes(old)
-    with pytest.raises(StoreError, match="older than what this machine saw"):
+    with pytest.raises(StoreError, match="older than a version seen earlier"):
         load(tmp_path)
 
 

@@ -78,7 +78,7 @@ def test_service_is_reachable_only_within_its_site():
     assert ("warning", "reach") in check(near, far, DB)[0]
     levels, text = check(far, DB)
     assert ("problem", "reach") in levels
-    assert 'open it to other sites (`reach = "fleet"`)' in text
+    assert 'set `reach = "fleet"` on the service' in text
 
 
 def test_fleet_wide_service_is_reachable_from_other_sites():
@@ -98,7 +98,7 @@ def test_reports_a_firewall_on_either_end():
     """For firewalld it is only a warning, because calls to a service name pass it."""
     levels, text = check(DAILY, DB, firewall="ufw")
     assert levels[-1] == ("problem", "firewall")
-    assert "on it: ufw route allow" in text
+    assert "on n1: ufw route allow" in text
     assert ("warning", "firewall") in check(DAILY, firewall="firewalld")[0]
     assert "ufw" not in check(replica(ENDPOINTS[0], node="n2"), firewall="ufw")[1]
 

@@ -44,7 +44,7 @@ def test_reports_devices_that_could_not_list_their_volumes():
     ("listing", "message"),
     [
         (listing_from({"n1": RESPONSE, "n2": RESPONSE}), "shop/data@n1, shop/data@n2"),
-        (listing_from({"n1": RESPONSE}, ["n2"]), "others may have it"),
+        (listing_from({"n1": RESPONSE}, ["n2"]), "unreachable devices may have it"),
         (listing_from({}, ["n2"]), "n2: it is offline"),
         (listing_from({"n1": {}}), "see `edgectl volumes`"),
     ],
