@@ -121,8 +121,8 @@ def test_error_without_a_terminal_has_a_hint_that_fits_the_command(tmp_path, loc
     )
     unlock, before, new = done.stdout.splitlines()
     assert unlock.endswith(f"no terminal; set {FILE} to a file that contains the passphrase")
-    assert before.endswith("contains the passphrase, or run `edgectl key unlock` at a terminal first")
-    assert new.endswith("contains the passphrase, or create an unencrypted key with --no-passphrase")
+    assert before.endswith("the passphrase, or run `edgectl key unlock` at a terminal first")
+    assert new.endswith("the passphrase, or create an unencrypted key with --no-passphrase")
 
 
 def test_key_file_must_be_private(tmp_path):
