@@ -1,4 +1,4 @@
-"""`edgectl mqtt`: issue, list and revoke read-only certificates for dashboards."""
+"""`edgectl mqtt`: issues, lists and revokes certificates for read-only MQTT clients."""
 
 from pathlib import Path
 
@@ -6,7 +6,7 @@ import click
 
 from edge.ctl.fleet import mqtt_certificates
 from edge.ctl.fleet.fleet import open_fleet
-from edge.ctl.options import GlobalOptions, with_global_options
+from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 
 
@@ -23,7 +23,7 @@ def mqtt() -> None:
     default=Path(),
     help="Folder for the certificate, its key and the CA certificate.",
 )
-@with_global_options
+@global_options
 def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
     """Issue a certificate for a read-only MQTT client.
 
@@ -39,7 +39,7 @@ def certificate(opts: GlobalOptions, name: str, folder: Path) -> None:
 
 
 @mqtt.command("list")
-@with_global_options
+@global_options
 def list_certificates(opts: GlobalOptions) -> None:
     """List the certificates that have not expired."""
     with open_fleet(opts.context) as fleet:
@@ -58,11 +58,11 @@ def list_certificates(opts: GlobalOptions) -> None:
 
 @mqtt.command()
 @click.argument("name")
-@with_global_options
+@global_options
 def revoke(opts: GlobalOptions, name: str) -> None:
-    """Revoke NAME's certificates and disconnect its client.
+    """Revoke the certificates of MQTT client NAME, and disconnect the client.
 
-    An external broker must also load the hub's new revocation list.
+    If you run your own broker, it must also load the hub's new revocation list.
     """
     mqtt_certificates.check_client_name(name)
     with open_fleet(opts.context) as fleet:

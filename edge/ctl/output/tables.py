@@ -1,8 +1,7 @@
 """Formats edgectl's output: tables for people, and JSON with a stable schema.
 
-`ps` and `get nodes` have exactly the fields that were first released; other outputs may
-gain fields but never lose any. Times are seconds since the epoch in JSON and ages in
-tables.
+The JSON fields of `ps` and `get nodes` never change. Other commands may gain fields, but never lose
+any. Times are Unix timestamps in JSON, and ages in tables.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -36,7 +35,7 @@ NODE_FIELDS = ("name", "id", "site", "labels", "state", "address", "revisions", 
 COLUMN_GAP = "  "
 EMPTY_CELL = "-"
 IDLE_JOB_STATES = frozenset({"ready", "done"})
-"""States of a job between runs, in which its next run and last result are shown."""
+"""The states of a job that is waiting for its next run."""
 AGE_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 
@@ -46,7 +45,7 @@ def to_json(value: object) -> str:
 
 
 def to_yaml(value: object) -> str:
-    """Return a value as YAML, with the fields that it has as JSON."""
+    """Return a value as YAML, with the same fields as its JSON form."""
     import msgspec.yaml
 
     plain_value = msgspec.json.decode(msgspec.json.encode(value))
@@ -75,10 +74,10 @@ def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
 
 
 def format_replicas(rows: Iterable[ReplicaRow], now: float, *, is_wide: bool = False) -> str:
-    """Format the table of `edgectl ps`, with a reason where there is one.
+    """Format the table of `edgectl ps`.
 
-    The TERM column is a replica's takeover counter: above 1, the replica has moved to another
-    device. If no replica has moved, the column is left out.
+    The TERM column is a counter that starts at 1 and rises when a replica moves to another device.
+    It is shown only in wide output, or if some replica has moved.
     """
     replica_rows = tuple(rows)
     has_terms = is_wide or any(row.term > 1 for row in replica_rows)
@@ -189,7 +188,7 @@ def format_replica_state(row: ReplicaRow) -> str:
 
 
 def format_permission_scope(limits: Scope) -> str:
-    """Format an operator's permission scope; "" if the operator is unrestricted."""
+    """Describe the sites and labels that an operator is limited to; "" if unrestricted."""
     if limits == Scope():
         return ""
     sites = ",".join(limits.sites) or "any site"

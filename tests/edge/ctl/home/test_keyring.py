@@ -8,7 +8,7 @@ from edge.ctl.home import keyring, keys
 from edge.ctl.home.keyring import (
     AddKeyRequest,
     DecryptRequest,
-    DropAllKeysRequest,
+    DropKeysRequest,
     Keyring,
     ListKeysRequest,
     SignRequest,
@@ -56,7 +56,7 @@ def test_signs_a_document(ring):
 def test_refuses_to_sign_anything_else(ring, message):
     """A program of the same user must not use the key against another system."""
     response = send(ring, SignRequest(key=KEY, message=sealing.to_text(message)))
-    assert response.problem == "cannot sign: it is not a Tutti document"
+    assert response.problem == "cannot sign: the data is not a Tutti document"
 
 
 def test_opens_a_sealed_box(ring):
@@ -78,7 +78,7 @@ def test_drops_a_key_when_it_expires(ring):
 
 
 def test_lock_drops_every_key(ring):
-    send(ring, DropAllKeysRequest())
+    send(ring, DropKeysRequest())
     assert send(ring, ListKeysRequest()).keys == ()
 
 
