@@ -17,8 +17,8 @@ from edge.image.layout import compression
 from edge.image.layout.assemble import ProgressCallback, assemble_image
 from edge.image.layout.card import ConfigPartitionFiles
 
-PROGRESS_AFTER_ROOTFS_BUILT = 0.85
-"""Fraction of the build that is done once the image parts exist."""
+PROGRESS_AFTER_ROOTFS = 0.85
+"""The progress (0 to 1) that is reported once the root file system is built."""
 DEFAULT_WORK_DIR = "/var/tmp"  # noqa: S108 - only a random subdirectory is used
 """Where images are built unless TMPDIR is set. A build is too large for a tmpfs."""
 PACKAGES_SUFFIX, SBOM_SUFFIX, CHECKSUM_SUFFIX = ".packages", ".spdx.json", ".sha256"
@@ -56,21 +56,17 @@ def build_image(
     check_cpu_emulation(recipe.architecture)
     with temporary_build_dir() as folder:
         (folder / "stage").mkdir()
-        parts = debian.build_image_parts(
-            recipe,
-            options,
-            folder / "stage",
-            scaled_progress_callback(report, 0.0, PROGRESS_AFTER_ROOTFS_BUILT),
-        )
+        report_parts = scaled_progress_callback(report, 0.0, PROGRESS_AFTER_ROOTFS)
+        parts = debian.build_image_parts(recipe, options, folder / "stage", report_parts)
         return write_image(
-            parts, card, output, scaled_progress_callback(report, PROGRESS_AFTER_ROOTFS_BUILT, 1.0)
+            parts, card, output, scaled_progress_callback(report, PROGRESS_AFTER_ROOTFS, 1.0)
         )
 
 
 def check_output_path(output: Path) -> None:
     """Raise `ImageError` if ``output`` is not writable, before a slow build starts."""
     if output.is_dir() or not output.parent.is_dir():
-        raise ImageError(f"cannot write {output}: name a file in a folder that exists")
+        raise ImageError(f"cannot write {output}: it must be a file in an existing folder")
     if not os.access(output.parent, os.W_OK):
         raise ImageError(f"cannot write {output}: its folder is not writable")
 
@@ -111,25 +107,16 @@ def write_image(
         with compression.atomic_output_file(path, compression.PUBLIC_FILE_MODE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
-    return BuildResult(
-        image=output,
-        bytes=output.stat().st_size,
-        sha256=digest,
-        sidecar_files=tuple(
-            companion_file_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX)
-        ),
-    )
+    paths = tuple(companion_file_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX))
+    size = output.stat().st_size
+    return BuildResult(image=output, bytes=size, sha256=digest, sidecar_files=paths)
 
 
 def write_checksum(image: Path) -> str:
     """Write ``IMAGE.sha256`` in the format of sha256sum; return the digest."""
     digest = tools.sha256_file(image)
-    text = f"{digest}  {image.name}\n"
-    files.write(
-        companion_file_path(image, CHECKSUM_SUFFIX),
-        text.encode(),
-        mode=compression.PUBLIC_FILE_MODE,
-    )
+    path = companion_file_path(image, CHECKSUM_SUFFIX)
+    files.write(path, f"{digest}  {image.name}\n".encode(), mode=compression.PUBLIC_FILE_MODE)
     return digest
 
 
@@ -143,13 +130,11 @@ def temporary_build_dir() -> Iterator[Path]:
     """Yield a temporary directory, which is removed even after Ctrl-C."""
     parent = os.environ.get("TMPDIR", DEFAULT_WORK_DIR)
     try:
-        temporary = TemporaryDirectory(
-            prefix="tutti-image-", dir=parent, ignore_cleanup_errors=True
-        )
+        work_dir = TemporaryDirectory(prefix="tutti-image-", dir=parent, ignore_cleanup_errors=True)
     except OSError as error:
         problem = f"{error.strerror}; set TMPDIR to use another directory"
-        raise ImageError(f"cannot work in {parent}: {problem}") from error
-    with temporary as folder:
+        raise ImageError(f"cannot create a build directory in {parent}: {problem}") from error
+    with work_dir as folder:
         try:
             yield Path(folder)
         except OSError as error:  # such as a full disk or a missing recipe folder
@@ -160,8 +145,4 @@ def scaled_progress_callback(
     report: ProgressCallback, first: float, last: float
 ) -> ProgressCallback:
     """Return a callback that scales a step's progress (0 to 1) to ``first``…``last``."""
-
-    def report_step(activity: str, fraction: float) -> None:
-        report(activity, first + fraction * (last - first))
-
-    return report_step
+    return lambda activity, fraction: report(activity, first + fraction * (last - first))

@@ -1,4 +1,4 @@
-"""Inspect an existing image, and rewrite its card (the configuration partition)."""
+"""Inspect an existing disk image, and rewrite its configuration partition."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -45,10 +45,8 @@ def read_partition_table(image: Path) -> PartitionTable:
         problem = f"partition {gpt.ROOT_A_PARTITION_NAME} is missing"
         raise ImageError(f"cannot use {image}: it is not a Tutti image ({problem})")
     if gpt.CONFIG_PARTITION_NAME not in names:
-        raise ImageError(
-            f"cannot use {image}: partition {gpt.CONFIG_PARTITION_NAME}"
-            f" is missing; {REBUILD_IMAGE_HINT}"
-        )
+        problem = f"partition {gpt.CONFIG_PARTITION_NAME} is missing"
+        raise ImageError(f"cannot use {image}: {problem}; {REBUILD_IMAGE_HINT}")
     end = max(each.start + each.size for each in table.partitions)
     if image.stat().st_size < end:
         raise ImageError(f"cannot use {image}: the file is truncated; {REBUILD_IMAGE_HINT}")
@@ -90,10 +88,7 @@ def configure_image(
             read_partition_table(image)
             tools.run_command("cp", "--sparse=always", image, part)
             return _rewrite_card(part, change, now)
-    with (
-        temporary_build_dir() as folder,
-        compression.atomic_output_file(image) as part,
-    ):
+    with temporary_build_dir() as folder, compression.atomic_output_file(image) as part:
         raw = folder / "raw.img"
         compression.decompress(image, raw, scaled_progress_callback(report, 0.0, 0.3))
         new_card = _rewrite_card(raw, change, now)

@@ -30,7 +30,7 @@ CHUNKS_PER_SYNC = 16
 BLKRRPART, BLKFLSBUF = 0x125F, 0x1261
 """The ioctls in linux/fs.h that reread the partition table and flush buffers."""
 PROGRESS_AFTER_WRITE = 0.7
-"""Fraction of the work that is done after writing and before verifying."""
+"""The progress (0 to 1) that is reported once the image is written, before it is verified."""
 
 
 def inspect_disk(device: Path) -> BlockDevice:

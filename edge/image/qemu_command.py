@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 DEFAULT_MEMORY_MIB = 512
-"""The memory of the smallest devices that Tutti supports."""
+"""A test VM's memory in MiB: that of the smallest devices that Tutti supports."""
 QEMU_PROGRAMS: Mapping[str, str] = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
 # q35 has the bus that the watchdog needs. Emulating the standard pointer authentication
 # halves the speed.
@@ -59,9 +59,7 @@ class VmFiles:
     console: str
 
 
-def build_qemu_command(
-    hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()
-) -> list[str]:
+def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()) -> list[str]:
     """Return the QEMU command, with QMP on its stdin and stdout.
 
     ``prefix`` is a command that enters a namespace first. QEMU is killed when its

@@ -17,9 +17,9 @@ from edge.image.content import tools
 from edge.image.qemu_command import VmFiles, VmHardware
 
 QEMU_START_CHECK_DELAY = 0.5
-"""Seconds to wait for QEMU to fail at start-up."""
+"""Seconds to wait after starting QEMU, to notice if it exits at once with an error."""
 SHUTDOWN_TIMEOUT = 60.0
-"""Seconds to wait for a shutdown. With emulation on a busy host, one takes half that."""
+"""Seconds to wait for the VM to shut down. Emulated on a busy host, that takes about 30 s."""
 KILL_TIMEOUT = 5.0
 POLL_INTERVAL = 0.1
 MAX_ERROR_CHARS = 2000
@@ -42,11 +42,8 @@ class QemuGuest:
         self.hardware = hardware
         self._image = image
         self._prefix = prefix
-        self._files = VmFiles(
-            disk=str(folder / "disk.qcow2"),
-            variables=str(folder / "variables.fd"),
-            console=str(folder / "console.log"),
-        )
+        disk, variables = str(folder / "disk.qcow2"), str(folder / "variables.fd")
+        self._files = VmFiles(disk=disk, variables=variables, console=str(folder / "console.log"))
         self._process: subprocess.Popen[bytes] | None = None
         self._console_offset = 0
 
@@ -59,7 +56,7 @@ class QemuGuest:
         if self.is_running:
             return
         self._prepare()
-        command = qemu_command.build_qemu_command(self.hardware, self._files, self._prefix)
+        command = qemu_command.build_command(self.hardware, self._files, self._prefix)
         qemu = qemu_command.QEMU_PROGRAMS[self.hardware.architecture]
         for program in (command[0], *self._prefix[:1], qemu):
             tools.find_program(program)

@@ -13,7 +13,7 @@ WHOLE_DISK_TYPES = frozenset({"disk", "loop"})
 """The lsblk types that are a whole disk rather than a partition."""
 SYSTEM_MOUNT_POINTS = frozenset({"/", "/boot", "/boot/efi", "/usr", "/var", "/home", "[SWAP]"})
 MIN_STATE_PARTITION_SIZE = 640 * MIB
-"""Space for the state partition: 512 MiB, plus an eighth of the total as spare."""
+"""Disk space that a device needs for its writable state partition: 512 MiB plus a margin."""
 GIGABYTE = 1e9
 
 
@@ -75,9 +75,7 @@ def _unfit_reason(target: BlockDevice, needed: int) -> str:
     if target.is_read_only:
         return "the disk is read-only; check the card's write-protect switch"
     if target.sector_size != SECTOR_BYTES:
-        problem = (
-            f"the disk's sectors have {target.sector_size} bytes, but images need {SECTOR_BYTES}"
-        )
+        problem = f"the disk's sectors have {target.sector_size} bytes instead of {SECTOR_BYTES}"
         return f"{problem}; reformat the disk (nvme format), or use another disk"
     if target.size < needed:
         has, needs = target.size / GIGABYTE, needed / GIGABYTE

@@ -1,9 +1,9 @@
 """AppArmor rules that let the processes of one container signal each other.
 
-With `no_new_privileges`, crun 1.14 and later stacks the container's profile on its own:
-the label is ``containers-default-VERSION//&crun``. Podman's profile allows signals and
-ptrace only to its plain name, so the init process cannot forward SIGTERM. That profile
-includes ``abstractions/base``, whose drop-in directory takes the missing rules.
+With `no_new_privileges`, crun 1.14 and later gives a container the stacked label
+``containers-default-VERSION//&crun``. Podman's profile allows signals and ptrace only to the
+unstacked label, so init cannot forward SIGTERM. The missing rules go into a drop-in of
+``abstractions/base``, which that profile includes.
 """
 
 from pathlib import Path

@@ -54,11 +54,14 @@ def explain_missing_pip_extras(*extras: str) -> str:
 
 
 def _install_advice(name: str, extra: str) -> str:
-    """Return an install hint with this environment's pip, as another would install elsewhere."""
+    """Return the message for a missing Python package, with the pip command that installs it.
+
+    The command uses this environment's own pip, because another pip would install elsewhere.
+    """
     problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
-    advice = "create an environment with that package (docs/install.md, With pip)"
+    advice = "create a virtual environment as in docs/install.md, then run"
     return f"{problem}; {advice}: pip install {spec}"
 
 

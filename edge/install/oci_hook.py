@@ -6,7 +6,7 @@ Standard library only, because every `edge-node` command imports it.
 import json
 
 CONTAINER_IP_ANNOTATION = "tutti.address"
-"""The annotation that holds a container's address and triggers the hook."""
+"""The OCI annotation that holds a container's IP address and triggers the network hook."""
 HOOKS_DIR = "/usr/share/containers/oci/hooks.d"
 """The directory in which every Podman version looks for hooks."""
 HOOK_FILE_NAME = "tutti.json"

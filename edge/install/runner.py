@@ -28,9 +28,7 @@ def perform_install_steps(steps: Iterable[InstallStep], *, assume_yes: bool) -> 
     packages = [name for step in todo if isinstance(step, InstallPackages) for name in step.names]
     question = f"Install the Debian packages {' '.join(packages)}?"
     if packages and not assume_yes and not ask_for_confirmation(question):
-        raise ConfigError(
-            "cannot continue without installing the required packages; nothing was changed"
-        )
+        raise ConfigError("cannot continue without the required packages; nothing was changed")
     for step in todo:
         print_progress(str(step))
         system.perform_install_step(step)

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 
 ETC_SYSTEMD_UNIT_DIR = "/etc/systemd/system"
 PACKAGED_SYSTEMD_UNIT_DIR = "/usr/lib/systemd/system"
-"""Where systemd finds units. The administrator's override those of packages."""
+"""The directory of systemd units from Debian packages. Units in /etc override them."""
 DEFAULT_VENV = "/opt/tutti"
-"""The Python environment that the unit files name; `relocate_unit` changes it."""
+"""The venv path in the shipped systemd units; `rewrite_unit_for_venv` replaces it."""
 BACKUP_SUFFIX = ".old"
-"""Suffix added to a unit file that overrides a packaged one, so systemd ignores it."""
+"""The suffix that disables a unit file in /etc, so that the packaged unit applies again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,7 +45,7 @@ class InstallRequirements:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SystemState:
-    """The machine's missing packages, files and links by path, and running units."""
+    """What is installed on a machine: missing packages, existing files and links, running units."""
 
     missing_packages: tuple[str, ...] = ()
     files: Mapping[str, FileSpec] = field(default_factory=dict)

@@ -25,10 +25,10 @@ LOCAL_BIN = "/usr/local/bin"
 PODMAN_HELPER_DIRS = ("/usr/lib/podman", "/usr/libexec/podman")
 """Directories of the helper programs that only Podman starts."""
 SANDBOX_HIDDEN_DIRS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
-"""Directories that the units' sandbox hides, so no service can start from them."""
+"""Directories that the systemd sandbox hides from Tutti's services, so no venv may be there."""
 MAX_CONFIG_FILE_BYTES = MIB  # bytes; units and settings have a few thousand
 SYSTEMD_RUN_DIR = Path("/run/systemd/system")
-"""Exists while systemd is running. In a chroot, units start at the next boot."""
+"""A directory that exists only while systemd is running, and so not in a chroot."""
 ACTIVE_UNIT_STATES = frozenset({"active", "activating", "reloading"})
 INTERRUPTED_DPKG_STATES = frozenset({"half-installed", "unpacked", "half-configured"})
 """The dpkg states of a package whose installation was interrupted."""
@@ -103,11 +103,8 @@ def inspect_system(needs: InstallRequirements) -> SystemState:
 def missing_packages(packages: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
     """Return the packages that are absent, or half-installed after a power cut."""
     interrupted = _half_installed(packages)
-    return tuple(
-        name
-        for name, markers in packages.items()
-        if name in interrupted or not any(map(_exists, markers))
-    )
+    present = {name for name, markers in packages.items() if any(map(_exists, markers))}
+    return tuple(name for name in packages if name in interrupted or name not in present)
 
 
 def _half_installed(packages: Iterable[str]) -> set[str]:

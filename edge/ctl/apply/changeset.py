@@ -33,9 +33,9 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
     """The changes that `edgectl apply` would sign to make the fleet match a folder."""
 
     drafts: tuple[PreparedDeploy, ...]
-    """One draft per manifest, including the unchanged ones."""
+    """One prepared, unsigned deploy per manifest, including unchanged manifests."""
     nodes: tuple[Node, ...] = ()
-    """Node documents for the devices whose labels change."""
+    """The updated settings (`node` documents) of the devices whose labels change."""
     voter_changes: tuple[VoterChange, ...] = ()
     deletions: tuple[Tombstone, ...] = ()
 
@@ -47,7 +47,6 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
 
     @property
     def count(self) -> int:
-        """Return the total number of changes."""
         return sum(map(len, (self.changed_deploys, self.nodes, self.voter_changes, self.deletions)))
 
 
@@ -63,12 +62,12 @@ def compute_changes(
     fleet = opened.context.fleet
     fleet_file.check_target_fleet(folder.fleet, fleet, file=folder.path)
     if is_pruned and not folder.fleet.set:
-        problem = "cannot tell which deployments belong to this folder"
+        problem = "cannot prune: this folder has no set name to mark its deployments"
         advice = f'write set = "shops" into its {fleet_file.FLEET_FILE_NAME}, and apply it once'
         raise ConfigError(f"{problem}: {advice}")
     lookups = [images.ManifestImages(opened, each) for each in folder.manifests]
     opened.sync_trust()
-    rows = planner.fetch_state_for_deployments(
+    rows = planner.fetch_deploy_state(
         opened, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
@@ -78,20 +77,11 @@ def compute_changes(
     set_name = folder.fleet.set
     drafts = []
     for parsed, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
-        request = manifests.build_deploy_request(
-            parsed, workloads, lookup.declared_volumes, set_name
-        )
-        drafts.append(
-            manifests.prepare_deploy_from_request(
-                opened, request, rows, is_dry=is_dry, is_yes=is_yes
-            )
-        )
-    return ChangeSet(
-        drafts=tuple(drafts),
-        nodes=nodes,
-        voter_changes=new_voters,
-        deletions=_pruned(opened, folder) if is_pruned else (),
-    )
+        request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
+        draft = manifests.prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+        drafts.append(draft)
+    pruned = _pruned(opened, folder) if is_pruned else ()
+    return ChangeSet(drafts=tuple(drafts), nodes=nodes, voter_changes=new_voters, deletions=pruned)
 
 
 def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
@@ -100,9 +90,11 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
     known, set_name = opened.ledger.deployments, folder.fleet.set
     signed = {name for name, each in known.items() if each.set == set_name}
     if signed and signed.isdisjoint(in_folder):
-        problem = f"cannot prune all of set {set_name!r} ({join_truncated(sorted(signed))})"
-        advice = "if this is the right folder, apply it without --prune first"
-        raise ConfigError(f"{problem}: {folder.path} has none of them; {advice}")
+        problem = (
+            f"cannot prune every deployment of set {set_name!r} ({join_truncated(sorted(signed))})"
+        )
+        advice = "if this is the right folder, run `edgectl apply` without --prune first"
+        raise ConfigError(f"{problem}: {folder.path} has none of these deployments; {advice}")
     for file in folder.other_yaml:
         if (name := syntax.to_manifest_name(file.partition(".")[0])) in signed - in_folder:
             problem = f"cannot delete {name}: {file} exists but is not a Compose file"
@@ -111,13 +103,13 @@ def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
 
 
 def ownership_conflict(change: ChangeSet, folder: ManifestFolder) -> str:
-    """Return an error message if the folder would change another folder's deployments, or ""."""
+    """Return an error if `apply` would change deployments that another folder owns, else ""."""
     conflicts = join_truncated(
         f"{each.before.name} belongs to set {each.before.set!r}"
         for each in change.changed_deploys
         if each.before and each.before.set not in {"", folder.fleet.set}
     )
-    return conflicts and f"{conflicts}; to take them over, apply with --adopt"
+    return conflicts and f"{conflicts}; to move these deployments to this set, use --adopt"
 
 
 def fleet_setting_changes(change: ChangeSet) -> list[tuple[str, str, str]]:
@@ -157,15 +149,16 @@ def confirm_changes(change: ChangeSet, fleet: str, *, is_yes: bool) -> None:
         question = f"Apply {pluralise(change.count, 'change')} to fleet {fleet}?"
         click.confirm(question, abort=True, err=True)
     elif change.deletions:
-        problem = f"cannot delete {join_truncated(e.name for e in change.deletions)} unconfirmed"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: confirm with --yes")
+        names = join_truncated(each.name for each in change.deletions)
+        raise CommandExit(ExitCode.FAILURE, f"cannot delete {names}: confirm with --yes")
 
 
 def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> None:
-    """Sign and submit all changes at once; device labels go first, as placement uses them.
+    """Sign all changes and submit them to the hub in one request.
 
-    Several manifests may need the same device or site document; it is submitted once. If a site's
-    lease quorum members (voters) change in several steps, the later steps are submitted separately.
+    Device labels go first, because scheduling uses them. A document that several manifests need is
+    submitted once. If a site's quorum members (voters) change in several steps, the later steps are
+    submitted separately.
     """
     time_limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     documents: list[Document] = [*change.nodes]
@@ -177,7 +170,7 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
         documents += [draft.deployment] if draft.plan.is_new_version else []
     submission.submit_without_duplicates(opened, (*documents, *change.deletions))
     for voter_change in change.voter_changes:
-        voter_changes.submit_remaining_voter_changes(opened, voter_change, time_limit)
+        voter_changes.submit_remaining_steps(opened, voter_change, time_limit)
 
 
 def watch_deployments(
@@ -185,16 +178,13 @@ def watch_deployments(
 ) -> None:
     """Watch each deployment until its rollout finishes; then raise if any of them failed."""
     failed: list[CommandExit] = []
-    for draft in drafts:
+    for deployment in (draft.deployment for draft in drafts):
         try:
-            watch.wait_until_deployed(
-                opened, draft.deployment, timeout, allow_unplaced=allow_unplaced
-            )
+            watch.wait_until_deployed(opened, deployment, timeout, allow_unplaced=allow_unplaced)
         except CommandExit as error:
             if error.code == ExitCode.INTERRUPTED:
                 raise
             terminal.print_message(str(error))
             failed.append(error)
     if failed:
-        problem = f"{len(failed)} of {len(drafts)} deployments failed"
-        raise CommandExit(failed[0].code, problem)
+        raise CommandExit(failed[0].code, f"{len(failed)} of {len(drafts)} deployments failed")

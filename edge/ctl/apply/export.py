@@ -20,7 +20,7 @@ from edge.rollout.shapes import WHOLE, Rollout, Wave
 from edge.units import MIB
 
 KEYS_WRITTEN_FIRST = ("image", "disk", "qemu", "replicas", "every", "failover")
-"""Keys that are written first; the rest follow in the order of the reference."""
+"""The workload keys that come first in an exported manifest."""
 
 
 class ExportedManifest(Struct, frozen=True, kw_only=True):
@@ -28,7 +28,7 @@ class ExportedManifest(Struct, frozen=True, kw_only=True):
 
     text: str
     files: Mapping[str, str]
-    """Name → content."""
+    """File name → content, for the config files that the manifest refers to."""
 
 
 def export_manifest(deployment: Deployment) -> ExportedManifest:
@@ -92,7 +92,10 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:
-    """Escape ``@{`` in values from old releases, so it is not read as a label placeholder."""
+    """Escape ``@{`` in environment values, so that it is not read as a ``@{label}`` placeholder.
+
+    Only deployments signed by releases without placeholders need this.
+    """
     return {name: text.replace("@{", "@@{") for name, text in texts.items()}
 
 
@@ -128,9 +131,8 @@ def _rollout(rollout: Rollout) -> dict[str, Any]:
             table.pop(name, None)
         return table
     if "max_unavailable" in table:
-        table["max_unavailable"] = (
-            revision_diff.format_max_unavailable(limit) if limit.share else limit.count
-        )
+        percentage = revision_diff.format_max_unavailable(limit)
+        table["max_unavailable"] = percentage if limit.share else limit.count
     return table | {"waves": [*_waves(rollout.waves)]}
 
 

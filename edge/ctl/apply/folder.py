@@ -24,7 +24,7 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
     """The manifests and fleet settings in one folder."""
 
     manifests: tuple[Manifest, ...]
-    """Sorted by file name."""
+    """The parsed manifests, sorted by file name."""
     fleet: FleetFile
     path: str
     other_yaml: tuple[str, ...] = ()
@@ -32,35 +32,36 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
 
 
 def read_manifest_folder(path: Path) -> ManifestFolder:
-    """Read a folder of manifests, with image digests from ``images.lock`` if it uses one.
+    """Read a folder of manifests.
 
-    It does so if its ``fleet.toml`` sets ``images_from``.
+    If the folder's ``fleet.toml`` sets ``images_from``, images are pinned to the digests in
+    ``images.lock``.
     """
-    folder, file = read_folder_without_lock_file(path), path / pins.LOCK_FILE_NAME
+    folder, file = read_unpinned_folder(path), path / pins.LOCK_FILE_NAME
     if not folder.fleet.images_from:
         return folder
     digests = pins.parse_lock_file(_read(file) if file.exists() else "", file=str(file))
-    return replace(
-        folder, manifests=tuple(pins.apply_pinned_digests(e, digests) for e in folder.manifests)
-    )
+    pinned = tuple(pins.apply_pinned_digests(each, digests) for each in folder.manifests)
+    return replace(folder, manifests=pinned)
 
 
 def check_file_deployable_alone(file: Path, fleet: str) -> None:
-    """Raise if deploying one file would bypass its folder's ``fleet.toml``."""
+    """Raise if the ``fleet.toml`` next to a manifest forbids deploying that file on its own.
+
+    That is the case if it names another fleet, or pins images with a lock file.
+    """
     text = _read(file.with_name(fleet_file.FLEET_FILE_NAME))
     if WORKLOAD_HEADER_PATTERN.search(text):  # a manifest that happens to have that file name
         return
     settings = _fleet(file.parent)
     fleet_file.check_target_fleet(settings, fleet, file=str(file))
     if settings.images_from:
-        problem = (
-            "cannot deploy this file alone: the images of its folder are pinned by a lock file"
-        )
+        problem = "cannot deploy this file alone: its folder pins images with images.lock"
         advice = f"run `edgectl apply {shlex.quote(str(file.parent))}`"
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
-def read_folder_without_lock_file(path: Path) -> ManifestFolder:
+def read_unpinned_folder(path: Path) -> ManifestFolder:
     """Read a folder of manifests, ignoring the image digests in its ``images.lock``.
 
     Raises one `ManifestError` that lists all errors.
@@ -70,7 +71,7 @@ def read_folder_without_lock_file(path: Path) -> ManifestFolder:
     composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML_SUFFIXES])
     paths = sorted([*paths, *composed])
     if len(paths) > MANIFESTS_MAX:
-        problem = f"cannot read {len(paths)} manifests: at most {MANIFESTS_MAX}"
+        problem = f"cannot read {len(paths)} manifests: the limit is {MANIFESTS_MAX}"
         raise ManifestError(f"{problem}; use several folders", file=str(path))
     if not paths:
         problem = "cannot use this folder: there is no manifest in it"
@@ -90,16 +91,12 @@ def read_folder_without_lock_file(path: Path) -> ManifestFolder:
     errors += _duplicate_names(parsed)
     if errors:
         raise combined_error(errors)
-    return ManifestFolder(
-        manifests=tuple(parsed),
-        fleet=_fleet(path),
-        path=str(path),
-        other_yaml=tuple(file.name for file in others),
-    )
+    fleet, names = _fleet(path), tuple(file.name for file in others)
+    return ManifestFolder(manifests=tuple(parsed), fleet=fleet, path=str(path), other_yaml=names)
 
 
 def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
-    """Return the Compose files that are deployments, and the other YAML files."""
+    """Split YAML files into (Compose files to deploy, files that are not Compose files)."""
     if not files:
         return [], []
     from edge.ctl.compose import detection  # imports the YAML parser: 50 ms
@@ -114,10 +111,8 @@ def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:
         if not repeated:
             composed.append(each)
         elif has_more or repeated != parts:  # else it just lists deployments
-            problem = (
-                f"cannot include {min(repeated)}, which is a deployment of its own in this folder"
-            )
-            raise ManifestError(f"{problem}: move it into a subfolder", file=str(each))
+            problem = f"cannot include {min(repeated)}: `apply` also deploys it on its own"
+            raise ManifestError(f"{problem}; move it into a subfolder", file=str(each))
     return composed, [each for each in texts if each.name not in compose]
 
 

@@ -1,11 +1,11 @@
-"""``images.lock``: the digest that each image tag of a folder is pinned to.
+"""Reads and writes ``images.lock``, which pins each image tag of a folder to a digest.
 
-`edgectl pin` writes it from what the staging folder runs. It is kept in git, so a
-promotion is a commit, and no later `apply` promotes an image by accident.
+`edgectl pin` writes the digests that run in staging. The file is kept in git, so moving an image to
+production is a commit and cannot happen by accident in a later `apply`.
 """
 
-import dataclasses
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 
 from edge import manifest
 from edge.ctl.output import toml
@@ -17,7 +17,7 @@ from edge.registry import access
 LOCK_FILE_NAME = "images.lock"
 MAX_PINNED_IMAGES = 5000
 ImagePins = Mapping[str, str]
-"""``registry/name:tag`` → digest."""
+"""Image reference (``registry/name:tag``) → the digest that the tag is pinned to."""
 
 
 def parse_lock_file(text: str, *, file: str = LOCK_FILE_NAME) -> ImagePins:
@@ -35,9 +35,7 @@ def format_lock_file(pins: ImagePins) -> str:
     return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
 
 
-def pinned_images_of_deployments(
-    wanted: Iterable[Manifest], staged: Iterable[Deployment]
-) -> ImagePins:
+def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
     """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
@@ -48,9 +46,9 @@ def pinned_images_of_deployments(
         for name in filter(_tag, manifest.images(parsed)):
             digests = known.get(_tag(name), set())
             if len(digests) != 1:
-                how = "runs the image with several digests" if digests else "does not run it"
+                how = "runs the image with several digests" if digests else "does not run the image"
                 problem = f"cannot pin {name}: the staging folder (`images_from`) {how}"
-                raise manifest.image_error(parsed, name, f"{problem}; apply it there")
+                raise manifest.image_error(parsed, name, f"{problem}; apply that folder first")
             (digests_by_tag[_tag(name)],) = digests
     return digests_by_tag
 
@@ -66,11 +64,8 @@ def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
             raise manifest.image_error(parsed, name, problem)
         return f"{tag}@{pins[tag]}"
 
-    drafts = (
-        dataclasses.replace(each, image=pin(each.image), disk=pin(each.disk))
-        for each in parsed.workloads
-    )
-    return dataclasses.replace(parsed, workloads=tuple(drafts))
+    drafts = (replace(w, image=pin(w.image), disk=pin(w.disk)) for w in parsed.workloads)
+    return replace(parsed, workloads=tuple(drafts))
 
 
 def _tag(image: str) -> str:

@@ -1,4 +1,4 @@
-"""Image promotion: pins a folder to the images that run healthily in staging."""
+"""`edgectl pin`: pins a folder's images to the digests that run healthily in staging."""
 
 from pathlib import Path
 
@@ -18,29 +18,26 @@ LOCK_FILE_MODE = 0o644  # like other files in git
 def pin_images(opened: Fleet, path: Path) -> ImagePins:
     """Write the image digests that staging runs to a folder's ``images.lock``; return them.
 
-    ``opened`` is the session with the staging fleet.
+    ``opened`` is the staging fleet.
     """
-    target = folder.read_folder_without_lock_file(path)
+    target = folder.read_unpinned_folder(path)
     if not target.fleet.images_from:
         advice = f'write images_from = "../staging" into its {fleet_file.FLEET_FILE_NAME}'
         raise ConfigError(f"cannot find the staging folder for {path}: {advice}")
-    source = folder.read_folder_without_lock_file(path / target.fleet.images_from)
+    source = folder.read_unpinned_folder(path / target.fleet.images_from)
     fleet_file.check_target_fleet(source.fleet, opened.context.fleet, file=source.path)
-    opened.sync_trust()
-    opened.fetch("deployment/")
-    opened.print_warnings()
+    opened.refresh_keys_and_documents("deployment/")
     staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
-    digests = pins.pinned_images_of_deployments(target.manifests, staged)
-    files.write(
-        path / pins.LOCK_FILE_NAME, pins.format_lock_file(digests).encode(), mode=LOCK_FILE_MODE
-    )
+    digests = pins.staging_digests(target.manifests, staged)
+    content = pins.format_lock_file(digests).encode()
+    files.write(path / pins.LOCK_FILE_NAME, content, mode=LOCK_FILE_MODE)
     return digests
 
 
 def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deployment:
     """Return the signed deployment; raise unless it is healthy everywhere."""
     deployment = opened.ledger.deployments.get(name)
-    problem = f"cannot take images from {name}"
+    problem = f"cannot pin the images of staging deployment {name}"
     if deployment is None or source.fleet.set not in {"", deployment.set}:
         where = f"fleet {opened.context.fleet!r}"
         raise not_found(f"{problem}: {source.path} was not applied to {where}")
@@ -52,14 +49,9 @@ def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deploy
 
 def _is_healthy(opened: Fleet, deployment: Deployment) -> bool:
     """Return whether the rollout is done and every workload runs healthily."""
-    now, _ = watch.all_at_once_rollout_poller(opened.hub, deployment.name, deployment.workloads)(
-        "", 0.0
-    )
-    waves = (
-        opened.hub.get_rollout_status(deployment.name)[0]
-        if watch.has_staged_rollout(deployment)
-        else now
-    )
+    hub, name = opened.hub, deployment.name
+    now, _ = watch.all_at_once_rollout_poller(hub, name, deployment.workloads)("", 0.0)
+    waves = hub.get_rollout_status(name)[0] if watch.has_staged_rollout(deployment) else now
     if now is None or waves is None:
         return False
     ran = {names.workload_of(each.slot) for each in now.units if each.proved}

@@ -24,9 +24,9 @@ class VoterChange(Struct, frozen=True, kw_only=True):
     site: str
     before: tuple[str, ...]
     after: tuple[str, ...]
-    """Device names, as in `before`."""
+    """The names of the quorum members after the change."""
     steps: tuple[tuple[str, ...], ...]
-    """The voters' device ids in each version that has to be signed."""
+    """The quorum members' device IDs after each step. Each step is signed separately."""
 
 
 def plan_voter_changes(
@@ -44,9 +44,8 @@ def plan_voter_changes(
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/")
     opened.print_warnings()
     ledger, new = opened.ledger, {each.device for each in approvals}
-    approved = [
-        e for e in approval.list_enrolled_devices(ledger) if e.id in new or ledger.may_run(e.id)
-    ]
+    enrolled = approval.list_enrolled_devices(ledger)
+    approved = [each for each in enrolled if each.id in new or ledger.may_run(each.id)]
     reporting = {each.id for each in rows if each.reporting}
     for site, names in sorted(wanted.items()):
         at_site = [each for each in approved if each.site == site]
@@ -56,9 +55,7 @@ def plan_voter_changes(
         if not steps:
             continue
         if not authority.scope_covers_device(opened.local_operator_entry.scope, site, {}):
-            problem = (
-                f"cannot set the voters of site {site!r}: the site is outside your permission scope"
-            )
+            problem = f"cannot set the voters of site {site!r}: it is outside your permissions"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         before = voter_status.site_voter_status(ledger, site).voters
         yield VoterChange(site=site, before=before, after=names, steps=steps)
@@ -74,7 +71,7 @@ def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
         voter_status.site_voter_status(opened.ledger, site, opened.hub.nodes())
     ):
         if time.monotonic() > deadline:
-            problem = f"cannot change the voters of site {site!r} yet: {why}"
+            problem = f"cannot change the quorum voters of site {site!r} yet: {why}"
             raise CommandExit(ExitCode.TIMED_OUT, f"{problem}; run apply again to continue")
         if why != last_reason:
             terminal.print_message(f"  voters of {site}: {why}")
@@ -82,15 +79,13 @@ def wait_for_voter_majority(opened: Fleet, site: str, timeout: float) -> None:
         time.sleep(POLL_INTERVAL)
 
 
-def submit_remaining_voter_changes(
-    opened: Fleet, voter_change: VoterChange, timeout: float
-) -> None:
+def submit_remaining_steps(opened: Fleet, change: VoterChange, timeout: float) -> None:
     """Submit the remaining changes to a site's lease quorum members, one at a time.
 
     Each change waits until a majority of the members has received the previous one.
     """
-    for step in voter_change.steps[1:]:
-        wait_for_voter_majority(opened, voter_change.site, timeout)
-        opened.submit(initial_voters.next_voter_list_document(opened, voter_change.site, step))
-    status = voter_status.site_voter_status(opened.ledger, voter_change.site)
+    for step in change.steps[1:]:
+        wait_for_voter_majority(opened, change.site, timeout)
+        opened.submit(initial_voters.next_voter_list_document(opened, change.site, step))
+    status = voter_status.site_voter_status(opened.ledger, change.site)
     terminal.print_message(voter_status.describe_quorum(status))

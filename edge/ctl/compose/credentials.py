@@ -1,7 +1,7 @@
 """Heuristics that recognise credentials in variables, files and command lines.
 
-They match more than `is_secret` in `service.passwords`, whose variables always become encrypted
-secrets. A false positive costs little: the program gets the same value.
+They match more than the rules in `service.passwords`. A false positive costs little: the value is
+encrypted, and the program still gets the same value.
 """
 
 import posixpath
@@ -9,9 +9,9 @@ import re
 from collections.abc import Iterable
 
 MIN_SECRET_CHARS = 6
-"""A shorter value may occur in any text by chance."""
+"""Minimum length of a secret to search for in other text. Shorter ones match by chance."""
 MIN_DISTINCTIVE_SECRET_CHARS = 16
-"""A value of this length is unlikely to be an ordinary word."""
+"""From this length, a secret counts as found even inside a longer word."""
 WORKING_DIR_VARIABLES = frozenset({"PWD", "OLDPWD"})
 _KEYWORD = re.compile(r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPER|PW)\d*(?:_|$)")
 _LAST_KEYWORD = re.compile(

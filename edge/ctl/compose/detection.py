@@ -13,7 +13,7 @@ from edge.ctl.compose.project import TOP_LEVEL_KEYS
 from edge.errors import ManifestError
 
 STANDARD_FILE_STEMS = ("compose", "docker-compose")
-"""The standard names of Compose files, up to the first dot."""
+"""The standard names of Compose files, without their extensions."""
 _OWN_KEY = re.compile(r"""^[ \t]*["']?(?:services|include)["']?[ \t]*:""", re.MULTILINE)
 _CONTENT = re.compile(r"^[ \t]*(?!---|#)\S", re.MULTILINE)
 

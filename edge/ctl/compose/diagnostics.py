@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge import text_utils
 from edge.ctl.compose.document.nodes import ScalarNode, UnsetVariable, YamlCursor
-from edge.ctl.compose.models import ComposeNotice, IgnoredKey, TranslationOutcome, VolumeMapping
+from edge.ctl.compose.models import IgnoredKey, Notice, Translation, VolumeMapping
 from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
 from edge.manifest.fields import combined_error
@@ -16,11 +16,11 @@ NOT_COLOCATED_NOTICE = (
     " add `x-edge: { together: true }` at the top to keep them on one device"
 )
 IGNORED_COMPOSE_VARIABLES = {
-    "COMPOSE_FILE": "list further files under `include`",
+    "COMPOSE_FILE": "list additional Compose files under `include`",
     "COMPOSE_PROFILES": "choose profiles with --profile",
-    "COMPOSE_PROJECT_NAME": "write `name: …` at the top",
+    "COMPOSE_PROJECT_NAME": "write `name: …` at the top of the Compose file",
 }
-"""Variables that configure Compose itself, each with its replacement here."""
+"""``COMPOSE_*`` environment variables that Tutti ignores → what to use instead."""
 
 
 def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[ManifestError]:
@@ -39,7 +39,7 @@ def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[Manife
 def _unset_error(at: YamlCursor, variable: UnsetVariable) -> ManifestError:
     message = f" ({variable.problem})" if variable.problem else ""
     advice = f"add {variable.name}=… to the .env file next to the Compose file"
-    return at.error_at_node(f"variable {variable.name} is not set{message}: {advice}")
+    return at.error(f"variable {variable.name} is not set{message}: {advice}")
 
 
 def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestError]:
@@ -48,7 +48,7 @@ def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestErr
     for volume in volumes:
         if first.setdefault(volume.name, volume.source) != volume.source:
             both = f"{first[volume.name]} and {volume.source}"
-            yield volume.at.error_at_node(f"{both} get the same volume name: rename one")
+            yield volume.at.error(f"{both} get the same volume name: rename one of them")
 
 
 def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
@@ -58,12 +58,12 @@ def combine_errors(errors: Sequence[ManifestError]) -> ManifestError:
     return combined_error(list(dict.fromkeys(map(str, errors))))
 
 
-def format_notices(outcomes: Iterable[tuple[str, TranslationOutcome]]) -> tuple[str, ...]:
+def format_notices(outcomes: Iterable[tuple[str, Translation]]) -> tuple[str, ...]:
     """Return the distinct notices in file order, followed by the ignored keys."""
     notices: set[tuple[str, int, str]] = set()
     ignored: dict[tuple[str, str], list[str]] = {}
     for name, item in outcomes:
-        if isinstance(item, ComposeNotice):
+        if isinstance(item, Notice):
             notices.add((item.at.node.file, item.at.node.line, f"{name}: {item.text}"))
         elif isinstance(item, IgnoredKey):
             ignored.setdefault((item.key, item.why), []).append(name)

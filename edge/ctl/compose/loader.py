@@ -20,7 +20,7 @@ from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 
 GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
-"""For files whose names start like this, the deployment is named after the folder."""
+"""If a Compose file's name starts with one of these, its folder names the deployment."""
 SERVICES_KEY = "services"
 
 
@@ -36,7 +36,7 @@ def convert_and_validate(
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
-        raise ManifestError(f"{problem}, at most {MAX_MANIFEST_BYTES}; {advice}", file=file)
+        raise ManifestError(f"{problem} (limit: {MAX_MANIFEST_BYTES}); {advice}", file=file)
     with _compose_errors(result):
         manifest.parse(manifest_text, file=file)
     return msgspec.structs.replace(result, notices=(*result.notices, *_override_notices(file)))
@@ -81,10 +81,10 @@ def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
         content = files.read(secret.file)
     except OSError as error:
         why = error.strerror or error
-        raise secret.at.error_at_node(f"cannot read {secret.file}: {why}") from error
+        raise secret.at.error(f"cannot read {secret.file}: {why}") from error
     if len(content) > FILE_MAX:
         problem = f"cannot use {secret.file} as a secret: it has {len(content)} bytes"
-        raise secret.at.error_at_node(f"{problem}, and a secret holds at most {FILE_MAX}")
+        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
     return content
 
 
@@ -99,7 +99,6 @@ def _compose_errors(result: ConversionResult) -> Iterator[None]:
 
 def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:
     """Return a workload with the line numbers of the Compose file."""
-    image, ports = (result.origins.get(("workload", draft.name, key)) for key in ("image", "ports"))
-    return replace(
-        draft, line=image.node.line if image else 0, ports_line=ports.node.line if ports else 0
-    )
+    origins = (result.origins.get(("workload", draft.name, key)) for key in ("image", "ports"))
+    line, ports_line = (at.node.line if at else 0 for at in origins)
+    return replace(draft, line=line, ports_line=ports_line)

@@ -12,15 +12,13 @@ from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlC
 from edge.ctl.compose.service.environment import read_key_value_pairs, resolve_path
 
 ComposeLoader = Callable[[str, YamlCursor], MapNode]
-"""Loads another Compose file by name; the cursor locates the reference to it."""
+"""A function that loads another Compose file. Its cursor argument is for error positions."""
 KEYS_REPLACED_ON_MERGE = frozenset({"command", "entrypoint", "test"})
-"""Lists that a merge replaces as a whole instead of appending to them."""
-KEYS_WITH_NAME_VALUE_LISTS = frozenset(
-    {"environment", "labels", "annotations", "sysctls", "extra_hosts"}
-)
-"""Mappings that may also be written as lists of ``name=value``."""
+"""Compose keys whose list an override replaces as a whole, instead of appending to it."""
+NAME_VALUE_KEYS = frozenset({"environment", "labels", "annotations", "sysctls", "extra_hosts"})
+"""Compose keys whose mapping may also be written as a list of ``name=value``."""
 MOUNT_KEYS = frozenset({"volumes", "devices"})
-"""Lists whose entries are identified by their path in the container."""
+"""Compose keys whose list entries are merged by their mount path in the container."""
 TOP_LEVEL_SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
 MAX_INCLUDE_DEPTH = 50
 
@@ -28,24 +26,27 @@ MAX_INCLUDE_DEPTH = 50
 def resolve_extends(
     services: Mapping[str, YamlCursor], name: str, load: ComposeLoader, trail: tuple[str, ...] = ()
 ) -> YamlCursor:
-    """Return a service merged with all the services that it extends; ``trail`` finds cycles."""
+    """Return a Compose service merged with all the services that it ``extends``.
+
+    ``trail`` has the services visited so far, to detect cycles.
+    """
     at = services[name]
     extends = at.get("extends")
     if extends is None or not isinstance(at.node, MapNode):
         return at
     base = extends if extends.is_scalar else extends.get("service")
     if base is None:
-        raise extends.error_at_node("cannot extend a service without its name: write `service`")
+        raise extends.error("`extends` names no service: write `service: NAME`")
     others, file = services, None if extends.is_scalar else extends.get("file")
     if file is not None:
         section = YamlCursor(node=load(resolve_path(file), file)).get("services")
         others = section.mapping_entries() if section is not None else {}
     if base.text() not in others:
         known = ", ".join(sorted(others)) or "none"
-        raise base.error_at_node(f"cannot find service {base.text()!r}; known: {known}")
+        raise base.error(f"cannot find service {base.text()!r}; known: {known}")
     identity = f"{others[base.text()].node.file}: {base.text()}"
     if identity in trail:
-        raise extends.error_at_node(f"cannot extend {base.text()}: it extends this one")
+        raise extends.error(f"cannot extend {base.text()}: the services extend each other")
     parent = resolve_extends(others, base.text(), load, (*trail, identity))
     return YamlCursor(node=merge_nodes(parent.node, at.node), path=at.path)
 
@@ -57,7 +58,7 @@ def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
         return replace(empty, tag=override.tag)
     if override.tag == "!override" or key in KEYS_REPLACED_ON_MERGE:
         return override
-    if key in KEYS_WITH_NAME_VALUE_LISTS:
+    if key in NAME_VALUE_KEYS:
         base, override = _as_mapping(base), _as_mapping(override)
     if isinstance(base, MapNode) and isinstance(override, MapNode):
         entries = dict(base.entries)
@@ -109,12 +110,12 @@ def _resolve_includes(root: MapNode, load: ComposeLoader, trail: list[str]) -> M
     for entry in include.as_list():
         paths = entry if entry.is_scalar else entry.get("path")
         if paths is None:
-            raise entry.error_at_node("cannot include a file without its name: write `path`")
+            raise entry.error("this `include` entry names no file: write `path: FILE`")
         other: YamlNode | None = None
         for path in paths.as_list():
             name = resolve_path(path)
             if name in trail or len(trail) > MAX_INCLUDE_DEPTH:
-                raise path.error_at_node(f"cannot include {posixpath.basename(name)} twice")
+                raise path.error(f"cannot include {posixpath.basename(name)} twice")
             trail.append(name)
             included_root = _resolve_includes(load(name, path), load, trail)
             other = included_root if other is None else merge_nodes(other, included_root)
@@ -137,7 +138,6 @@ def _merge_sections(
             continue
         duplicates = sorted(ours.entries.keys() & theirs.entries.keys())
         if duplicates and section == "services":
-            problem = f"cannot include a second service {duplicates[0]!r}"
-            raise at.error_at_node(f"{problem}: rename one of them")
+            raise at.error(f"cannot include a second service {duplicates[0]!r}: rename one")
         result[section] = replace(ours, entries={**theirs.entries, **ours.entries})
     return result

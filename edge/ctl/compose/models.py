@@ -1,12 +1,12 @@
 """Data types of the Compose conversion: its inputs and the translation outcomes.
 
-Each key of a service yields a `ManifestField`, an `IgnoredKey` or a `ComposeNotice`.
+Each key of a service yields a `ManifestField`, an `IgnoredKey` or a `Notice`.
 Unsupported keys raise an error.
 """
 
 import posixpath
 from collections.abc import Iterable, Mapping
-from typing import Protocol
+from typing import Protocol, Self
 
 import msgspec
 
@@ -14,7 +14,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.manifest.line_numbers import KeyPath
 
 APPEND_TO_LIST_MARKER = -1
-"""As the last step of `ManifestField.path`: append the value to a list."""
+"""Ends a `ManifestField.path` to mean that the value is appended to the list at that path."""
 
 
 class ProjectFiles(Protocol):
@@ -38,6 +38,11 @@ class ManifestField(msgspec.Struct, frozen=True):
     value: object
     at: YamlCursor
 
+    @classmethod
+    def list_item(cls, key: str, value: object, at: YamlCursor) -> Self:
+        """Return a setting that appends ``value`` to a list; ``key`` may be a dotted path."""
+        return cls((*key.split("."), APPEND_TO_LIST_MARKER), value, at)
+
 
 class IgnoredKey(msgspec.Struct, frozen=True):
     """A Compose key that is safe to ignore, with an optional reason."""
@@ -47,7 +52,7 @@ class IgnoredKey(msgspec.Struct, frozen=True):
     why: str = ""
 
 
-class ComposeNotice(msgspec.Struct, frozen=True):
+class Notice(msgspec.Struct, frozen=True):
     """A notice that the deployment will behave differently than under Compose."""
 
     text: str
@@ -63,7 +68,7 @@ class SecretSource(msgspec.Struct, frozen=True, kw_only=True):
     text: str = ""
     at: YamlCursor
     is_optional: bool = False
-    """Whether it may be signed in plain text if a device cannot accept it sealed."""
+    """Whether the value may fall back to plain text if a device cannot receive it encrypted."""
 
 
 class InlineConfig(msgspec.Struct, frozen=True):
@@ -81,9 +86,7 @@ class VolumeMapping(msgspec.Struct, frozen=True):
     at: YamlCursor
 
 
-TranslationOutcome = (
-    ManifestField | IgnoredKey | ComposeNotice | SecretSource | InlineConfig | VolumeMapping
-)
+Translation = ManifestField | IgnoredKey | Notice | SecretSource | InlineConfig | VolumeMapping
 
 
 class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
@@ -104,13 +107,13 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     link_aliases: Mapping[str, Mapping[str, YamlCursor]]
     """Service → aliases that other services give it in `links`."""
     awaited_jobs: frozenset[str]
-    """Services that must complete before another one starts."""
+    """Services that others depend on with ``condition: service_completed_successfully``."""
     extension: Mapping[str, object]
-    """Top-level manifest fields from ``x-edge``."""
+    """Manifest settings from the Compose file's top-level ``x-edge`` extension key."""
     node: str
     """The device chosen with ``--node``, "" for any."""
     variables: Mapping[str, str]
-    """The values available for interpolation."""
+    """The environment and ``.env`` variables that ``${NAME}`` can refer to."""
     files: ProjectFiles
 
     def relative_path(self, name: str) -> str:
@@ -136,7 +139,7 @@ class ComposeService(msgspec.Struct, frozen=True, kw_only=True):
         """Return a key of the service, or one nested in it; None if it is absent or empty."""
         return self.at.get(key, *nested)
 
-    def list_items_of_key(self, key: str) -> tuple[YamlCursor, ...]:
+    def get_list(self, key: str) -> tuple[YamlCursor, ...]:
         """Return the items of a key that holds a list or one scalar, () if absent."""
         return self.fields[key].as_list() if key in self.fields else ()
 

@@ -18,7 +18,7 @@ from edge.ctl.compose.models import (
     ManifestField,
     ProjectFiles,
     SecretSource,
-    TranslationOutcome,
+    Translation,
     VolumeMapping,
     build_workload_table,
 )
@@ -41,10 +41,10 @@ SERVICES_MAX = 64  # the limit on workloads in a manifest
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 TUTTI_EXTENSION_KEY = "x-edge"
 KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
-"""The keys that are written first in a workload's table."""
+"""The workload keys that come first in the converted manifest."""
 ENV_FILE = ".env"
 TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.TOP_LEVEL_SECTIONS})
-TRANSLATORS: tuple[Callable[[ComposeService], Iterator[TranslationOutcome]], ...] = (
+TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     process.translate_process_settings,
     environment.translate_environment,
     network.translate_ports_and_network,
@@ -84,7 +84,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
         steps = _parse_path(error.path)
         for length in range(len(steps), 0, -1):
             if (origin := self.origins.get(steps[:length])) is not None:
-                return origin.error_at_node(error.problem)
+                return origin.error(error.problem)
         return error
 
 
@@ -98,7 +98,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
             return _root(text_utils.decode_text(files.read(name)), name, values)
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or error
-            raise at.error_at_node(f"cannot read {name}: {why}") from error
+            raise at.error(f"cannot read {name}: {why}") from error
 
     root = merging.resolve_includes(_root(text, request.file, values), load)
     top = YamlCursor(node=root)
@@ -140,15 +140,15 @@ def _read_env_file(folder: str, request: ConversionRequest, files: ProjectFiles)
     except OSError as error:
         if error.errno != EFBIG:  # missing, or a folder such as a Python venv
             return {}
-        raise ManifestError(f"cannot read it: {error.strerror}", file=name) from error
+        raise ManifestError(f"cannot read this file: {error.strerror}", file=name) from error
     except ValueError as error:
-        raise ManifestError(f"cannot read it: {error}", file=name) from error
+        raise ManifestError(f"cannot read this file: {error}", file=name) from error
     entries = interpolation.parse_env_file(text, name, request.environment)
     return {key: value for key, value in entries.items() if value is not None}
 
 
 def _name(top: YamlCursor, request: ConversionRequest) -> str:
-    """Return the deployment name: the file's `name`, or else the default."""
+    """Return the deployment name: the Compose file's `name`, or else its file or folder name."""
     explicit = top.get("name")
     name = syntax.to_manifest_name(explicit.text() if explicit is not None else request.name)
     if not name:
@@ -165,27 +165,24 @@ def _select_services(
     for key, at in fields.items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
             if at.is_map and at.get("image") is not None:
-                raise at.error_at_node(
-                    "cannot run a service defined at the top level: write it under `services:`"
-                )
+                raise at.error("cannot run a top-level service: write it under `services:`")
             raise keys.unsupported_key_error(key, at, {}, TOP_LEVEL_KEYS)
     section = top.get("services")
     if section is None:
-        raise top.error_at_node("cannot find a service: write `services:` at the top")
+        raise top.error("cannot find a service: write `services:` at the top")
     declared = section.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
     unknown = sorted(request.options.without - declared.keys())
     if unknown:
         known = ", ".join(sorted(declared))
         problem = f"cannot exclude {unknown[0]!r}: there is no such service"
-        raise section.error_at_node(f"{problem}; the services are {known}")
+        raise section.error(f"{problem}; the services are {known}")
     wanted = [name for name in declared if name not in request.options.without]
     services = {name: merging.resolve_extends(declared, name, load) for name in wanted}
     chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
     if not chosen:
-        raise section.error_at_node("cannot deploy without a service: enable one by --profile")
+        raise section.error("no service is enabled: select a profile with --profile")
     if len(chosen) > SERVICES_MAX:
-        problem = f"cannot run {len(chosen)} services in one deployment"
-        raise section.error_at_node(f"{problem}: at most {SERVICES_MAX}")
+        raise section.error(f"cannot deploy {len(chosen)} services: at most {SERVICES_MAX}")
     return chosen
 
 
@@ -202,7 +199,7 @@ def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
     for name, at in services.items():
         workload = syntax.to_manifest_name(name)
         if not workload or workload in names.values():
-            raise at.error_at_node(f"cannot name a workload {workload!r}: rename this service")
+            raise at.error(f"workload name {workload!r} is empty or taken: rename this service")
         names[name] = workload
     return names
 
@@ -258,13 +255,12 @@ def _convert_services(
 ) -> ConversionResult:
     """Translate every service; report all errors at once."""
     problems = list(diagnostics.unset_variable_errors(services))
-    outcomes: dict[str, list[TranslationOutcome]] = {}
+    outcomes: dict[str, list[Translation]] = {}
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
         problems += errors
-    outcomes = sealing.move_credentials_to_secrets(
-        passwords.disambiguate_secret_names(outcomes), project
-    )
+    outcomes = passwords.disambiguate_secret_names(outcomes)
+    outcomes = sealing.move_credentials_to_secrets(outcomes, project)
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
     tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
@@ -274,12 +270,8 @@ def _convert_services(
     tables: dict[str, dict[str, object]] = {}
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
-        table, origins = build_workload_table(
-            item for item in own if isinstance(item, ManifestField)
-        )
-        tables[workload] = {
-            key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table
-        }
+        table, origins = build_workload_table(e for e in own if isinstance(e, ManifestField))
+        tables[workload] = {k: table[k] for k in (*KEYS_WRITTEN_FIRST, *table) if k in table}
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     head: dict[str, object] = {"name": project.name}
@@ -300,7 +292,7 @@ def _convert_services(
     )
 
 
-def _inline_files(outcomes: Sequence[TranslationOutcome]) -> dict[str, str]:
+def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
     """Return the texts of the inline configs that were not turned into secrets."""
     used = [e.value for e in outcomes if isinstance(e, ManifestField) and e.path[0] == "files"]
     inline = (each for each in outcomes if isinstance(each, InlineConfig))
@@ -309,11 +301,11 @@ def _inline_files(outcomes: Sequence[TranslationOutcome]) -> dict[str, str]:
 
 def _translate(
     name: str, at: YamlCursor, project: ComposeProject
-) -> tuple[list[TranslationOutcome], list[ManifestError]]:
+) -> tuple[list[Translation], list[ManifestError]]:
     """Translate one Compose service; return its manifest settings and notices, and its errors."""
     fields = {key: each for key, each in at.mapping_entries().items() if not each.is_empty}
     service = ComposeService(name=name, at=at, fields=fields, project=project)
-    outcomes: list[TranslationOutcome] = []
+    outcomes: list[Translation] = []
     errors = []
     for translator in (*TRANSLATORS, _translate_extension):
         try:
@@ -330,11 +322,11 @@ def _top_level_extension(top: YamlCursor) -> dict[str, object]:
 
 
 def _colocation_key(table: Mapping[str, object]) -> str:
-    """Return the settings that must be equal for workloads to be co-located."""
+    """Return a workload's replica and failover settings, which must match to share a device."""
     return repr([table.get(key) for key in ("replicas", "every", "failover", "rejoin")])
 
 
-def _translate_extension(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _translate_extension(service: ComposeService) -> Iterator[Translation]:
     """Yield a service's default placement, and the manifest fields in ``x-edge``."""
     yield ManifestField(("failover",), "none", service.at)
     if service.project.node:

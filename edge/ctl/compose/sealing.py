@@ -11,16 +11,17 @@ from contextlib import suppress
 from itertools import count
 
 import msgspec
+from msgspec.structs import replace
 
 from edge.ctl.compose import credentials
 from edge.ctl.compose.document.nodes import MAX_COLLECTION_ENTRIES, YamlCursor
 from edge.ctl.compose.models import (
-    ComposeNotice,
     ComposeProject,
     InlineConfig,
     ManifestField,
+    Notice,
     SecretSource,
-    TranslationOutcome,
+    Translation,
     build_workload_table,
 )
 from edge.ctl.compose.service import environment, passwords, syntax
@@ -36,7 +37,7 @@ COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
-PLAINTEXT_WARNING_TEXT = "readable by every operator and in the hub's backups"
+PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
 
 
 class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,19 +52,19 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The position of ``text`` in the Compose file."""
 
     @property
-    def is_mounted_file(self) -> bool:
+    def is_file(self) -> bool:
         """Return whether this entry is a mounted file rather than an environment variable."""
         return self.field.path[0] == "files"
 
     @property
-    def variable_name_or_path(self) -> str:
+    def target(self) -> str:
         """Return the variable's name, or the file's path in the container."""
         return str(self.field.path[1])
 
 
 def move_credentials_to_secrets(
-    outcomes: Mapping[str, Sequence[TranslationOutcome]], project: ComposeProject
-) -> dict[str, list[TranslationOutcome]]:
+    outcomes: Mapping[str, Sequence[Translation]], project: ComposeProject
+) -> dict[str, list[Translation]]:
     """Return each workload's translated settings, with credentials turned into secrets."""
     result = {name: list(each) for name, each in outcomes.items()}
     entries = [e for name, own in result.items() for e in _entries(name, own, project)]
@@ -78,25 +79,23 @@ def move_credentials_to_secrets(
             name = _secret_name(entry, names)
             names.add(name)
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
-        elif not entry.is_mounted_file and credentials.may_be_credential(
-            entry.variable_name_or_path, entry.text
-        ):
+        elif not entry.is_file and credentials.may_be_credential(entry.target, entry.text):
             advice = "if the value is secret, pass it as a file under `secrets`"
-            notice = f"{entry.variable_name_or_path} stays {PLAINTEXT_WARNING_TEXT}; {advice}"
-            own.append(ComposeNotice(notice, entry.field.at))
+            notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
+            own.append(Notice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
     return result
 
 
-def _fields(outcomes: Sequence[TranslationOutcome]) -> list[ManifestField]:
+def _fields(outcomes: Sequence[Translation]) -> list[ManifestField]:
     return [each for each in outcomes if isinstance(each, ManifestField)]
 
 
 def _entries(
-    workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
+    workload: str, outcomes: Sequence[Translation], project: ComposeProject
 ) -> Iterator[PlaintextEntry]:
-    """Yield a workload's variables and files; at one path, the last one wins."""
+    """Yield a workload's environment variables and mounted files; the last duplicate wins."""
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
     latest = {each.path: each for each in _fields(outcomes)}
     for path, field in latest.items():
@@ -104,15 +103,15 @@ def _entries(
             continue
         entry = PlaintextEntry(workload=workload, field=field, text="", origin=field.at)
         if path[:-1] == ("env",):
-            yield msgspec.structs.replace(entry, text=field.value.replace("@@{", "@{"))
+            yield replace(entry, text=field.value.replace("@@{", "@{"))
         elif path[:-1] == ("files",) and field.value in inline:
             origin = project.configs[field.value].get("content") or field.at
             text = inline[field.value].text
-            yield msgspec.structs.replace(entry, text=text, origin=origin)
+            yield replace(entry, text=text, origin=origin)
         elif path[:-1] == ("files",):
             file = posixpath.normpath(posixpath.join(project.folder, field.value))
             text = _read_text(file, project)
-            yield msgspec.structs.replace(entry, text=text, file=file)
+            yield replace(entry, text=text, file=file)
 
 
 def _read_text(file: str, project: ComposeProject) -> str:
@@ -125,17 +124,13 @@ def _read_text(file: str, project: ComposeProject) -> str:
 
 
 def _secret_values(
-    outcomes: Mapping[str, Sequence[TranslationOutcome]],
+    outcomes: Mapping[str, Sequence[Translation]],
     entries: Sequence[PlaintextEntry],
     project: ComposeProject,
 ) -> dict[str, str]:
     """Return value → name for all secrets, and for variables whose name suggests a secret."""
-    names = {
-        each.text.strip(): each.variable_name_or_path
-        for each in entries
-        if not each.is_mounted_file
-        and credentials.is_credential(each.variable_name_or_path, each.text)
-    }
+    variables = ((each.target, each.text) for each in entries if not each.is_file)
+    names = {text.strip(): key for key, text in variables if credentials.is_credential(key, text)}
     for own in outcomes.values():
         for each in own:
             if isinstance(each, SecretSource):
@@ -150,12 +145,10 @@ def _holds_credential(
 ) -> bool:
     if not entry.text:
         return False
-    if entry.is_mounted_file:
-        is_named = any(
-            map(credentials.is_credential_file, (entry.variable_name_or_path, entry.file))
-        )
+    if entry.is_file:
+        is_named = any(map(credentials.is_credential_file, (entry.target, entry.file)))
     else:
-        is_named = credentials.is_credential(entry.variable_name_or_path, entry.text)
+        is_named = credentials.is_credential(entry.target, entry.text)
     return is_named or _contains_secret(entry.text, entry.origin, known, project)
 
 
@@ -164,9 +157,7 @@ def _contains_secret(
 ) -> bool:
     """Return whether a text looks like a credential or was interpolated from a secret."""
     nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
-    for name in (
-        name for cursor in nodes for name in environment.interpolated_variable_names(cursor)
-    ):
+    for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
         value = project.variables.get(name, "")
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
@@ -180,68 +171,50 @@ def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
     A file's secret name gets a prefix that makes the file readable by every user in the container,
     like an ordinary config file.
     """
-    prefix = WORLD_READABLE_PREFIX if entry.is_mounted_file else ""
-    stem = syntax.to_manifest_name(
-        f"{prefix}{entry.workload}-{posixpath.basename(entry.variable_name_or_path)}"
-    )
+    prefix = WORLD_READABLE_PREFIX if entry.is_file else ""
+    stem = syntax.to_manifest_name(f"{prefix}{entry.workload}-{posixpath.basename(entry.target)}")
     stem = stem[:MAX_SECRET_NAME_CHARS].rstrip("-")
     numbered = (f"{stem}-{number}" if number > 1 else stem for number in count(1))
     return next(name for name in numbered if name not in used)
 
 
 def _seal_or_warn(
-    outcomes: list[TranslationOutcome], entry: PlaintextEntry, name: str, project: ComposeProject
-) -> list[TranslationOutcome]:
+    outcomes: list[Translation], entry: PlaintextEntry, name: str, project: ComposeProject
+) -> list[Translation]:
     """Turn one variable or file of a workload into a secret, or add a warning if impossible."""
-    at, target = (
-        entry.field.at,
-        entry.variable_name_or_path if entry.is_mounted_file else f"${entry.variable_name_or_path}",
-    )
-    path = entry.field.path
+    at, path = entry.field.at, entry.field.path
+    target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
     source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
     if entry.file:
-        source = msgspec.structs.replace(source, file=entry.file, text="")
+        source = replace(source, file=entry.file, text="")
     sealed = [*others, ManifestField(("secrets", name), target, at), source]
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
-    warning = (
-        f"warning: {entry.variable_name_or_path} looks secret but"
-        f" stays {PLAINTEXT_WARNING_TEXT}: {obstacle}"
-    )
-    return [*outcomes, ComposeNotice(warning, at)]
+    warning = f"warning: {entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
+    return [*outcomes, Notice(warning, at)]
 
 
-def _obstacle(entry: PlaintextEntry, outcomes: Sequence[TranslationOutcome]) -> str:
+def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     """Return why a variable or file cannot become a secret, with the remedy; "" if it can."""
     as_file = "pass it as a file under `secrets`"
     if "x-edge" in entry.field.at.path:
-        return (
-            "x-edge values are not converted to secrets; move the "
-            "value to `environment` or `volumes`"
-        )
-    if entry.is_mounted_file and substitution.LABEL_PLACEHOLDER_PATTERN.search(entry.text):
-        return f"a secret cannot use @{{label}}; split the credential off and {as_file}"
-    if not entry.is_mounted_file and not passwords.is_shell_variable_name(
-        entry.variable_name_or_path
-    ):
-        rule = "the name of a secret variable has only letters, digits and _"
+        return "x-edge values are not encrypted; move the value to `environment` or `volumes`"
+    if entry.is_file and substitution.LABEL_PLACEHOLDER_PATTERN.search(entry.text):
+        return f"a secret cannot use @{{label}} placeholders; separate the credential and {as_file}"
+    if not entry.is_file and not passwords.is_shell_variable_name(entry.target):
+        rule = "the name of a secret variable may contain only letters, digits and _"
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
-    if not entry.is_mounted_file and entry.text.endswith("\n"):
-        return (
-            "a secret variable cannot keep a final newline; remove the "
-            f"newline from the value, or {as_file}"
-        )
+    if not entry.is_file and entry.text.endswith("\n"):
+        return f"a secret variable cannot end in a newline; remove the newline, or {as_file}"
     paths = {each.path for each in _fields(outcomes)}
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
-        return f"a service has at most {SECRETS_MAX} secrets; mount several as one file"
+        return f"a service has at most {SECRETS_MAX} secrets; combine several secrets in one file"
     return ""
 
 
-def _rejection(
-    workload: str, outcomes: Sequence[TranslationOutcome], project: ComposeProject
-) -> str:
+def _rejection(workload: str, outcomes: Sequence[Translation], project: ComposeProject) -> str:
     """Return why the manifest parser rejects a workload, or ""."""
     table, _ = build_workload_table(_fields(outcomes))
     place = Place(source=Source(text=""))
@@ -253,8 +226,8 @@ def _rejection(
 
 
 def _command_warnings(
-    outcomes: Sequence[TranslationOutcome], known: Mapping[str, str], project: ComposeProject
-) -> Iterator[ComposeNotice]:
+    outcomes: Sequence[Translation], known: Mapping[str, str], project: ComposeProject
+) -> Iterator[Notice]:
     """Warn of each command line that contains a credential; commands cannot be encrypted."""
     commands: dict[str, list[ManifestField]] = {}
     for part in _fields(outcomes):
@@ -266,11 +239,11 @@ def _command_warnings(
         names = [known[value] for value in long_enough if value in line]
         if names or _contains_secret(line, parts[0].at, known, project):
             shown = join_truncated(names) or "a credential"
-            advice = "let a shell in the container read the variable as $$NAME"
+            advice = "pass it in `environment` and write $$NAME in a shell command"
             problem = f"warning: the service's {field} shows {shown} to the whole fleet"
-            yield ComposeNotice(f"{problem}; {advice}", parts[0].at)
+            yield Notice(f"{problem}; {advice}", parts[0].at)
 
 
 def _command_line(value: object) -> str:
-    """Return a single argument unchanged, and a list from ``x-edge`` as one line."""
+    """Return a command as one string: a list is joined with spaces."""
     return " ".join(map(str, value)) if isinstance(value, list) else str(value)

@@ -6,7 +6,7 @@ from itertools import combinations
 from msgspec.structs import replace
 
 from edge.ctl.deploy.impact import DeployImpactInput
-from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
@@ -39,10 +39,8 @@ def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Ite
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
-        data = (
-            *volumes.writable_mount_sources(workload),
-            *inputs.image_volumes.get(workload.name, ()),
-        )
+        image_paths = inputs.image_volumes.get(workload.name, ())
+        data = (*volumes.writable_mount_sources(workload), *image_paths)
         if data and not volumes.services_sharing_volume(workloads, workload):
             yield (
                 f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
@@ -52,12 +50,12 @@ def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Ite
             )
 
 
-def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
-    """Warn of replicas that are placed on a different device than their data."""
+def _moved(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of replicas that are scheduled on a device other than the one with their data."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
-    old, workloads = inputs.workloads_before_deploy, inputs.workloads_after_deploy
+    old, workloads = inputs.old_workloads, inputs.new_workloads
     current = {
         change.slot: Held(node=NodeName(change.before), workload=old[change.workload])
         for change in changes
@@ -70,15 +68,12 @@ def _moved(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange])
             continue
         name = index.newest_data_location(change.slot, workload)
         if name is not None and name != change.node:
-            yield (
-                f"{replica_of(change.slot)} starts on {change.node} without the data"
-                f" that it has on {name}"
-            )
+            yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
 
 
-def _removed(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
+def _removed(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
-    remaining, mounted = inputs.workloads_after_deploy, _named_volumes(inputs.after.workloads)
+    remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
     has_new = any(change.kind == "new" for change in changes)
     for node in inputs.nodes.values() if gone or has_new else ():
@@ -104,21 +99,21 @@ def _removed(inputs: DeployImpactInput, changes: Collection[PlannedReplicaChange
 
 
 def _unmounted(inputs: DeployImpactInput) -> Iterator[str]:
-    """Warn where a workload mounts another named volume at a path that had data."""
+    """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
     mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
-    for workload in inputs.workloads_before_deploy.values():
+    for workload in inputs.old_workloads.values():
         dropped = volumes.named_volumes(workload) - mounted
         for volume in workload.volumes:
             if volume.source in dropped and volume.target in targets:
                 yield (
                     f"{volume.target} no longer has the data of volume {volume.source};"
-                    " that volume stays on its device, see `edgectl volumes`"
+                    " that volume is kept on the device (see `edgectl volumes`)"
                 )
 
 
 def _nested(inputs: DeployImpactInput) -> Iterator[str]:
-    """Warn of a volume that is mounted above the path where its image keeps data."""
+    """Warn if a volume is mounted at a parent of an image's `VOLUME` path and misses its data."""
     for workload in inputs.after.workloads:
         for path in inputs.image_volumes.get(workload.name, ()):
             for volume in workload.volumes:
@@ -131,9 +126,7 @@ def _nested(inputs: DeployImpactInput) -> Iterator[str]:
 
 def _unsealed(inputs: DeployImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
-    sealed = {
-        name: set(each.secrets.values()) for name, each in inputs.workloads_before_deploy.items()
-    }
+    sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
     for workload in inputs.after.workloads:
         plain = {*workload.files, *(f"${name}" for name in workload.env)}
         if exposed := sorted(plain & sealed.get(workload.name, set())):
@@ -143,8 +136,8 @@ def _unsealed(inputs: DeployImpactInput) -> Iterator[str]:
             )
 
 
-def _split(deployment: Deployment, changes: Collection[PlannedReplicaChange]) -> Iterator[str]:
-    """Warn of services that name the same volume and have no device in common."""
+def _split(deployment: Deployment, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of workloads that mount the same named volume but run on different devices."""
     hosts: dict[str, set[str]] = {}
     for change in changes:
         if change.node:
@@ -154,17 +147,16 @@ def _split(deployment: Deployment, changes: Collection[PlannedReplicaChange]) ->
         shared = sorted(volumes.named_volumes(first) & volumes.named_volumes(other))
         if shared and hosts[first.name].isdisjoint(hosts[other.name]):
             yield (
-                f"{first.name} and {other.name} run on different devices, so each"
-                f" has its own {join_truncated(shared)}; `together = true` co-locates them"
+                f"{first.name} and {other.name} run on different devices, so each has its own"
+                f" {join_truncated(shared)}; to share volumes, set `together = true`"
             )
 
 
 def replaced_project_warning(before: Deployment | None, after: Deployment) -> str:
-    """Return a warning if no workload of the earlier revision remains, else "".
+    """Return a warning if a deploy replaces every workload of the previous revision, else "".
 
-    A ``compose.yaml`` without ``name`` is named after its folder, so ``wiki/docker``
-    and ``photos/docker`` are one deployment: the second stops the first and gets its
-    volumes.
+    That suggests a name clash. A ``compose.yaml`` without ``name`` is named after its folder, so
+    deploying ``photos/docker`` would stop ``wiki/docker`` and take over its volumes.
     """
     if before is None:
         return ""

@@ -9,13 +9,12 @@ from edge.documents import Node
 
 
 def label_eviction_warnings(opened: Fleet, changed: Sequence[Node]) -> tuple[str, ...]:
-    """Return a warning for each replica with data that the new labels evict."""
+    """Return a warning for each replica that a label change would move away from its data."""
     if not changed:
         return ()
     opened.fetch("deployment/")
     known = opened.ledger.deployments
     current = device_rows.current_replica_assignments(opened.hub.replicas(), known.values())
     views = device_rows.scheduler_node_views(opened.hub.nodes(), opened.ledger)
-    return drain_status.eviction_warnings(
-        device_rows.node_views_with_signed_labels(views, changed), current, known
-    )
+    relabelled = device_rows.with_signed_labels(views, changed)
+    return drain_status.eviction_warnings(relabelled, current, known)

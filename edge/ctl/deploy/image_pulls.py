@@ -1,18 +1,18 @@
-"""Estimates the image downloads of a plan, and whether devices have the disk space.
+"""Estimates the image downloads of a deploy, and whether devices have the disk space.
 
-Sizes are compressed, as registries report them. A layer counts once per device, and not
-at all if the previous revision already has it. The caller queries the registries:
-`images_to_measure` lists the images, and `add_pull_sizes` takes the results.
+Sizes are compressed, as registries report them. A layer counts once per device, and not at all if
+the previous revision already has it. The caller queries the registries: `images_to_measure` lists
+the images, and `add_pull_sizes` takes the results.
 """
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
-import msgspec
+from msgspec.structs import replace
 
 from edge import units
 from edge.ctl.deploy.impact import DeployImpactInput, truncate_device_warnings
-from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.model import Image, PlatformImage
 from edge.names import NodeName
 from edge.placement import platforms
@@ -22,67 +22,57 @@ from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 CHANGE_KINDS_WITHOUT_PULL = frozenset({"unchanged", "removed"})
 LayerSizes = Mapping[str, int]
 """Digest of a layer → its compressed size in bytes."""
-LayerSizesByManifest = Mapping[str, LayerSizes | None]
-"""Digest of a manifest → its layers, None if the registry did not answer."""
+ImageSizes = Mapping[str, LayerSizes | None]
+"""Image manifest digest → the image's layer sizes; None if the registry did not answer."""
 PlatformImages = list[tuple[Image, PlatformImage]]
 
 
-def images_needing_layer_sizes(
-    plan: DeployPlan, inputs: DeployImpactInput
-) -> tuple[tuple[str, str], ...]:
+def images_to_measure(plan: DeployPlan, inputs: DeployImpactInput) -> tuple[tuple[str, str], ...]:
     """Return (reference, manifest digest) of each image needed to estimate download sizes."""
-    pairs = {
-        (image.reference, platform.manifest)
-        for each in plan.changes
-        for side in _new_and_old(inputs, each)
-        for image, platform in side
-    }
+    sides = (side for change in plan.changes for side in _new_and_old(inputs, change))
+    pairs = {(image.reference, platform.manifest) for side in sides for image, platform in side}
     return tuple(sorted(pairs))
 
 
-def add_pull_sizes(
-    plan: DeployPlan, inputs: DeployImpactInput, sizes: LayerSizesByManifest
-) -> DeployPlan:
+def add_pull_sizes(plan: DeployPlan, inputs: DeployImpactInput, sizes: ImageSizes) -> DeployPlan:
     """Return the deploy preview with each device's download size and any lack of disk space.
 
     If the old image's layers are unknown, all layers of the new image count.
     """
     present: dict[str, set[str]] = {}
     changes = tuple(_with_size(inputs, each, sizes, present) for each in plan.changes)
-    sized = msgspec.structs.replace(plan, changes=changes)
-    short = truncate_device_warnings(_disk_shortages(sized, inputs))
-    return msgspec.structs.replace(
-        sized, pulls=tuple(_describe_pulls(sized, inputs)), shortages=(*plan.shortages, *short)
-    )
+    sized = replace(plan, changes=changes)
+    shortages = (*plan.shortages, *truncate_device_warnings(_disk_shortages(sized, inputs)))
+    return replace(sized, pulls=tuple(_describe_pulls(sized, inputs)), shortages=shortages)
 
 
 def _new_and_old(
-    inputs: DeployImpactInput, change: PlannedReplicaChange
+    inputs: DeployImpactInput, change: ReplicaChange
 ) -> tuple[PlatformImages, PlatformImages]:
     """Return a replica's new images, and the old images that they replace."""
     if change.kind in CHANGE_KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
         return [], []
-    current = inputs.workload_running_in_replica(change) if change.kind == "changed" else None
+    current = inputs.running_workload(change) if change.kind == "changed" else None
     new, old = (
         [(e, platform) for e in images if (platform := _platform(inputs, change, e))]
         for images in (
-            inputs.workloads_after_deploy[change.workload].images,
+            inputs.new_workloads[change.workload].images,
             current.images if current else (),
         )
     )
     return new, old
 
 
-def _has_same_images(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
+def _has_same_images(inputs: DeployImpactInput, change: ReplicaChange) -> bool:
     """Return whether the change leaves the workload's images as they are."""
-    current = inputs.workload_running_in_replica(change)
+    current = inputs.running_workload(change)
     if change.kind != "changed" or current is None:
         return False
-    return current.images == inputs.workloads_after_deploy[change.workload].images
+    return current.images == inputs.new_workloads[change.workload].images
 
 
 def _platform(
-    inputs: DeployImpactInput, change: PlannedReplicaChange, image: Image
+    inputs: DeployImpactInput, change: ReplicaChange, image: Image
 ) -> PlatformImage | None:
     """Return the image variant that the replica's device would pull, None if unknown."""
     node = inputs.nodes.get(NodeName(change.node))
@@ -93,17 +83,15 @@ def _platform(
 
 def _with_size(
     inputs: DeployImpactInput,
-    change: PlannedReplicaChange,
-    sizes: LayerSizesByManifest,
+    change: ReplicaChange,
+    sizes: ImageSizes,
     present: dict[str, set[str]],
-) -> PlannedReplicaChange:
+) -> ReplicaChange:
     if change.kind in CHANGE_KINDS_WITHOUT_PULL:
         return change
     if _has_same_images(inputs, change):
-        return msgspec.structs.replace(change, pull=0)
-    new, old = (
-        [sizes.get(each.manifest) for _, each in side] for side in _new_and_old(inputs, change)
-    )
+        return replace(change, pull=0)
+    new, old = ([sizes.get(p.manifest) for _, p in side] for side in _new_and_old(inputs, change))
     if not new or None in new:
         return change
     held = present.setdefault(change.node, set())
@@ -111,22 +99,22 @@ def _with_size(
     layers = {layer: size for each in new for layer, size in (each or {}).items()}
     pull = sum(size for layer, size in layers.items() if layer not in held)
     held.update(layers)
-    return msgspec.structs.replace(change, pull=pull)
+    return replace(change, pull=pull)
 
 
 def _describe_pulls(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
-    """Yield the total download size, and the workloads whose size is unknown."""
+    """Yield deploy preview lines: the total download size, and any images of unknown size."""
     known = _by_node(plan)
     if known:
         largest = max(known.values())
         note = f"; revision {inputs.after.fallback}'s images are kept for rollback"
         yield (
             f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
-            f"at most {units.format_mib(largest)} on one{note if inputs.rollout_settings else ''}"
+            f"up to {units.format_mib(largest)} per device{note if inputs.rollout_settings else ''}"
         )
     pulling = [each for each in plan.changes if each.kind not in CHANGE_KINDS_WITHOUT_PULL]
     if unknown := {each.workload for each in pulling if each.pull is None}:
-        yield f"unknown for {join_truncated(sorted(unknown))}: the registry reported no size"
+        yield f"size unknown for {join_truncated(sorted(unknown))}: the registry reported none"
 
 
 def _by_node(plan: DeployPlan) -> Mapping[str, int]:

@@ -13,13 +13,12 @@ from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.lookup import RegistryAccessError
-from edge.ctl.registry.resolver import ImageResolver, ResolvedImages
+from edge.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.ctl.secrets import registry_logins
 from edge.errors import ManifestError
 from edge.manifest import Manifest
 from edge.model import Image, Workload
 from edge.placement import platforms
-from edge.registry.access import RegistryAccess
 
 REGISTRY_CACHE_FOLDER = "manifests"
 """The folder in edgectl's home that caches registry responses."""
@@ -29,11 +28,8 @@ VolumePathsByName = Mapping[str, tuple[str, ...]]
 def image_resolver(opened: Fleet) -> ImageResolver:
     """Return an image resolver with the fleet's registry settings."""
     context = opened.context
-    return ImageResolver(
-        contexts.home_folder() / REGISTRY_CACHE_FOLDER,
-        context.insecure_registries,
-        mirrored=context.mirrors,
-    )
+    cache = contexts.home_folder() / REGISTRY_CACHE_FOLDER
+    return ImageResolver(cache, context.insecure_registries, mirrored=context.mirrors)
 
 
 def volumes_by_workload(
@@ -91,16 +87,14 @@ class ManifestImages:
         for name, image in resolved.items():
             if isinstance(image, ManifestError):
                 raise manifest.image_error(self._manifest, name, image.problem) from image
-            images[name] = indexes.merge_with_deployed_image(image, known, old)
+            images[name] = indexes.merge_with_deployed(image, known, old)
         self._check_disks(images, logins)
         workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_exposed(workloads, logins)
 
-    def _read_volumes(
-        self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
-    ) -> VolumePathsByName:
-        """Return the `VOLUME` paths of the new images and of those they replace."""
+    def _read_volumes(self, workloads: tuple[Workload, ...], logins: Logins) -> VolumePathsByName:
+        """Return image ID → `VOLUME` paths, for the new images and the images that they replace."""
         new = _image_names(workloads)
         old = _image_names(self._deployed)
         # A repository that the manifest no longer uses may be unreachable.
@@ -109,27 +103,23 @@ class ManifestImages:
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
             terminal.print_message(
                 f"warning: cannot read the configuration of image {name}, "
-                "so there are no warnings about its VOLUME paths"
+                "so its VOLUME paths are not checked for data loss"
             )
         return declared
 
-    def _check_disks(
-        self, images: Mapping[str, Image], logins: Mapping[str, RegistryAccess]
-    ) -> None:
+    def _check_disks(self, images: Mapping[str, Image], logins: Logins) -> None:
         """Raise if a virtual machine's new ``disk`` image contains no disk file."""
         seen = [each.disk for each in self._deployed]
         for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
-            if images[name] not in seen and self._resolver.image_has_no_vm_disk(
-                images[name], logins
-            ):
+            if images[name] not in seen and self._resolver.lacks_vm_disk(images[name], logins):
                 problem = (
-                    f"cannot boot {name}: it has no file under /disk; push one with "
+                    f"cannot boot {name}: it has no file under /disk; push a VM disk with "
                     "`edgectl image disk`, or write `image` for a container"
                 )
                 raise manifest.image_error(self._manifest, name, problem)
 
     def _with_exposed(
-        self, workloads: tuple[Workload, ...], logins: Mapping[str, RegistryAccess]
+        self, workloads: tuple[Workload, ...], logins: Logins
     ) -> tuple[Workload, ...]:
         """Add the image's `EXPOSE` ports to each workload whose ``serves`` lists ``exposed``."""
         wanted = {each.name for each in self._manifest.workloads if each.is_exposed}
@@ -151,7 +141,7 @@ class ManifestImages:
             for each in workloads
         )
 
-    def _logins(self, resolved: ResolvedImages) -> Mapping[str, RegistryAccess]:
+    def _logins(self, resolved: ResolvedImages) -> Logins:
         """Return the fleet's registry logins if a registry denied this machine access.
 
         The logins of all non-public images are fetched, because devices may need them.
@@ -164,7 +154,7 @@ class ManifestImages:
 
     @property
     def _deployed(self) -> tuple[Workload, ...]:
-        """The workloads of the deployment's newest revision."""
+        """The workloads of the newest deployed revision; empty before the first deploy."""
         newest = self._opened.ledger.deployments.get(self._manifest.name)
         return newest.workloads if newest else ()
 

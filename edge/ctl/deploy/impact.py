@@ -13,9 +13,10 @@ from typing import Literal
 
 import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge import revision_diff, secret_files, units
-from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment, schemas
 from edge.model import Workload
 from edge.names import NodeName, Slot, replica_of
@@ -43,13 +44,13 @@ class UpdateOrder(msgspec.Struct, frozen=True, kw_only=True):
 def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
     """Return whether a workload's replicas are updated start-first or stop-first, and why."""
     if rollout is None:
-        return UpdateOrder(order="stop-first", why="the manifest has no [rollout]")
+        return UpdateOrder(order="stop-first", why="the manifest has no [rollout] table")
     if clash := order.clash(workload, rollout):
         return UpdateOrder(order="stop-first", why=clash)
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         return UpdateOrder(order="start-first", why="old and new replicas both run until promotion")
     is_explicit = rollout.order == "start-first"
-    why = "the manifest sets it" if is_explicit else "old and new replicas can run together"
+    why = "set in the manifest" if is_explicit else "old and new replicas can run together"
     return UpdateOrder(order="start-first", why=why)
 
 
@@ -77,17 +78,17 @@ class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     after: Deployment
     nodes: Mapping[NodeName, NodeView]
     others: Mapping[Slot, Held] = field(default_factory=dict)
-    """The replicas of other deployments."""
+    """Replica ID → device and workload, for the replicas of all other deployments."""
     older_workloads: Mapping[Slot, Workload] = field(default_factory=dict)
-    """The workloads of slots that run something other than the previous revision."""
+    """Replica ID → workload, for replicas that were rolled back to an older revision."""
     free_disk: Mapping[NodeName, int] = field(default_factory=dict)
     """Free bytes in the image store, for the devices that report it."""
     missing_secrets: frozenset[str] = frozenset()
     """Secrets that were never set, as ``deployment/name``."""
     image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Workload name → the `VOLUME` paths of its image that get an image volume."""
+    """Workload name → the `VOLUME` paths of its image that get an automatic volume."""
     old_image_volumes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The same for `before`."""
+    """Workload name → the `VOLUME` paths that had an automatic volume in the previous revision."""
 
     @property
     def rollout_settings(self) -> Rollout | None:
@@ -100,38 +101,30 @@ class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return sorted(self.missing_secrets.intersection(names))
 
     @cached_property
-    def workloads_before_deploy(self) -> Mapping[str, Workload]:
-        """Return the workloads of the previous revision, by name."""
+    def old_workloads(self) -> Mapping[str, Workload]:
         workloads = self.before.workloads if self.before else ()
         return {each.name: each for each in workloads}
 
-    def workload_running_in_replica(self, change: PlannedReplicaChange) -> Workload | None:
+    def running_workload(self, change: ReplicaChange) -> Workload | None:
         """Return the workload definition that a replica runs before the deploy."""
-        return self.older_workloads.get(
-            change.slot, self.workloads_before_deploy.get(change.workload)
-        )
+        return self.older_workloads.get(change.slot, self.old_workloads.get(change.workload))
 
     @cached_property
-    def workloads_after_deploy(self) -> Mapping[str, Workload]:
-        """Return the workloads of the new revision, by name."""
+    def new_workloads(self) -> Mapping[str, Workload]:
         return {each.name: each for each in self.after.workloads}
 
 
 def add_rollout_impact(plan: DeployPlan, inputs: DeployImpactInput) -> DeployPlan:
     """Return the deploy preview with rollout waves, update orders, downtime and warnings."""
     changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
-    staged = msgspec.structs.replace(plan, changes=changes)
-    return msgspec.structs.replace(
+    staged = replace(plan, changes=changes)
+    outdated = (*_too_old_devices(staged, inputs), *_hidden_by_secrets(staged, inputs))
+    return replace(
         staged,
         course=tuple(_describe_rollout(staged, inputs)),
         losses=tuple(_describe_downtime(staged, inputs)),
         shortages=truncate_device_warnings(_memory_shortages(staged, inputs)),
-        notes=(
-            *staged.notes,
-            *_too_old_devices(staged, inputs),
-            *_hidden_by_secrets(staged, inputs),
-            *_emulated(staged, inputs),
-        ),
+        notes=(*staged.notes, *outdated, *_emulated(staged, inputs)),
         warnings=(*_fresh_volumes(staged, inputs), *_unmounted_volumes(staged, inputs)),
     )
 
@@ -145,7 +138,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]
             yield (
                 f"{name}: the new replica starts beside the old one, so it gets a "
                 f"fresh volume for {join_truncated(paths)} (a VOLUME of its image). The old "
-                "data stays in `edgectl volumes`. To keep using it, deploy with order ="
+                "data is kept (see `edgectl volumes`). To reuse it, deploy with order ="
                 ' "stop-first" and a rolling or canary strategy; if it is not needed, '
                 "add the path to `tmpfs`"
             )
@@ -159,38 +152,37 @@ def _unmounted_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
         if paths := [each for each in inputs.old_image_volumes[name] if each not in new]:
             yield (
                 f"{name}: the data in {join_truncated(paths)} (a VOLUME of its previous image) is "
-                "no longer mounted. It stays in `edgectl volumes`; to keep using it, "
-                "put the name shown there into `volumes`"
+                "no longer mounted. To keep using it, find its volume with `edgectl volumes` "
+                "and add that name to the workload's `volumes`"
             )
 
 
-def _devices(inputs: DeployImpactInput, changes: Iterable[PlannedReplicaChange]) -> list[NodeView]:
+def _devices(inputs: DeployImpactInput, changes: Iterable[ReplicaChange]) -> list[NodeView]:
     """Return the devices that the changes place replicas on, sorted by name."""
     names = {NodeName(each.node) for each in changes}
     return [inputs.nodes[name] for name in sorted(names & inputs.nodes.keys())]
 
 
 def _too_old_devices(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
-    """Yield a note on devices that are too old to read the new revision."""
+    """Warn of devices whose edge-node is too old for a feature that the new revision uses."""
     number, name = schemas.required_schema(inputs.after)
     unmoved = _devices(inputs, (each for each in plan.changes if each.node == each.before))
     old = [each.name for each in unmoved if 0 < each.schema < number]
     if old and plan.is_new_version:
-        why = f"their edge-node is too old for `{name}`: upgrade it"
+        why = f"edge-node there is too old for `{name}`; upgrade it"
         yield f"{join_truncated(old)} will stay on the previous revision: {why}"
 
 
 def _hidden_by_secrets(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
-    """Warn of devices whose older edge-node hides a folder when it mounts a secret file in it."""
-    for name, workload in sorted(inputs.workloads_after_deploy.items()):
+    """Warn of devices with an old edge-node, where a secret file hides the rest of its folder."""
+    for name, workload in sorted(inputs.new_workloads.items()):
         paths = secret_files.singly_mounted_secret_paths(workload)
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
         old = [v.name for v in views if v.is_known and SECRET_FILES_FEATURE not in v.features]
         if paths and old:
             yield (
                 f"{name}: on {join_truncated(old)} the secret {paths[0]} hides the rest of its "
-                "folder and only the container's user can read it: upgrade edge-node "
-                "there, and the hub"
+                "folder and only the container's user can read it; upgrade edge-node and the hub"
             )
 
 
@@ -200,15 +192,10 @@ def _emulated(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
         slow = [each.name for each in views if each.is_known and KVM_DEVICE not in each.devices]
         if slow:
-            yield (
-                f"{name}: no {KVM_DEVICE} on {join_truncated(slow)}:"
-                " it is emulated, and much slower"
-            )
+            yield f"{name}: no {KVM_DEVICE} on {join_truncated(slow)}: the VM is emulated and slow"
 
 
-def _with_wave_and_order(
-    inputs: DeployImpactInput, change: PlannedReplicaChange
-) -> PlannedReplicaChange:
+def _with_wave_and_order(inputs: DeployImpactInput, change: ReplicaChange) -> ReplicaChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
@@ -216,19 +203,14 @@ def _with_wave_and_order(
     if rollout is not None:
         wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
     if change.kind == "changed":
-        order = update_order(
-            inputs.workloads_after_deploy[change.workload], inputs.after.rollout
-        ).order
-    return msgspec.structs.replace(change, wave=wave, order=order)
+        order = update_order(inputs.new_workloads[change.workload], inputs.after.rollout).order
+    return replace(change, wave=wave, order=order)
 
 
-def _health_check_changed(inputs: DeployImpactInput, change: PlannedReplicaChange) -> bool:
+def _health_check_changed(inputs: DeployImpactInput, change: ReplicaChange) -> bool:
     """Return whether a replica keeps its container but gets a different health check."""
-    current = inputs.workload_running_in_replica(change)
-    return (
-        current is not None
-        and current.health != inputs.workloads_after_deploy[change.workload].health
-    )
+    current = inputs.running_workload(change)
+    return current is not None and current.health != inputs.new_workloads[change.workload].health
 
 
 def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
@@ -238,7 +220,7 @@ def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
         return
     rollback = f"rolls back to revision {inputs.after.fallback}"
     on_failure = "pauses" if rollout.on_failure == "pause" else rollback
-    yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} when one fails"
+    yield f"{rollout.strategy}, {_describe_limits(rollout)}; {on_failure} if a replica fails"
     for number, wave in enumerate(rollout.waves, start=1):
         names = sorted({each.node for each in touched if each.wave == number})
         devices = join_truncated(names) if names else "no devices yet"
@@ -246,37 +228,34 @@ def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
 
 
 def _describe_limits(rollout: Rollout) -> str:
-    alone = ", never two of one site at once" if rollout.group_by == "site" else ""
+    alone = ", one at a time per site" if rollout.group_by == "site" else ""
 
     limit = revision_diff.format_max_unavailable(rollout.max_unavailable)
     count = f"at most {limit} unavailable{alone}"
     if strategies.get_strategy(rollout.strategy).has_two_sets:
-        kept = f"and {units.format_exact_duration(rollout.keep_for)} after it"
-        count = f"old replicas run until promotion {kept}"
-    proof = f"each must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
+        kept = units.format_exact_duration(rollout.keep_for)
+        count = f"old replicas run until {kept} after promotion"
+    proof = f"replicas must stay healthy for {units.format_exact_duration(rollout.healthy_for)}"
     if not (window := rollout.window):
         return f"{count}; {proof}"
     when = f"{window.opens}, {window.zone}, for {units.format_exact_duration(window.lasts)}"
-    return f"{count}; {proof}; starts only while its window is open ({when})"
+    return f"{count}; {proof}; starts only in its maintenance window ({when})"
 
 
 def _describe_downtime(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
-        workload, rollout = inputs.workloads_after_deploy[name], inputs.rollout_settings
+        workload, rollout = inputs.new_workloads[name], inputs.rollout_settings
         unset = inputs.unset_secrets(workload)
         if unset and rollout is None:  # the hub places neither new nor old replica
-            yield f"{name}: stops now, and starts when {join_truncated(unset)} is set"
+            yield f"{name}: stops now, and starts when secret {join_truncated(unset)} is set"
             continue
         update = update_order(workload, inputs.after.rollout)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
             memory = _extra_memory(inputs, name)
-            note = (
-                f"; needs {units.format_exact_size(memory)} more"
-                " memory on its device during the update"
-            )
+            note = f"; needs {units.format_exact_size(memory)} more memory during the update"
             yield f"{name}: no downtime (start-first: {update.why}){note if memory else ''}"
             continue
         at_once = _max_unavailable(plan, rollout, count)
@@ -284,7 +263,7 @@ def _describe_downtime(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
             yield f"{prefix}: the old replica is never replaced, as max_unavailable is 0"
             continue
         serve = _serving(workload, placed[name], at_once)
-        yield f"{prefix}: each is down for about {_format_downtime(workload)}{serve}"
+        yield f"{prefix}: each replica is down for about {_format_downtime(workload)}{serve}"
 
 
 def _format_downtime(workload: Workload) -> str:
@@ -297,11 +276,11 @@ def _format_downtime(workload: Workload) -> str:
 def _extra_memory(inputs: DeployImpactInput, name: str) -> int:
     """Return the extra bytes of memory needed while old and new replicas both run.
 
-    In a blue-green rollout this is the old replica's, as the new one is permanent.
+    In a blue-green rollout the old replica counts as the extra one, otherwise the new replica.
     """
-    rollout, new = inputs.rollout_settings, inputs.workloads_after_deploy[name]
+    rollout, new = inputs.rollout_settings, inputs.new_workloads[name]
     is_blue_green = rollout is not None and strategies.get_strategy(rollout.strategy).has_two_sets
-    return (inputs.workloads_before_deploy.get(name, new) if is_blue_green else new).reserved
+    return (inputs.old_workloads.get(name, new) if is_blue_green else new).reserved
 
 
 def _max_unavailable(plan: DeployPlan, rollout: Rollout | None, count: int) -> int:
@@ -319,7 +298,7 @@ def _serving(workload: Workload, placed: int, at_once: int) -> str:
     left = placed - at_once
     if left <= 0:
         return "; no other replica serves meanwhile"
-    return f"; {left} of {placed} serve meanwhile"
+    return f"; {left} of {placed} replicas keep serving"
 
 
 def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
@@ -329,7 +308,7 @@ def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
         promised[held.node] += held.workload.reserved
     for change in plan.changes:
         if change.node:
-            promised[change.node] += inputs.workloads_after_deploy[change.workload].reserved
+            promised[change.node] += inputs.new_workloads[change.workload].reserved
     for change in plan.changes:
         node = inputs.nodes.get(NodeName(change.node))
         if change.order != "start-first" or node is None or not node.memory:
@@ -339,12 +318,12 @@ def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[s
         if memory > max(room, 0):
             yield (
                 f"{change.node} has {units.format_mib(max(room, 0))} of unreserved memory, "
-                f"a second {replica_of(change.slot)} needs {units.format_mib(memory)}"
+                f"but a second copy of {replica_of(change.slot)} needs {units.format_mib(memory)}"
             )
 
 
 def truncate_device_warnings(sentences: Iterable[str]) -> tuple[str, ...]:
-    """Return the first few per-device lines, and a count of the remaining devices."""
+    """Shorten a list of per-device warnings to the first few, plus "and N more devices"."""
     lines = list(sentences)
     more = len(lines) - MAX_DEVICE_WARNINGS_SHOWN
     return (*lines[:MAX_DEVICE_WARNINGS_SHOWN], *([f"and {more} more devices"] if more > 0 else []))

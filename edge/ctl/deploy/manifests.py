@@ -33,11 +33,11 @@ if TYPE_CHECKING:
     from edge.ctl.compose.project import ConversionResult
 
 MAX_PROJECT_FILE_BYTES = MIB
-"""The largest file that is read; the parsers have lower limits of their own."""
+"""Size limit for a manifest, a Compose file or a file they refer to. Parsers may allow less."""
 FILE_TOO_LARGE_MESSAGE = f"the file is larger than {MAX_PROJECT_FILE_BYTES} bytes"
 MAX_LISTED_FILES = 100
-"""A mounted folder with this many files is not configuration, so listing stops."""
-STDIN_DISPLAY_NAME = "stdin"
+"""How many files of a bind-mounted folder are listed. A larger folder is not configuration."""
+STDIN_NAME = "stdin"
 SERVICES_KEY_PATTERN = re.compile(r"^services[ \t]*:", re.MULTILINE)
 YAML_SUFFIXES = frozenset({".yaml", ".yml"})
 
@@ -50,8 +50,7 @@ def load_manifest(path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS)
 
         return loader.load_compose(text, file, ProjectFolder(file, Path()), options)
     if options.profiles or options.without:
-        problem = "cannot select services in a manifest: --profile and --without"
-        raise ManifestError(f"{problem} are for Compose files", file=file)
+        raise ManifestError("--profile and --without are for Compose files only", file=file)
     parsed = manifest.parse(text, file=file)
     if options.node:
         parsed = manifest.bound(parsed, options.node, text)
@@ -79,10 +78,8 @@ def _text(path: Path) -> tuple[str, str]:
     if str(path) == "-":
         content = sys.stdin.buffer.read(MAX_PROJECT_FILE_BYTES + 1)
         if len(content) > MAX_PROJECT_FILE_BYTES:
-            raise ManifestError(
-                f"cannot read it: {FILE_TOO_LARGE_MESSAGE}", file=STDIN_DISPLAY_NAME
-            )
-        return contexts.decode_text(content, STDIN_DISPLAY_NAME, ManifestError), STDIN_DISPLAY_NAME
+            raise ManifestError(f"cannot read it: {FILE_TOO_LARGE_MESSAGE}", file=STDIN_NAME)
+        return contexts.decode_text(content, STDIN_NAME, ManifestError), STDIN_NAME
     return contexts.read_text(path, MAX_PROJECT_FILE_BYTES, ManifestError), str(path)
 
 
@@ -109,11 +106,8 @@ class ProjectFolder:
             return None
         if path.is_file():
             return {"": path.stat().st_size}
-        files = (each for each in path.rglob("*") if each.is_file())
-        return {
-            str(each.relative_to(path)): each.stat().st_size
-            for each in islice(files, MAX_LISTED_FILES)
-        }
+        files = islice(filter(Path.is_file, path.rglob("*")), MAX_LISTED_FILES)
+        return {str(each.relative_to(path)): each.stat().st_size for each in files}
 
     def _resolve(self, name: str) -> Path:
         try:
@@ -147,15 +141,13 @@ def prepare_deploy_from_file(
 
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
         approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
-    request = build_deploy_request(
-        parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes
-    )
-    draft = prepare_deploy_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
+    draft = prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
 
 
-def prepare_deploy_from_request(
+def prepare_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
@@ -164,7 +156,7 @@ def prepare_deploy_from_request(
     return replace(draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry))
 
 
-def build_deploy_request(
+def build_request(
     parsed: Manifest,
     workloads: tuple[Workload, ...],
     declared_volumes: images.VolumePathsByName,
@@ -191,7 +183,7 @@ def build_deploy_request(
 def _apply_fallback(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> DeployRequest:
-    """Return the request with auto-detected secrets in plain text where devices require that.
+    """Return the request with auto-detected secrets as plain text, where encryption is impossible.
 
     Prints a warning for each such secret.
     """
@@ -199,10 +191,8 @@ def _apply_fallback(
         return request
     from edge.ctl.deploy import plaintext  # only for some Compose files
 
-    before, scope = (
-        opened.ledger.deployments.get(request.name),
-        opened.deployment_permission_scope(request.name),
-    )
+    before = opened.ledger.deployments.get(request.name)
+    scope = opened.deployment_permission_scope(request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
     devices = eligibility.load_secret_eligibility(opened, rows, lambda _: False)
@@ -212,13 +202,13 @@ def _apply_fallback(
         if devices.denial_reason(device, scope) is None
         and (can_approve or not devices.needs_approval(device, scope))
     }
-    targets = plaintext.DeviceSecretSupport(
+    targets = plaintext.SecretSupport(
         nodes=devices.placement.nodes,
         current=devices.placement.current,
         outdated=frozenset(r.name for r in rows.nodes if SECRET_FILES_FEATURE not in r.features),
         unapproved=frozenset(row.name for row in rows.nodes) - approved,
     )
-    sealed = plaintext.WorkloadsWithSecrets(
+    sealed = plaintext.DeployContent(
         name=request.name,
         workloads=request.workloads,
         together=request.together,
@@ -232,10 +222,10 @@ def _apply_fallback(
 
 
 def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> tuple[str, ...]:
-    """Return the full names of the secrets that a Compose file gives a new value.
+    """Return the ``deployment/name`` of each secret whose value a Compose file changes.
 
-    A new value needs no new revision, so a plan does not show it. Comparing needs the
-    operator's key, and a dry run does not ask for its passphrase.
+    A new value needs no new revision, so the deploy preview would not show it. Comparing values
+    needs the operator's key; a dry run skips it if the key is locked.
     """
     used = {name for workload in request.workloads for name in workload.secrets}
     given = {f"{request.name}/{name}": request.given[name] for name in used & {*request.given}}
@@ -243,7 +233,7 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
     if not sealed:
         return ()
     if is_dry and not opened.is_key_unlocked:
-        problem = f"{request.name}: the values of its secrets were not compared"
+        problem = f"{request.name}: cannot check for changed secrets while your key is locked"
         terminal.print_message(f"warning: {problem}; run `edgectl key unlock` first")
         return ()
     changed = []
@@ -262,6 +252,6 @@ def plan_with_pull_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan:
         return draft.plan
     from edge.ctl.deploy import image_pulls  # only `edgectl plan` needs it
 
-    wanted = image_pulls.images_needing_layer_sizes(draft.plan, draft.impact_input)
+    wanted = image_pulls.images_to_measure(draft.plan, draft.impact_input)
     sizes = images.image_resolver(opened).layer_sizes(wanted, {})
     return image_pulls.add_pull_sizes(draft.plan, draft.impact_input, sizes)

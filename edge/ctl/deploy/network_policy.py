@@ -6,7 +6,7 @@ makes to other deployments.
 
 from collections.abc import Iterator, Mapping
 
-import msgspec
+from msgspec.structs import replace
 
 from edge import revision_diff
 from edge.ctl.deploy.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
@@ -18,30 +18,26 @@ from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger
 from edge.services import explanations, policy
 from edge.text_utils import join_truncated
 
-DeploymentsByName = Mapping[str, Deployment]
+Deployments = Mapping[str, Deployment]
 ALL_WORKLOADS = "*"
-"""As in ``shop/*``: all workloads of a deployment may call its own services."""
-CALL_TEMPLATES: Mapping[ReplicaChangeKind, str] = {
+"""The wildcard for all workloads of a deployment, as in ``shop/*``."""
+CONNECTION_MESSAGES: Mapping[ReplicaChangeKind, str] = {
     "unchanged": "network policy: {who} may connect to {service} on {ports}",
     "new": "network policy: {who} may now connect to {service} on {ports}",
     "removed": "network policy: {who} may no longer connect to {service} on {ports}",
 }
 
 
-def add_network_policy_changes(
-    plan: DeployPlan, before: DeploymentsByName, deployment: Deployment
-) -> DeployPlan:
+def add_policy_changes(plan: DeployPlan, before: Deployments, deployment: Deployment) -> DeployPlan:
     """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
     name = deployment.name
     notes = (*network_policy_messages(after, name), *_function_notes(before.get(name), deployment))
-    return msgspec.structs.replace(
-        plan, calls=diff_allowed_connections(before, after, name), call_notes=notes
-    )
+    return replace(plan, calls=diff_connections(before, after, name), call_notes=notes)
 
 
-def diff_allowed_connections(
-    before: DeploymentsByName, after: DeploymentsByName, name: str
+def diff_connections(
+    before: Deployments, after: Deployments, name: str
 ) -> tuple[NetworkPolicyChange, ...]:
     """Return the allowed connections that deploying ``name`` adds, keeps and removes."""
     old, new = _allowed_calls(before, name), _allowed_calls(after, name)
@@ -52,24 +48,25 @@ def diff_allowed_connections(
     )
 
 
-def format_allowed_connections(
-    calls: tuple[NetworkPolicyChange, ...], name: str
-) -> tuple[str, ...]:
+def format_connections(calls: tuple[NetworkPolicyChange, ...], name: str) -> tuple[str, ...]:
     """Format allowed connections for the user, grouping the clients of each service."""
     callers: dict[tuple[ReplicaChangeKind, str, str], list[str]] = {}
     for call in calls:
         key = (call.kind, _short(call.service, name), join_truncated(call.ports))
         callers.setdefault(key, []).append(_short(call.caller, name))
     return tuple(
-        CALL_TEMPLATES[kind].format(who=join_truncated(names), service=service, ports=ports)
-        for kind in CALL_TEMPLATES
+        CONNECTION_MESSAGES[kind].format(who=join_truncated(names), service=service, ports=ports)
+        for kind in CONNECTION_MESSAGES
         for (call_kind, service, ports), names in callers.items()
         if call_kind == kind
     )
 
 
-def network_policy_messages(after: DeploymentsByName, name: str) -> tuple[str, ...]:
-    """Return notes on declared connections that will be blocked or reach another service."""
+def network_policy_messages(after: Deployments, name: str) -> tuple[str, ...]:
+    """Return warnings about connections that a manifest declares but that will not work.
+
+    Either the network policy blocks the connection, or the name resolves to another service.
+    """
     closed = (
         explanations.explain_denied_connection(after, caller, service)
         for caller, service in sorted(_declared_calls(after))
@@ -78,27 +75,27 @@ def network_policy_messages(after: DeploymentsByName, name: str) -> tuple[str, .
     return (*filter(None, closed), *_shadowed_names(after, name))
 
 
-def connections_lost_by_delete(before: DeploymentsByName, name: str) -> tuple[str, ...]:
+def connections_lost_by_delete(before: Deployments, name: str) -> tuple[str, ...]:
     """Return a line for each connection between workloads that deleting ``name`` breaks."""
     after = {each: before[each] for each in before if each != name}
-    changes = diff_allowed_connections(before, after, name)
+    changes = diff_connections(before, after, name)
     lost = tuple(each for each in changes if deployment_of(each.caller) != name)
-    return format_allowed_connections(lost, "")
+    return format_connections(lost, "")
 
 
-def check_address_conflicts(before: DeploymentsByName, deployment: Deployment) -> None:
+def check_address_conflicts(before: Deployments, deployment: Deployment) -> None:
     """Raise if a new service would get the same address as another one."""
     known = policy.address_conflicts(before)
     for conflict in policy.address_conflicts({**before, deployment.name: deployment}):
         if conflict not in known:
-            problem = f"cannot deploy {deployment.name}: {conflict}"
-            raise EdgeError(f"{problem}; rename one of them")
+            raise EdgeError(f"cannot deploy {deployment.name}: {conflict}; rename one service")
 
 
-def _allowed_calls(
-    deployments: DeploymentsByName, name: str
-) -> dict[tuple[str, str], tuple[Serve, ...]]:
-    """Return (caller, service) → ports, without a workload's calls to itself."""
+def _allowed_calls(deployments: Deployments, name: str) -> dict[tuple[str, str], tuple[Serve, ...]]:
+    """Return (client, service) → allowed ports, for connections to or from deployment ``name``.
+
+    A workload's connections to itself are left out.
+    """
     allowed: dict[tuple[str, str], tuple[Serve, ...]] = {}
     for workload in deployments[name].workloads if name in deployments else ():
         own = f"{name}/{workload.name}"
@@ -127,7 +124,7 @@ def _compared(
 
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:
-    """Yield whether each HTTP-triggered function is reachable from the LAN."""
+    """Yield a note for each HTTP-triggered function: whether the LAN can reach it."""
     old = {e.name: http_trigger_host_ports(e) for e in before.workloads} if before else {}
     for workload in after.workloads:
         if workload.run is None or not workload.run.http:
@@ -146,8 +143,8 @@ def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[st
         yield f"{workload.name} {state} to the LAN: to open it, add {line}"
 
 
-def _declared_calls(deployments: DeploymentsByName) -> set[tuple[str, str]]:
-    """Return each (caller, service) pair that `calls` or `accepts` declares."""
+def _declared_calls(deployments: Deployments) -> set[tuple[str, str]]:
+    """Return the (client, service) pairs that the manifest keys `calls` and `accepts` declare."""
     pairs = set()
     for deployment in deployments.values():
         for workload in deployment.workloads:
@@ -157,7 +154,7 @@ def _declared_calls(deployments: DeploymentsByName) -> set[tuple[str, str]]:
     return pairs
 
 
-def _shadowed_names(deployments: DeploymentsByName, name: str) -> Iterator[str]:
+def _shadowed_names(deployments: Deployments, name: str) -> Iterator[str]:
     """Yield a note where a service's short name resolves to another service."""
     own = deployments[name].workloads
     for workload in own:

@@ -1,10 +1,9 @@
 """Deploys Compose credentials in plain text if a device cannot receive them encrypted.
 
-Earlier releases signed these values in plain text. So their workloads may run on devices that are
-not approved for secrets, or on an older edge-node that hides the folder of a secret file. Such a
-workload keeps running, with a warning. A value that was encrypted in the previous revision never
-falls back to plain text: the hub reports what devices support, and must not be able to expose a
-secret that way.
+Earlier releases did not encrypt these values, so their workloads may be running on devices that are
+too old or not approved for secrets. Such a workload keeps running, with a warning.
+A value that was encrypted in the previous revision never falls back to plain text. Otherwise the
+hub could expose a secret by misreporting what devices support.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -21,7 +20,7 @@ from edge.placement import Held, NodeView, substitution
 from edge.text_utils import join_truncated
 
 
-class WorkloadsWithSecrets(Struct, frozen=True, kw_only=True):
+class DeployContent(Struct, frozen=True, kw_only=True):
     """The workloads and secret values of a deploy, before or after the plain-text fallback."""
 
     name: str
@@ -31,30 +30,27 @@ class WorkloadsWithSecrets(Struct, frozen=True, kw_only=True):
     optional_secrets: frozenset[str]
 
 
-class DeviceSecretSupport(Struct, frozen=True, kw_only=True):
+class SecretSupport(Struct, frozen=True, kw_only=True):
     """The fleet's devices, and which are too old or not approved to receive secrets."""
 
     nodes: tuple[NodeView, ...]
     current: Mapping[Slot, Held] = {}
     outdated: frozenset[str] = frozenset()
-    """Devices that do not report `edge.secret_files.SECRET_FILES_FEATURE`."""
+    """Devices whose edge-node is too old to mount a single secret file into a folder."""
     unapproved: frozenset[str] = frozenset()
-    """Devices that this command cannot seal a secret for."""
+    """Devices that are not approved to receive secrets, and that this command cannot approve."""
 
 
 def fall_back_to_plaintext_secrets(
-    content: WorkloadsWithSecrets, before: Deployment | None, targets: DeviceSecretSupport
-) -> tuple[WorkloadsWithSecrets, tuple[str, ...]]:
+    content: DeployContent, before: Deployment | None, targets: SecretSupport
+) -> tuple[DeployContent, tuple[str, ...]]:
     """Turn auto-detected secrets back into plain text where devices cannot receive them.
 
     Returns the resulting workloads and secrets, and warnings for the user.
     """
     optional = content.optional_secrets
     earlier = {each.name: each for each in before.workloads} if before else {}
-    movable = {
-        each.name: _not_yet_sealed(each, optional, earlier.get(each.name))
-        for each in content.workloads
-    }
+    movable = {w.name: _new_secrets(w, optional, earlier.get(w.name)) for w in content.workloads}
     plain = tuple(_unsealed(e, movable[e.name], content) for e in content.workloads)
     hosts = _hosts(replace(content, workloads=plain), targets)
     workloads, warnings = [], []
@@ -71,18 +67,14 @@ def fall_back_to_plaintext_secrets(
     return result, tuple(f"warning: {each}" for each in warnings)
 
 
-def _not_yet_sealed(
-    workload: Workload, optional: Collection[str], earlier: Workload | None
-) -> list[str]:
-    sealed = set(earlier.secrets.values()) if earlier else set()
+def _new_secrets(workload: Workload, optional: Collection[str], old: Workload | None) -> list[str]:
+    sealed = set(old.secrets.values()) if old else set()
     secrets = workload.secrets.items()
     return [name for name, target in secrets if name in optional and target not in sealed]
 
 
-def _unsealed(
-    workload: Workload, names: Collection[str], content: WorkloadsWithSecrets
-) -> Workload:
-    """Return a workload with these secrets as ordinary variables and files."""
+def _unsealed(workload: Workload, names: Collection[str], content: DeployContent) -> Workload:
+    """Return a workload with the named secrets turned into plain-text variables and files."""
     env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
     for name in names:
         target, text = secrets.pop(name), content.given[name].decode()
@@ -94,14 +86,12 @@ def _unsealed(
     return replace(workload, env=env, files=files, secrets=secrets, values=labels)
 
 
-def _hosts(plain: WorkloadsWithSecrets, targets: DeviceSecretSupport) -> dict[str, set[str]]:
+def _hosts(plain: DeployContent, targets: SecretSupport) -> dict[str, set[str]]:
     """Return the devices that each workload would run on if it had no encrypted secrets."""
     secrets = {f"{plain.name}/{n}" for each in plain.workloads for n in each.secrets}
     nodes = [
-        node
-        if node.name in targets.unapproved
-        else replace(node, sealed=node.sealed | secrets, ready=True)
-        for node in targets.nodes
+        n if n.name in targets.unapproved else replace(n, sealed=n.sealed | secrets, ready=True)
+        for n in targets.nodes
     ]
     placed: dict[str, set[str]] = {}
     for slot, node in placement.assign([plain], nodes, targets.current).places.items():
@@ -114,37 +104,31 @@ def _hosts(plain: WorkloadsWithSecrets, targets: DeviceSecretSupport) -> dict[st
     }
 
 
-def _eligible(workload: Workload, targets: DeviceSecretSupport) -> set[str]:
-    return {
-        node.name
-        for node in targets.nodes
-        if placement.eligible(workload, site=node.site, labels=node.labels) is None
-    }
+def _eligible(workload: Workload, targets: SecretSupport) -> set[str]:
+    nodes = targets.nodes
+    return {n.name for n in nodes if not placement.eligible(workload, site=n.site, labels=n.labels)}
 
 
-def _obstacle(hosts: set[str], targets: DeviceSecretSupport) -> str:
-    """Return why the devices cannot take the secrets, and the remedy; or ""."""
+def _obstacle(hosts: set[str], targets: SecretSupport) -> str:
+    """Return why these devices cannot receive encrypted secrets and how to fix it, or ""."""
     if outdated := join_truncated(sorted(hosts & targets.outdated)):
         problem = f"encrypted secrets need a newer edge-node on {outdated}, and a current hub"
         return f"{problem}; upgrade, then deploy again"
     if unapproved := join_truncated(sorted(hosts & targets.unapproved)):
-        problem = f"no operator approved {unapproved} for secrets"
+        problem = f"no operator approved {unapproved} to receive secrets"
         return f"{problem}; run `edgectl node approve`, then deploy again"
     return ""
 
 
 def _risks(
-    workload: Workload,
-    optional: Collection[str],
-    earlier: Workload | None,
-    targets: DeviceSecretSupport,
+    workload: Workload, optional: Collection[str], earlier: Workload | None, targets: SecretSupport
 ) -> Iterator[str]:
-    """Yield warnings about a workload's auto-detected credentials that stay encrypted."""
+    """Warn if encrypted credentials may fail on old devices, or were once in plain text."""
     names = [name for name in workload.secrets if name in optional]
     outdated = join_truncated(sorted(_eligible(workload, targets) & targets.outdated))
     if names and outdated:
         problem = f"{_listed(workload, names)} may not work if it runs on {outdated}"
-        yield f"{workload.name}: {problem}; upgrade edge-node there, and the hub"
+        yield f"{workload.name}: {problem}; upgrade edge-node there, and edge-hub"
     signed = {*earlier.files, *(SECRET_VARIABLE_PREFIX + e for e in earlier.env)} if earlier else ()
     if exposed := [name for name in names if workload.secrets[name] in signed]:
         problem = f"earlier revisions have {_listed(workload, exposed)} in plain text"

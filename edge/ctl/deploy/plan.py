@@ -26,7 +26,7 @@ NO_WORKLOADS: Mapping[Slot, Workload] = MappingProxyType({})
 ReplicaChangeKind = Literal["new", "moved", "changed", "unchanged", "removed"]
 
 
-class PlannedReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
+class ReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
     """The planned change of one replica; ``node`` is its new device, "" if it is removed."""
 
     slot: Slot
@@ -35,7 +35,7 @@ class PlannedReplicaChange(msgspec.Struct, frozen=True, kw_only=True):
     node: str
     before: str = ""
     wave: int = 0
-    """The rollout wave, counted from 1; 0 without a rollout or without a change."""
+    """The rollout wave that updates the replica, from 1; 0 without a rollout or a change."""
     order: Literal["", "start-first", "stop-first"] = ""
     """The order in which the container is replaced; "" if it is not replaced."""
     pull: int | None = None
@@ -46,11 +46,10 @@ class NetworkPolicyChange(msgspec.Struct, frozen=True, kw_only=True):
     """A workload's permission to connect to a service's ports: new, unchanged or removed."""
 
     caller: str
-    """``reports/daily``, or ``shop/*`` for all of a deployment."""
+    """The client as ``deployment/workload``, or ``deployment/*`` for all its workloads."""
     service: str
     ports: tuple[str, ...]
     kind: ReplicaChangeKind
-    """New, unchanged or removed."""
 
 
 class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,27 +59,27 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     version: int
     """The revision to be signed, or the current one if nothing changes."""
     is_new_version: bool
-    changes: tuple[PlannedReplicaChange, ...]
+    changes: tuple[ReplicaChange, ...]
     unplaced: tuple[str, ...] = ()
-    """The reason for each slot or ``every`` workload that cannot be scheduled."""
+    """For each replica or per-device workload that cannot be scheduled, the reason why."""
     hopeless: tuple[str, ...] = ()
-    """Workloads that would run nowhere."""
+    """The names of the workloads of which no replica can be scheduled."""
     weakenings: tuple[str, ...] = ()
     new_weakenings: tuple[str, ...] = ()
     """The security warnings that the previous revision did not have."""
     notes: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    """Warnings about data that a new container will not have."""
+    """Warnings about data that the deploy would leave behind or expose."""
     secrets: tuple[str, ...] = ()
-    """Notes on missing secrets and on secrets that will be sealed."""
+    """Notes on secrets: which were never set, and which this deploy will encrypt."""
     prospects: tuple[str, ...] = ()
     """How each workload fails over when a device goes down."""
     voters: tuple[str, ...] = ()
-    """Notes on sites whose initial voters are signed with this deploy."""
+    """Notes on the sites that get their first quorum members (voters) with this deploy."""
     calls: tuple[NetworkPolicyChange, ...] = ()
-    """The allowed service calls, and how they change."""
+    """The connections between workloads that the network policy allows, and how they change."""
     call_notes: tuple[str, ...] = ()
-    """Notes on service calls that may not behave as expected."""
+    """Notes on network connections that may not behave as expected."""
     parts: tuple[SectionDiff, ...] = ()
     """The field-by-field diff against the current revision."""
     course: tuple[str, ...] = ()
@@ -90,7 +89,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     pulls: tuple[str, ...] = ()
     """The expected image downloads."""
     shortages: tuple[str, ...] = ()
-    """Devices that may have too little memory or disk space."""
+    """Warnings about devices that may have too little memory or disk space."""
 
 
 def make_deploy_plan(
@@ -135,18 +134,16 @@ def _changes(
     after: Deployment,
     placed: Placement,
     where: Mapping[Slot, NodeName],
-) -> Iterable[PlannedReplicaChange]:
+) -> Iterable[ReplicaChange]:
     new = {each.name: each for each in after.workloads}
     unplaced = {each.slot for each in placed.unplaced}
     for slot in sorted(placed.places.keys() | where.keys(), key=slot_order):
-        workload = workload_of(slot)
+        name = workload_of(slot)
         node, current = placed.places.get(slot, ""), where.get(slot, "")
         if not node and slot in unplaced:
             continue  # explained in `unplaced`
-        kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(workload)))
-        yield PlannedReplicaChange(
-            slot=slot, workload=workload, kind=kind, node=node, before=current
-        )
+        kind = _kind(node, current, is_same=_is_kept(runs.get(slot), new.get(name)))
+        yield ReplicaChange(slot=slot, workload=name, kind=kind, node=node, before=current)
 
 
 def _is_kept(old: Workload | None, new: Workload | None) -> bool:
@@ -182,7 +179,7 @@ def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tupl
 def _grouped_by_text(
     workloads: Iterable[Workload], describe: Callable[[Workload], tuple[str, ...]]
 ) -> tuple[str, ...]:
-    """Return each distinct text once, prefixed with the workloads it applies to."""
+    """Merge identical per-workload messages into lines of the form ``web, db: message``."""
     names_by_text: dict[str, list[str]] = {}
     for workload in workloads:
         for sentence in describe(workload):

@@ -5,18 +5,12 @@ from typing import Any
 
 from edge import units
 from edge.ctl.deploy import network_policy
-from edge.ctl.deploy.plan import DeployPlan, PlannedReplicaChange
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
 
-REPLICA_CHANGE_SYMBOLS = {
-    "new": "+",
-    "moved": ">",
-    "changed": "~",
-    "unchanged": "=",
-    "removed": "-",
-}
+CHANGE_SYMBOLS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}
 REPLICA_CHANGE_JSON_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 NETWORK_POLICY_JSON_FIELDS = ("caller", "service", "ports", "kind")
@@ -34,9 +28,7 @@ def format_plan(plan: DeployPlan) -> str:
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
     lines += [f"  warning: {each}" for each in plan.shortages]
-    lines += [
-        f"  {each}" for each in network_policy.format_allowed_connections(plan.calls, plan.name)
-    ]
+    lines += [f"  {each}" for each in network_policy.format_connections(plan.calls, plan.name)]
     lines += [f"  warning: {each}" for each in plan.weakenings]
     lines += [f"  note: {each}" for each in (*plan.notes, *plan.call_notes)]
     lines += [f"  warning: {each}" for each in plan.warnings]
@@ -81,16 +73,14 @@ def _field(field: FieldDiff) -> str:
     return f"~ {field.path}: {field.before} → {field.after}"
 
 
-def _change(change: PlannedReplicaChange) -> str:
-    line = (
-        f"  {REPLICA_CHANGE_SYMBOLS[change.kind]} {change.kind:9} {replica_of(change.slot):20}"
-        f" {_location(change.before, change.node)}"
-    )
+def _change(change: ReplicaChange) -> str:
+    symbol, where = CHANGE_SYMBOLS[change.kind], _location(change.before, change.node)
+    line = f"  {symbol} {change.kind:9} {replica_of(change.slot):20} {where}"
     how = ", ".join(_details(change))
     return f"{line}  {how}" if how else line
 
 
-def _details(change: PlannedReplicaChange) -> Iterator[str]:
+def _details(change: ReplicaChange) -> Iterator[str]:
     """Yield the wave, update order and download size of a change, where known."""
     if change.wave:
         yield f"wave {change.wave}"
@@ -107,10 +97,7 @@ def _location(before: str, node: str) -> str:
 
 
 def format_failover(plan: DeployPlan) -> list[str]:
-    """Return the deploy preview's lines on failover and on new lease quorum members.
-
-    Each warning gets its own line.
-    """
+    """Return the deploy preview's lines about failover and new quorum members (voters)."""
     lines = [f"voters: {each}" for each in plan.voters]
     for prediction in plan.prospects:
         text, separator, warning = prediction.partition("; warning: ")

@@ -21,10 +21,10 @@ from edge.ctl.deploy import (
 )
 from edge.ctl.deploy.impact import DeployImpactInput
 from edge.ctl.deploy.plan import DeployPlan, is_revision_unchanged, make_deploy_plan
-from edge.ctl.deploy.port_conflicts import BlueGreenPortConflict, SitePortConflict
+from edge.ctl.deploy.port_conflicts import BlueGreenConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.failover import initial_voters
-from edge.ctl.failover.prediction import FailoverPredictionInput
+from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.rollout import old_revisions
@@ -42,8 +42,10 @@ from edge.services import egress
 from edge.trust import authority, host_access
 
 RolloutResolver = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
-"""Takes a revision, its target devices and the revision to roll back to; returns the
-revision with its rollout settings resolved."""
+"""A function that adds rollout waves and a rollback target to a revision.
+
+Its arguments are the revision, the devices that will run it and the revision to roll back to.
+"""
 
 
 class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,22 +57,20 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     together: bool = False
     """Whether all workloads are co-located on one device."""
     set: str = ""
-    """The set name of the folder that it comes from; "" keeps the current one."""
+    """The `set` name of the folder that owns the deployment; "" keeps the current owner."""
     given: Mapping[str, bytes] = {}
-    """Secret values from a Compose file, by short name."""
+    """Secret name → value, for the secrets that a Compose file supplies."""
     declared_volumes: images.VolumePathsByName = {}
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     optional_secrets: frozenset[str] = frozenset()
-    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
+    """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
     is_compose: bool = False
-    """Whether it comes from a Compose file, which was written for one machine."""
+    """Whether the request comes from a Compose file, which assumes a single machine."""
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
-    port_conflict_error: Callable[[BlueGreenPortConflict], EdgeError] = lambda c: EdgeError(
-        c.problem
-    )
+    port_conflict_error: Callable[[BlueGreenConflict], EdgeError] = lambda c: EdgeError(c.problem)
     """Builds the error for a host port conflict between blue and green replicas."""
 
 
@@ -83,20 +83,18 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     secret_changes: SecretChanges
     impact_input: DeployImpactInput
     voters: tuple[Voters, ...] = ()
-    """The initial voters of sites that get their first ``strict`` replica."""
+    """The first quorum member lists of sites that get an at-most-once (``strict``) replica."""
     is_compose: bool = False
     changed_secrets: tuple[str, ...] = ()
-    """Full names of the secrets that its Compose file gives a new value."""
+    """The ``deployment/name`` of each secret whose value the Compose file changes."""
 
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
     """Fetch what a deploy preview needs: trusted keys, deployments, status and any secrets."""
-    return fetch_state_for_deployments(opened, {name: workloads})
+    return fetch_deploy_state(opened, {name: workloads})
 
 
-def fetch_state_for_deployments(
-    opened: Fleet, wanted: Mapping[str, Iterable[Workload]]
-) -> FleetStatus:
+def fetch_deploy_state(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) -> FleetStatus:
     """Fetch the fleet state that is needed to preview deploys of the named deployments."""
     opened.sync_trust()
     for name, workloads in wanted.items():
@@ -146,7 +144,9 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
     )
     if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:
         problem = f"cannot sign {request.name}: it has {size} bytes with its files"
-        raise ConfigError(f"{problem}, at most {PAYLOAD_MAX}; put some files into an image")
+        raise ConfigError(
+            f"{problem} (limit: {PAYLOAD_MAX}); move large config files into the image"
+        )
     return deployment
 
 
@@ -174,9 +174,7 @@ def _seal_secrets(
         return distributor.preview_secret_recipients(deployment)
     changes = distributor.seal_for_deployment(deployment)
     for login in logins:
-        changes.merge_changes(
-            registry_logins.share_registry_login(distributor, login, [deployment])
-        )
+        changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
 
 
@@ -187,22 +185,22 @@ def _plan(
     rows: FleetStatus,
     sealed: SecretChanges,
 ) -> PreparedDeploy:
-    """Predict the hub's placement, assuming that the secrets are submitted."""
+    """Build the deploy preview by running the hub's scheduler, as if all secrets were delivered."""
     ledger = opened.ledger
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
-    known = device_rows.add_labels_to_node_views(
+    known = device_rows.with_extra_labels(
         device_rows.scheduler_node_views(rows.nodes, ledger), rows.labels
     )
-    views = distribution.devices_after_secret_changes(known, sealed)
+    views = distribution.devices_after_changes(known, sealed)
     current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
     counts = replica_counts.count_replicas(row.slot for row in rows.replicas if row.wanted)
     sized = replica_counts.with_replica_counts(deployment, counts)
     placed = placement.assign([sized], views, current)
-    where = device_rows.deployment_replica_assignments(rows.replicas, deployment.name)
+    where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
     deployment, is_new = _revision_to_deploy(opened, request, deployment, rows, fleet)
-    inputs = FailoverPredictionInput(
+    inputs = FailoverInput(
         deployment=deployment,
         nodes=views,
         places=placed.places,
@@ -211,9 +209,7 @@ def _plan(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     failover = initial_voters.plan_failover(opened, inputs, rows.voters)
-    older = (
-        old_revisions.fetch_running_rollback_target(opened, before, rows.replicas) if is_new else ()
-    )
+    older = old_revisions.fetch_running_fallback(opened, before, rows.replicas) if is_new else ()
     impact_input = DeployImpactInput(
         before=before,
         after=deployment,
@@ -227,7 +223,7 @@ def _plan(
     )
     plan = make_deploy_plan(before, deployment, placed, where, impact_input.older_workloads)
     plan = impact.add_rollout_impact(plan, impact_input)
-    plan = network_policy.add_network_policy_changes(plan, ledger.deployments, deployment)
+    plan = network_policy.add_policy_changes(plan, ledger.deployments, deployment)
     plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
@@ -269,11 +265,11 @@ def _image_volumes(
 
 
 def _with_site_conflicts(
-    opened: Fleet, plan: DeployPlan, inputs: FailoverPredictionInput, *, is_new: bool
+    opened: Fleet, plan: DeployPlan, inputs: FailoverInput, *, is_new: bool
 ) -> DeployPlan:
     """Add a note for each site-wide port that another workload also publishes.
 
-    Raises if that workload belongs to another permission scope.
+    Raises `TrustError` if a restricted operator would take a port from another team's deployment.
     """
     site_of = {view.name: view.site for view in inputs.nodes}
     nodes = {slot: held.node for slot, held in inputs.others.items()}
@@ -301,14 +297,13 @@ def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
     scope, owner = opened.local_operator_entry.scope, opened.ledger.owner(deployment.stream)
     if not authority.may_sign_for_scope(scope, owner, deployment.scope):
-        raise _refusal(deployment, "it belongs to another scope; choose another name")
+        raise _refusal(deployment, "it belongs to another permission scope; choose another name")
     for workload in deployment.workloads:
         if not authority.scope_covers_workload(scope, workload):
             problem = f"workload {workload.name!r} exceeds your permission scope"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:
-        problem = f"cannot sign {deployment.stream}: {refused.problem}"
-        raise TrustError(refused.reason, problem)
+        raise TrustError(refused.reason, f"cannot sign {deployment.stream}: {refused.problem}")
     check_network_permissions(deployment, scope)
 
 
@@ -352,9 +347,8 @@ def check_network_permissions(deployment: Deployment, scope: Scope) -> None:
     for workload in deployment.workloads:
         if workload.publish == "site" and scope.labels:
             problem = (
-                f'workload.{workload.name}.publish is "site", which opens its ports on '
-                "devices without your scope's labels; remove it to publish them only "
-                "where the workload runs"
+                f'workload.{workload.name}.publish is "site", which opens ports on devices outside '
+                "your permission scope; remove it to publish only where the workload runs"
             )
             raise _refusal(deployment, problem)
 

@@ -15,26 +15,24 @@ from edge.placement import ports
 from edge.rollout import replacement
 
 
-class BlueGreenPortConflict(NamedTuple):
+class BlueGreenConflict(NamedTuple):
     """A host port that both revisions of a blue-green rollout publish."""
 
     workload: str
-    """The workload in the new revision."""
+    """The name of the new revision's workload that publishes the port."""
     problem: str
     """The error message, with advice."""
 
 
-def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenPortConflict | None:
+def find_blue_green_conflict(old: Deployment, new: Deployment) -> BlueGreenConflict | None:
     """Return the first host port that both revisions publish, if any."""
     before = {each.name: each for each in old.workloads}
     for workload in new.workloads:
         previous = before.get(workload.name)
         if previous is not None and replacement.can_keep_container(previous, workload):
             continue
-        for port, other_port, holder in _conflicting_ports(workload, old.workloads):
-            return BlueGreenPortConflict(
-                workload.name, _message(port, other_port, holder, old.version)
-            )
+        for port, other_port, holder in _overlaps(workload, old.workloads):
+            return BlueGreenConflict(workload.name, _message(port, other_port, holder, old.version))
     return None
 
 
@@ -67,18 +65,16 @@ def find_site_conflicts(
             return
         for other, holder, its_sites in published[index + 1 :]:
             common = own_sites & its_sites
-            for port, _, _ in _conflicting_ports(workload, [holder]) if common else ():
+            for port, _, _ in _overlaps(workload, [holder]) if common else ():
                 problem = (
                     f"{workload.name} and {other.name}/{holder.name} both publish "
-                    f"{ports.format_port(port)} at site {min(common)}, and only one of "
-                    "them can answer; choose another host port"
+                    f"{ports.format_port(port)} at site {min(common)}, and only one "
+                    "can use the port; choose another host port"
                 )
                 yield SitePortConflict(other, problem)
 
 
-def _conflicting_ports(
-    workload: Workload, others: Iterable[Workload]
-) -> Iterator[tuple[Port, Port, str]]:
+def _overlaps(workload: Workload, others: Iterable[Workload]) -> Iterator[tuple[Port, Port, str]]:
     for other in others:
         for port, other_port in product(workload.ports, other.ports):
             if ports.ports_conflict(port, other_port):
@@ -89,6 +85,5 @@ def _message(port: Port, other_port: Port, holder: str, version: int) -> str:
     held = f"{holder} of revision {version} also publishes {ports.format_port(other_port)}"
     return (
         f"cannot run beside revision {version} on host port {ports.format_port(port)}: "
-        f"{held}, and serves until promotion; publish another host port and let "
-        'clients follow it, or write strategy = "canary"'
+        f'{held}, and serves until promotion; use another host port, or strategy = "canary"'
     )

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 import click
 
 from edge.ctl.deploy import data_warnings, network_policy, plan_text
-from edge.ctl.deploy.plan import PlannedReplicaChange
+from edge.ctl.deploy.plan import ReplicaChange
 from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
@@ -17,7 +17,7 @@ from edge.text_utils import join_truncated
 
 
 def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
-    """Raise if a workload would run nowhere, before a revision number is used up."""
+    """Raise if no replica of some workload can be scheduled, before anything is signed."""
     if draft.plan.hopeless and not allow_unplaced:
         reasons = join_truncated(draft.plan.unplaced, separator="; ") or "no device is available"
         names = ", ".join(draft.plan.hopeless)
@@ -31,8 +31,8 @@ def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
 def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -> None:
     """Print which devices will store a Compose project's volumes, and require confirmation.
 
-    Without a terminal this needs ``--yes``; on a terminal, `confirm` asks afterwards. ``advice``
-    explains how to choose a device.
+    Without a terminal this needs ``--yes``. On a terminal, `confirm_deploy` asks afterwards.
+    ``advice`` explains how to choose a device.
     """
     changes = _auto_placed_data(draft)
     if not changes:
@@ -43,11 +43,11 @@ def confirm_data_location(draft: PreparedDeploy, *, is_yes: bool, advice: str) -
     if is_yes or sys.stdin.isatty():
         terminal.print_message(f"{name} will keep its data on {nodes}{behind}")
         return
-    problem = f"cannot deploy {name} unconfirmed: it would keep its data on {nodes}"
+    problem = f"cannot deploy {name} without confirmation: it would keep its data on {nodes}"
     raise CommandExit(ExitCode.FAILURE, f"{problem}{behind}; {advice}, or confirm with --yes")
 
 
-def _auto_placed_data(draft: PreparedDeploy) -> list[PlannedReplicaChange]:
+def _auto_placed_data(draft: PreparedDeploy) -> list[ReplicaChange]:
     """Return the replicas with volumes for which the hub, not the user, chose the device."""
     if not draft.is_compose or not draft.plan.is_new_version:
         return []
@@ -68,7 +68,7 @@ def _auto_placed_data(draft: PreparedDeploy) -> list[PlannedReplicaChange]:
 
 
 def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = False) -> None:
-    """On a terminal, show the deploy preview and ask; otherwise print notes and warnings.
+    """Show the deploy preview and ask for confirmation, or print only its notes if not asking.
 
     ``is_shown`` always prints the whole preview, for commands that have no manifest.
     """
@@ -93,7 +93,7 @@ def _print_notes(draft: PreparedDeploy) -> None:
     for line in (
         *(f"warning: {each}" for each in plan.unplaced),
         *(plan_text.format_failover(plan) if plan.is_new_version else ()),
-        *network_policy.format_allowed_connections(changed, plan.name),
+        *network_policy.format_connections(changed, plan.name),
         *(f"note: {each}" for each in plan.call_notes),
         *(f"warning: {each}" for each in (*plan.warnings, *plan.new_weakenings)),
     ):
@@ -101,7 +101,7 @@ def _print_notes(draft: PreparedDeploy) -> None:
 
 
 def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> None:
-    """Submit documents to the hub, keeping only the first for each object.
+    """Sign and submit documents to the hub, keeping only the first for each device or deployment.
 
     Duplicates arise because the same document both labels and approves a device.
     """

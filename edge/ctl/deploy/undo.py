@@ -7,7 +7,7 @@ newest revision's rollback target, or else the previous revision.
 
 from collections.abc import Iterable, Sequence
 
-import msgspec
+from msgspec.structs import replace
 
 from edge.api.deployments import Revision
 from edge.ctl.deploy.wave_resolution import RolloutDevice
@@ -17,9 +17,9 @@ from edge.rollout.shapes import Rollout, Wave
 
 
 def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
-    """Return the revision to restore; raise if there is none.
+    """Return the revision number that `rollout undo` restores; raise if there is none.
 
-    ``rows`` is the hub's unverified list, used only to check what can be requested.
+    ``rows`` is the hub's unverified revision history, used only to check that the revision exists.
     """
     known = {row.version: row for row in rows if row.version < newest.version}
     if requested == newest.version:
@@ -31,7 +31,7 @@ def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested:
     if requested not in known:
         raise not_found(f"{subject}: there is no such revision; {see}")
     if known[requested].deleted:
-        raise CommandExit(ExitCode.FAILURE, f"{subject}: that revision is a deletion; {see}")
+        raise CommandExit(ExitCode.FAILURE, f"{subject}: that revision is a deletion record; {see}")
     return requested
 
 
@@ -46,7 +46,7 @@ def recompute_rollout_waves(
     if deployment.rollout is None:
         return deployment
     rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
-    return msgspec.structs.replace(deployment, rollout=rollout, fallback=fallback)
+    return replace(deployment, rollout=rollout, fallback=fallback)
 
 
 def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:
@@ -66,6 +66,6 @@ def _with_existing_devices(rollout: Rollout, names: set[str]) -> Rollout:
     for wave in rollout.waves:
         nodes = tuple(each for each in wave.nodes if each in remaining)
         if nodes or wave.share > share:
-            waves.append(msgspec.structs.replace(wave, nodes=nodes))
+            waves.append(replace(wave, nodes=nodes))
             share, remaining = wave.share, remaining.difference(nodes)
-    return msgspec.structs.replace(rollout, waves=tuple(waves))
+    return replace(rollout, waves=tuple(waves))

@@ -26,12 +26,12 @@ LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
 RETRY_INTERVAL = 1.0  # seconds, while the hub does not answer
 DEFAULT_WATCH_TIMEOUT = 120.0
-"""Seconds to watch a deploy without a rollout; a rollout has its own deadline."""
+"""Seconds to watch a deploy that has no rollout waves. A rollout has its own deadline."""
 HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
 
 T = TypeVar("T")
 PollFunction = Callable[[str, float], tuple[T | None, str]]
-"""Takes an ETag and a wait time; returns the changed state or None, and its ETag."""
+"""A long-poll request: (ETag, seconds to wait) → (new state or None if unchanged, ETag)."""
 RolloutChangeCallback = Callable[[RolloutView], None]
 
 
@@ -39,7 +39,7 @@ class LongPoller(Generic[T]):
     """Long-polls one resource, with an optional deadline."""
 
     def __init__(self, ask: PollFunction[T], timeout: float | None) -> None:
-        """``timeout`` is in seconds from now; None means no deadline."""
+        """Set the deadline to ``timeout`` seconds from now; None means no deadline."""
         self._poll = ask
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._etag = ""
@@ -97,13 +97,10 @@ def wait_until_deployed(
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
     if status.unplaced and not allow_unplaced:
-        problem = join_truncated(
-            [each.problem or each.slot for each in status.unplaced], separator="; "
-        )
+        problem = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
-    terminal.print_message(
-        outcome.format_rollout_success(last, f"{time.monotonic() - began:.1f} s")
-    )
+    took = f"{time.monotonic() - began:.1f} s"
+    terminal.print_message(outcome.format_rollout_success(last, took))
     return status
 
 
@@ -134,10 +131,8 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
             rollout = update or rollout
             if rollout is None or rollout.version < version:
                 continue
-            view.show(
-                rollout_text.live_view_lines(rollout, time.time()),
-                rollout_text.progress_log_lines(rollout),
-            )
+            frame = rollout_text.live_view_lines(rollout, time.time())
+            view.show(frame, rollout_text.progress_log_lines(rollout))
             if update is not None:
                 on_change(update)
                 if _is_done(update, version):
@@ -165,9 +160,7 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
             if status.version > version:
                 problem = f"cannot finish deleting {name}: someone deployed it again"
                 raise CommandExit(ExitCode.OVERTAKEN, problem)
-            if status.version == version and drain_status.is_deployment_fully_deleted(
-                status.replicas
-            ):
+            if status.version == version and drain_status.is_fully_deleted(status.replicas):
                 return
             lines = drain_status.format_replicas(status.replicas)
             log.show((), lines)
@@ -186,10 +179,10 @@ def wait_until_drained(
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
         rows = hub.replicas()
-        slots = {row.slot for row in drain_status.replicas_left_on_device(rows, nodes)} - {*staying}
+        slots = {row.slot for row in drain_status.remaining_replicas(rows, nodes)} - {*staying}
         if not slots:
             return
-        lines = drain_status.format_replicas(drain_status.status_rows_for_replicas(rows, slots))
+        lines = drain_status.format_replicas(drain_status.rows_for_replicas(rows, slots))
         log.show((), lines)
         time.sleep(RETRY_INTERVAL)
     raise _timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
@@ -201,7 +194,7 @@ def _is_done(rollout: RolloutView, version: int) -> bool:
         case outcome.RolloutDone() | outcome.RolloutReadyToPromote() as result:
             if result.waiting:
                 names = join_truncated(result.waiting)
-                terminal.print_message(f"  offline, will update on reconnecting: {names}")
+                terminal.print_message(f"  offline devices will update on reconnecting: {names}")
             if isinstance(result, outcome.RolloutDone) and result.remark:
                 terminal.print_message(f"  {result.remark}")
             return True
@@ -221,4 +214,4 @@ def _timed_out(subject: str, timeout: float, lines: tuple[str, ...]) -> CommandE
     """Return the timeout error, with the last status seen."""
     last = f"; last seen: {'; '.join(lines)}" if lines else ""
     problem = f"timed out after {timeout:g} s waiting for {subject}"
-    return CommandExit(ExitCode.TIMED_OUT, f"{problem}, which continues{last}")
+    return CommandExit(ExitCode.TIMED_OUT, f"{problem}, which continues in the background{last}")

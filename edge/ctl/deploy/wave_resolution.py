@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
 from edge.documents import Control, Deployment
@@ -34,7 +34,7 @@ class RolloutDevice(NamedTuple):
     site: str
     labels: Mapping[str, str]
     is_running: bool
-    """Whether it already runs the deployment."""
+    """Whether the device already runs a replica of the deployment."""
 
 
 def rollout_devices(
@@ -45,11 +45,8 @@ def rollout_devices(
     ``places`` is the planned placement of the replicas, and ``where`` the current one.
     """
     after, current = set(places.values()), set(where.values())
-    return tuple(
-        RolloutDevice(view.name, view.site, view.labels, is_running=view.name in current)
-        for view in views
-        if view.name in after
-    )
+    used = (view for view in views if view.name in after)
+    return tuple(RolloutDevice(v.name, v.site, v.labels, v.name in current) for v in used)
 
 
 def with_rollout_settings(
@@ -67,18 +64,18 @@ def with_rollout_settings(
         if problem := waves.add(wave):
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
-    rollout = msgspec.structs.replace(draft.template, waves=tuple(waves.waves))
-    return msgspec.structs.replace(deployment, rollout=rollout, fallback=fallback)
+    rollout = replace(draft.template, waves=tuple(waves.waves))
+    return replace(deployment, rollout=rollout, fallback=fallback)
 
 
 def rollback_target(
     before: Deployment | None, rows: Iterable[ReplicaRow], control: Control | None = None
 ) -> int:
-    """Return the revision to roll back to, 0 for none.
+    """Return the revision that a new revision rolls back to if it fails; 0 for none.
 
-    This is normally the previous revision. It is that revision's own rollback target if
-    more replicas are healthy there, or if the previous revision is a blue-green one
-    that was never promoted. ``control`` is the deployment's latest rollout command.
+    Normally this is the previous revision. That revision's own rollback target is used instead if
+    it has more healthy replicas, or if a blue-green rollout never switched away from it.
+    ``control`` is the deployment's latest rollout command.
     """
     if before is None:
         return 0
@@ -91,7 +88,7 @@ def rollback_target(
 
 
 def awaits_promotion(deployment: Deployment, control: Control | None) -> bool:
-    """Return whether a blue-green revision still waits to be promoted."""
+    """Return whether a blue-green revision still waits for `edgectl rollout promote`."""
     rollout = deployment.rollout
     if rollout is None or not strategies.get_strategy(rollout.strategy).has_two_sets:
         return False
@@ -109,7 +106,7 @@ def same_rollout_settings(first: Rollout | None, other: Rollout | None) -> bool:
 
 
 class _WaveBuilder:
-    """Builds the waves one by one, and tracks which devices they include."""
+    """Builds a rollout's waves one by one, and tracks which devices are already in a wave."""
 
     def __init__(self, deployment: str, fleet: Sequence[RolloutDevice]) -> None:
         self._deployment = deployment
@@ -128,16 +125,16 @@ class _WaveBuilder:
             key, value = draft.label
             chosen = [each for each in self._fleet if _label_value(each, key) == value]
             if not chosen:
-                problem = f"cannot have a wave {key}={value}: no device that runs"
-                return f"{problem} {self._deployment} has that label; see `edgectl plan`"
+                why = f"no device that runs {self._deployment} has that label"
+                return f"cannot have a wave {key}={value}: {why}; see `edgectl plan`"
         else:
             running = [each for each in self._fleet if each.is_running] or self._fleet
             free = [each for each in running if not self._includes(each)]
             chosen = free[: max(0, draft.count - len(self._named))]  # earlier waves count too
         new = {each.name for each in chosen if not self._includes(each)}
         if len(new) > MAX_NODES_PER_WAVE:
-            problem = f"cannot name {len(new)} devices in one wave, at most {MAX_NODES_PER_WAVE}"
-            return f"{problem}: write a percentage"
+            problem = f"cannot name {len(new)} devices in one wave (limit: {MAX_NODES_PER_WAVE})"
+            return f"{problem}; write a percentage"
         if new:
             self._named |= new
             self.waves.append(Wave(nodes=tuple(sorted(new)), share=self._share))
@@ -156,4 +153,4 @@ def _label_value(device: RolloutDevice, key: str) -> str | None:
 
 def _without_names(rollout: Rollout) -> tuple[Rollout, list[tuple[bool, int]]]:
     shares = [(bool(wave.nodes), wave.share) for wave in rollout.waves]
-    return msgspec.structs.replace(rollout, waves=rollout.waves[-1:]), shares
+    return replace(rollout, waves=rollout.waves[-1:]), shares

@@ -8,13 +8,13 @@ from collections.abc import Mapping
 import msgspec
 
 from edge.ctl.failover import prediction, voter_status, voters
-from edge.ctl.failover.prediction import FailoverPredictionInput
+from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Voters
 
 
 class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """A deploy's failover predictions, and the first lease quorum lists that it must submit."""
+    """A deploy's failover predictions, and the quorum member lists for sites that have none yet."""
 
     documents: tuple[Voters, ...]
     voters: tuple[str, ...]
@@ -22,7 +22,7 @@ class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def plan_failover(
-    opened: Fleet, inputs: FailoverPredictionInput, named: Mapping[str, tuple[str, ...]]
+    opened: Fleet, inputs: FailoverInput, named: Mapping[str, tuple[str, ...]]
 ) -> FailoverPlan:
     """Predict failover, and choose lease quorum members (voters) for sites that need them.
 
@@ -49,7 +49,7 @@ def plan_failover(
 def _describe_voters(opened: Fleet, site: str, names: tuple[str, ...]) -> str:
     """Describe a site's new lease quorum members, with advice if their number is not ideal."""
     devices = len(voters.approved_site_devices(opened.ledger, site))
-    summary = f"{', '.join(names)} will be the voters of site {site}"
+    summary = f"{', '.join(names)} will be the voters of site {site} (its failover quorum)"
     return "; ".join((summary, *voters.voter_quorum_messages(len(names), devices)[1:]))
 
 

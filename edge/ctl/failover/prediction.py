@@ -9,6 +9,7 @@ shared with the devices. The other rules mirror `node.failover.takeover_order` a
 from collections.abc import Iterator, Mapping
 
 import msgspec
+from msgspec.structs import replace
 
 from edge import placement
 from edge.ctl.failover.voters import quorum_size
@@ -23,7 +24,7 @@ from edge.text_utils import join_truncated
 class PredictedTakeover(msgspec.Struct, frozen=True, kw_only=True):
     """The standby device that a replica would fail over to.
 
-    If there is none, the name is "", and each device has a reason why it is unsuitable.
+    If there is none, ``standby`` is "" and ``reasons`` says why each device is unsuitable.
     """
 
     slot: Slot
@@ -48,9 +49,7 @@ class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
             return (slot,)
         siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
         group = colocation.colocation_group_key(slot)
-        return tuple(
-            sorted(each for each in siblings if colocation.colocation_group_key(each) == group)
-        )
+        return tuple(sorted(e for e in siblings if colocation.colocation_group_key(e) == group))
 
 
 def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTakeover, ...]:
@@ -71,7 +70,7 @@ def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTake
             continue  # it moves with the first slot of its group
         takeover = _predict_takeover(site, slots, loads, holders)
         for member in slots:
-            takeovers.append(msgspec.structs.replace(takeover, slot=member))
+            takeovers.append(replace(takeover, slot=member))
             if takeover.standby:
                 holders[member] = takeover.standby
                 load = loads.setdefault(takeover.standby, Load())
@@ -87,10 +86,8 @@ def _predict_takeover(
 ) -> PredictedTakeover:
     """Return the first device that can take over a group of co-located replicas."""
     slot, held = slots[0], site.running[slots[0]]
-    first, *others = (
-        Ask(deployment=deployment_of(each), workload=site.running[each].workload) for each in slots
-    )
-    ask = msgspec.structs.replace(first, beside=tuple(others))
+    asks = [Ask(deployment=deployment_of(s), workload=site.running[s].workload) for s in slots]
+    ask = replace(asks[0], beside=tuple(asks[1:]))
     reasons: dict[NodeName, str] = {}
     eligible: list[str] = []
     for node in site.nodes:
@@ -110,25 +107,25 @@ MAX_SIMULATED_FAILURES = 50  # per site; simulating 1,000 devices would take min
 MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
 
 
-class FailoverPredictionInput(msgspec.Struct, frozen=True, kw_only=True):
+class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
     """The state of the fleet after a deploy, as needed to predict failover."""
 
     deployment: Deployment
     nodes: tuple[NodeView, ...]
     places: Mapping[Slot, NodeName]
-    """The planned device of each of the deployment's slots."""
+    """Replica ID → the device that the replica will be scheduled on."""
     others: Mapping[Slot, Held] = {}
     """The replicas of other deployments."""
     ids: Mapping[NodeName, str] = {}
-    """Device name → id, for rendezvous hashing."""
+    """Device name → device ID. Standby devices are ranked by a hash of their ID."""
     voters: Mapping[str, tuple[str, ...]] = {}
-    """Site → names of its voters, including those about to be signed."""
+    """Site → names of its quorum members (voters), including those that this deploy adds."""
     colocated: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
 
 
-def describe_failover(inputs: FailoverPredictionInput) -> tuple[str, ...]:
-    """Describe the failover of each placed workload, sorted by name."""
+def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
+    """Return lines that describe how each scheduled workload fails over if a device goes down."""
     sites = _sites(inputs)
     return tuple(
         f"{workload.name}: {text}"
@@ -137,28 +134,25 @@ def describe_failover(inputs: FailoverPredictionInput) -> tuple[str, ...]:
     )
 
 
-def sites_with_strict_failover(inputs: FailoverPredictionInput) -> frozenset[str]:
+def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     """Return the sites that will run an at-most-once (``strict``) replica and need a quorum."""
     strict = [w for w in inputs.deployment.workloads if w.failover == "strict"]
     if not strict:
         return frozenset()
-    return frozenset(
-        site.name
-        for site in _sites(inputs)
-        if any(_slots(site, inputs.deployment.name, each.name) for each in strict)
-    )
+    name, sites = inputs.deployment.name, _sites(inputs)
+    return frozenset(s.name for s in sites if any(_slots(s, name, w.name) for w in strict))
 
 
 def min_devices_for_failover(site_size: int) -> int:
     """Return how many devices of a site must be connected for failover to happen.
 
-    Half is enough, after an extra delay; with fewer, a device is probably isolated.
+    Exactly half is enough, after an extra delay. A smaller group assumes that it is itself cut off.
     """
     return (site_size + 1) // 2
 
 
 def _describe_workload(
-    inputs: FailoverPredictionInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
+    inputs: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
 ) -> Iterator[str]:
     name = inputs.deployment.name
     placed = [(site, own) for site in sites if (own := _slots(site, name, workload.name))]
@@ -167,13 +161,13 @@ def _describe_workload(
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
         yield f"runs where {join_truncated(services)} runs, because they share a volume"
     elif placed and workload.failover == "none":
-        yield "no failover; if its device goes down, it waits for that device"
+        yield "no failover; if its device goes down, the replica waits for it to return"
     else:
         for site, slots in placed[:MAX_SITES_SHOWN]:
             at = f"at {site.name}, " if len(placed) > 1 else ""
             yield at + _on_site(site, slots, workload)
         if len(placed) > MAX_SITES_SHOWN:
-            yield f"likewise at {len(placed) - MAX_SITES_SHOWN} more sites"
+            yield f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
 
 
 def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
@@ -194,25 +188,20 @@ def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
     voters, count, need = site.voters, len(site.voters), quorum_size(len(site.voters))
     if not count:
-        return f"does not run: {site.name} has no voters; see `edgectl site voters`"
+        return f"does not run: {site.name} has no voters (quorum); see `edgectl site voters`"
+    moves = _describe_moves(site, slots)
     if count == 1:
-        return (
-            f"stops if {voters[0]}, the only voter, goes down;"
-            f" otherwise {_describe_moves(site, slots)}"
-        )
+        return f"stops if {voters[0]}, the only quorum voter, goes down; otherwise {moves}"
     if count == TWO_DEVICE_SITE_SIZE:
         return (
             f"stops without failover if {voters[0]} or {voters[1]} goes down, as it"
-            f" needs both voters; add a third voter (a witness) at {site.name}"
+            f" needs both voters for a quorum; add a third voter (a witness) at {site.name}"
         )
     half = min_devices_for_failover(len(site.nodes))
-    moves = _describe_moves(site, slots)
     needs_half = half > need and not moves.startswith(NO_FAILOVER_MESSAGE)
     also = f"; failover needs {half} of {len(site.nodes)} devices connected"
-    return (
-        f"{moves}; never runs twice, and needs {need} of {count} voters"
-        f" ({join_truncated(voters)}){also if needs_half else ''}"
-    )
+    quorum = f"{need} of {count} voters ({join_truncated(voters)})"
+    return f"{moves}; never runs twice, and needs {quorum}{also if needs_half else ''}"
 
 
 def _describe_split_brain(site_size: int, workload: str) -> str:
@@ -222,10 +211,8 @@ def _describe_split_brain(site_size: int, workload: str) -> str:
             "warning: with only two devices, a network split looks like a failure,"
             f" so both may run {workload} until the split ends"
         )
-    return (
-        f"needs {min_devices_for_failover(site_size)} of {site_size} devices connected,"
-        " and may run twice during a network split"
-    )
+    quorum = f"{min_devices_for_failover(site_size)} of {site_size} devices"
+    return f"needs {quorum} connected, and may run twice during a network split"
 
 
 def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
@@ -252,8 +239,8 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     return f"{moves}; {replicas} {NO_FAILOVER_MESSAGE}: {_why(stuck[0].reasons)}"
 
 
-def _sites(inputs: FailoverPredictionInput) -> tuple[SiteSnapshot, ...]:
-    """Return each site with its approved devices; only those count in a network split."""
+def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
+    """Return a snapshot of each site, with only the approved devices, which form its quorum."""
     running: dict[Slot, Held] = dict(inputs.others)
     workloads = {replica.name: replica for replica in inputs.deployment.workloads}
     for slot, name in inputs.places.items():
@@ -284,7 +271,7 @@ def _slots(site: SiteSnapshot, deployment: str, workload: str) -> tuple[Slot, ..
 
 
 def _why(reasons: Mapping[NodeName, str]) -> str:
-    """Format the reasons, each followed by the devices that it applies to."""
+    """Format why devices cannot take over a replica, as ``reason (device, device); …``."""
     by_reason: dict[str, list[str]] = {}
     for name, why in sorted(reasons.items()):
         by_reason.setdefault(why, []).append(name)

@@ -1,8 +1,8 @@
 """The status of a site's lease quorum: its members (voters), and which have the newest list.
 
-A new voter list must wait until a majority of the current voters has received the current one.
-After that, no device can collect a majority under the previous list, because
-`edge.ctl.failover.voters` allows only one change per version.
+The member list may change again only after a majority has received the current version. From then
+on no device can get a lease under the previous list, because consecutive versions differ by only
+one member.
 """
 
 from collections.abc import Iterable, Mapping
@@ -20,16 +20,16 @@ class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     site: str
     version: int = 0
-    """0 if the site has no voters yet."""
+    """The version of the site's quorum member list; 0 if the site has none yet."""
     voters: tuple[str, ...] = ()
-    """Device names, or the id of a device that is no longer a member."""
+    """The names of the quorum members. A device that has left the site is shown by its ID."""
     majority: int = 0
     may_be_lost: int = 0
-    """How many voters may be down while a lease can still be granted."""
+    """How many quorum members may be down without losing the majority."""
     held_by: tuple[str, ...] = ()
-    """The voters that report holding this version."""
+    """The quorum members that have received the current version of the member list."""
     gone: tuple[str, ...] = ()
-    """The voters that are no longer approved members of the site."""
+    """The IDs of quorum members that are no longer approved devices of the site."""
 
 
 def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -> VoterStatus:
@@ -54,12 +54,8 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
 
 def sites_needing_voters(ledger: Ledger, rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
     """Return the sites that have a lease quorum or at-most-once (``strict``) replicas."""
-    strict = {
-        (each.name, workload.name)
-        for each in ledger.deployments.values()
-        for workload in each.workloads
-        if workload.failover == "strict"
-    }
+    deployments = ledger.deployments.values()
+    strict = {(d.name, w.name) for d in deployments for w in d.workloads if w.failover == "strict"}
     with_strict = {row.site for row in rows if (row.deployment, row.workload) in strict}
     return tuple(sorted({*with_strict, *ledger.voters} - {""}))
 
@@ -101,27 +97,24 @@ def voter_change_wait_reason(status: VoterStatus) -> str:
         return ""
     lacking = sorted(set(status.voters) - set(status.held_by))
     reached = f"reached {len(status.held_by)} of {len(status.voters)} voters"
-    return (
-        f"voter list version {status.version} {reached} and {status.majority} must hold it first"
-        f" (not yet: {', '.join(lacking)})"
-    )
+    needed = f"{status.majority} are needed (not yet: {', '.join(lacking)})"
+    return f"voter list version {status.version} {reached}, but {needed}"
 
 
 def describe_quorum(status: VoterStatus) -> str:
     """Describe how many of a site's quorum members must grant a lease, and how many may fail."""
     count, names = len(status.voters), ", ".join(status.voters)
     if not count:
-        return f"site {status.site} has no voters: no strict replica can run there"
+        return f'site {status.site} has no voters, so failover = "strict" replicas cannot run there'
     if count == 1:
         return (
             f"{names} is the only voter: while it is down no strict replica runs at"
-            f" {status.site}; replicas on other devices still fail over"
+            f" {status.site}; failover still works if another device goes down"
         )
     if not status.may_be_lost:
         return (
-            f"a majority of {count} is {status.majority}: while"
-            f" {' or '.join(status.voters)} is down no strict replica runs at"
-            f" {status.site}; a witness (a third, cordoned device) lets either fail"
+            f"both voters are needed: while {' or '.join(status.voters)} is down no strict replica"
+            f" runs at {status.site}; add a witness (a third, cordoned device) so one may fail"
         )
     return f"a lease needs {status.majority} of {names}: {status.may_be_lost} may fail"
 
@@ -129,8 +122,8 @@ def describe_quorum(status: VoterStatus) -> str:
 def describe_voter_change(before: VoterStatus, after: VoterStatus) -> str:
     """Describe which lease quorum members were added and removed between two lists."""
     if not before.version:
-        return f"site {after.site}: {', '.join(after.voters)} vote"
+        return f"site {after.site}: the voters are {', '.join(after.voters)}"
     new, old = set(after.voters), set(before.voters)
-    added = [f"{name} votes" for name in sorted(new - old)]
-    removed = [f"{name} no longer votes" for name in sorted(old - new)]
+    added = [f"added voter {name}" for name in sorted(new - old)]
+    removed = [f"removed voter {name}" for name in sorted(old - new)]
     return f"site {after.site}: {', '.join((*added, *removed))}"

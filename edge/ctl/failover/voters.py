@@ -37,13 +37,12 @@ class VoterChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 def approved_site_devices(ledger: Ledger, site: str) -> tuple[EnrolledDevice, ...]:
     """Return the approved devices of a site, sorted by name."""
-    return tuple(
-        d for d in approval.list_enrolled_devices(ledger) if d.site == site and ledger.may_run(d.id)
-    )
+    devices = approval.list_enrolled_devices(ledger)
+    return tuple(each for each in devices if each.site == site and ledger.may_run(each.id))
 
 
 def default_voters(devices: Iterable[EnrolledDevice]) -> tuple[str, ...]:
-    """Return the IDs of a site's default lease quorum members: its first five devices at most."""
+    """Return the IDs of a site's default lease quorum members: the first five devices by name."""
     ordered = sorted(devices, key=lambda each: each.name)
     return tuple(each.id for each in ordered[:MAX_INITIAL_VOTERS])
 
@@ -71,7 +70,8 @@ def resolve_voters(
     elif request.added:
         wanted = (*current, *_ids((request.added,), site, devices))
     else:
-        wanted = _without(current, request.removed, site, names)
+        name = request.removed
+        wanted = _without(current, name, site, names.get(name, name))
     _check(before, wanted, names)
     return wanted
 
@@ -99,10 +99,8 @@ def voter_quorum_messages(voters: int, devices: int) -> tuple[str, ...]:
     need, lost = quorum_size(voters), voters - quorum_size(voters)
     notes = [f"a lease needs {need} of {voters} voters: {lost or 'none'} may fail"]
     if voters == 2:  # noqa: PLR2004 - the most common question
-        notes.append(
-            "with two voters both must be online; add a witness (a third, cordoned "
-            "device) so that either may fail"
-        )
+        advice = "add a witness (a third, cordoned device) so that either may fail"
+        notes.append(f"with two voters both must be online; {advice}")
     elif voters % 2 == 0:
         notes.append(f"use an odd number: {voters - 1} voters tolerate as many faults")
     if devices > voters and voters < MAX_INITIAL_VOTERS:
@@ -116,7 +114,7 @@ def _ids(
     known = {each.name: each.id for each in devices} | {each.id: each.id for each in devices}
     for name in wanted:
         if name not in known:
-            problem = f"cannot make {name!r} a voter: not an approved device of {site}"
+            problem = f"cannot make {name!r} a voter: it is not an approved device of {site}"
             raise ConfigError(f"{problem}; see `edgectl get nodes`")
     ids = {known[name] for name in wanted}
     stays = [each for each in current if each in ids]
@@ -124,21 +122,18 @@ def _ids(
     return tuple(stays + sorted(ids - set(stays), key=lambda each: names[each]))
 
 
-def _without(
-    current: Sequence[str], name: str, site: str, names: Mapping[str, str]
-) -> tuple[str, ...]:
-    removed = names.get(name, name)
+def _without(current: Sequence[str], name: str, site: str, removed: str) -> tuple[str, ...]:
     if removed not in current:
         raise ConfigError(f"cannot remove voter {name!r}: {site} has no such voter")
     if len(current) == 1:
-        raise ConfigError(f"cannot remove voter {name!r}: it is the last one of {site}")
+        raise ConfigError(f"cannot remove voter {name!r}: {site} would have no voter left")
     return tuple(each for each in current if each != removed)
 
 
 def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str]) -> None:
     """Raise for a new list of lease quorum members that devices would reject."""
     if len(wanted) > VOTERS_MAX:
-        raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX}")
+        raise ConfigError(f"cannot have {len(wanted)} voters: at most {VOTERS_MAX} are allowed")
     if len(set(wanted)) < len(wanted):
         raise ConfigError("cannot add the voter: the device is already a voter")
     changed = set(wanted) ^ set(before.voters) if before else set()
@@ -147,5 +142,5 @@ def _check(before: Voters | None, wanted: Sequence[str], names: Mapping[str, str
     by_id = {device: name for name, device in names.items()}
     changed_names = ", ".join(sorted(by_id.get(each, each) for each in changed))
     problem = f"cannot change {len(changed)} voters at once ({changed_names})"
-    reason = "the voter majorities before and after a change must share a voter"
+    reason = "the old and new majorities might not overlap"
     raise ConfigError(f"{problem}: {reason}; use --add and --remove, one at a time")

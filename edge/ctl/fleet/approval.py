@@ -14,6 +14,7 @@ Any other device is reported with the reason, for an operator to approve by name
 from collections.abc import Iterable, Mapping
 
 import msgspec
+from msgspec.structs import replace
 
 from edge.documents import Node, Scheduling, Voucher
 from edge.errors import ConfigError
@@ -30,16 +31,14 @@ class EnrolledDevice(msgspec.Struct, frozen=True, kw_only=True):
     site: str
     labels: Mapping[str, str]
     node: Node | None
-    """The newest node document that an operator signed, None before the first."""
+    """The device's newest operator-signed labels and approval; None if it was never approved."""
 
     @property
     def name(self) -> str:
-        """Return the node's name."""
         return self.enrolled.member.name
 
     @property
     def id(self) -> str:
-        """Return the device's id."""
         return self.enrolled.member.device
 
 
@@ -56,13 +55,11 @@ def bulk_approval_blocker(
     voucher = ledger.vouchers[device.enrolled.member.voucher]
     joined = len(ledger.uses.get(voucher.id, ()))
     if joined > voucher.uses:
-        return (
-            f"{joined} devices joined with token {voucher.id}, "
-            f"which allows {voucher.uses}: it may have leaked"
-        )
+        usage = f"{joined} devices joined with token {voucher.id}, which allows {voucher.uses}"
+        return f"{usage}: the token may have leaked"
     seen = first_seen.get(device.id, now)
     if not voucher.opens_at <= seen < voucher.closes_at:
-        return f"this machine first saw the device after token {voucher.id} had expired"
+        return f"edgectl first saw the device after token {voucher.id} had expired"
     return None
 
 
@@ -88,14 +85,15 @@ def build_device_approval(device: EnrolledDevice, version: int, scope: str, now:
 def with_scheduling_state(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
     """Return a device's signed settings with a new scheduling state, such as cordoned.
 
-    ``leave_data`` applies until the scheduling state changes again.
+    ``leave_data`` lets a drain move replicas away from their volumes. It applies until the state
+    changes again.
     """
     from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 
     labels = {key: value for key, value in node.labels.items() if key != DRAIN_LEAVE_DATA_LABEL}
     if leave_data:
         labels[DRAIN_LEAVE_DATA_LABEL] = "true"
-    return msgspec.structs.replace(node, scheduling=scheduling, labels=labels)
+    return replace(node, scheduling=scheduling, labels=labels)
 
 
 def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
@@ -106,7 +104,7 @@ def with_label_changes(node: Node, changes: Iterable[str]) -> Node:
             labels.pop(change[:-1], None)
         else:
             labels.update(parse_labels([change]))
-    return msgspec.structs.replace(node, labels=labels)
+    return replace(node, labels=labels)
 
 
 def parse_labels(texts: Iterable[str]) -> dict[str, str]:
@@ -115,13 +113,8 @@ def parse_labels(texts: Iterable[str]) -> dict[str, str]:
     for text in texts:
         key, separator, value = text.partition("=")
         if not separator or not is_label(key, value):
-            problem = f"cannot use the label {text!r}: {LABEL_SYNTAX_HINT}"
-            hint = (
-                "; fact. labels are set by the device itself, not by operators"
-                if "fact." in key
-                else ""
-            )
-            raise ConfigError(problem + hint)
+            hint = "; `fact.` labels are set by the device itself" if "fact." in key else ""
+            raise ConfigError(f"cannot use the label {text!r}: {LABEL_SYNTAX_HINT}{hint}")
         if key in labels:
             raise ConfigError(f"cannot set the label {key!r} twice")
         labels[key] = value

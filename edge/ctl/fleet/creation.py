@@ -54,24 +54,20 @@ def create_fleet(settings: NewFleetSettings, now: float, home: Path | None = Non
 def check_context_name_available(name: str, home: Path | None = None) -> None:
     """Reject a context name that is taken, before prompting for a passphrase."""
     contexts.check_name(name)
-    if name in contexts.load(home).contexts or contexts.context_folder(name, home).exists():
-        problem = f"cannot create context {name!r}: it already exists in"
+    folder = contexts.context_folder(name, home)
+    if name in contexts.load(home).contexts or folder.exists():
         advice = "choose another name with --context, or run `edgectl context remove`"
-        raise ConfigError(f"{problem} {contexts.context_folder(name, home)}; {advice}")
+        raise ConfigError(f"cannot create context {name!r}: {folder} already exists; {advice}")
 
 
 def _write_files(folder: Path, settings: NewFleetSettings, now: float) -> Context:
-    """Write the keys and the trust store into the staging folder."""
+    """Write a new fleet's keys and trust store into a temporary folder; return its context."""
     root_key = keys.generate("root", settings.fleet, settings.passphrase)
-    operator_key = keys.generate("operator", settings.operator, settings.passphrase)
+    key = keys.generate("operator", settings.operator, settings.passphrase)
     keys.write(folder / ROOT_KEY_FILE, root_key)
-    keys.write(folder / OPERATOR_KEY_FILE, operator_key)
-    operator = Operator(
-        name=settings.operator,
-        key=operator_key.public,
-        seal=operator_key.seal,
-        expires_at=settings.expires_at,
-    )
+    keys.write(folder / OPERATOR_KEY_FILE, key)
+    name, expires_at = settings.operator, settings.expires_at
+    operator = Operator(name=name, key=key.public, seal=key.seal, expires_at=expires_at)
     document = trust_chain.initial_trust_document(settings.fleet, root_key.public, operator, now)
     anchor = root_fingerprint(document.root)
     signer = sealing.SigningKey(keys.decrypt_private_key_seeds(root_key, settings.passphrase))
@@ -79,6 +75,5 @@ def _write_files(folder: Path, settings: NewFleetSettings, now: float) -> Contex
     verdict = store.verify_and_store_document(documents.sign(document, signer), now)
     assert isinstance(verdict, trust.Accepted)  # noqa: S101 - just signed
     store.save()
-    return Context(
-        fleet=settings.fleet, anchor=anchor, insecure_registries=settings.insecure_registries
-    )
+    insecure = settings.insecure_registries
+    return Context(fleet=settings.fleet, anchor=anchor, insecure_registries=insecure)

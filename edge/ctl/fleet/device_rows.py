@@ -36,7 +36,7 @@ def filter_by_labels(
     return tuple(row for row in rows if _labels(row).items() >= set(wanted))
 
 
-def add_labels_to_node_views(
+def with_extra_labels(
     views: tuple[NodeView, ...], labels: Mapping[str, Mapping[str, str]]
 ) -> tuple[NodeView, ...]:
     """Return the scheduler's device views with extra labels, given by device name."""
@@ -46,61 +46,49 @@ def add_labels_to_node_views(
     )
 
 
-def node_views_with_signed_labels(
-    views: Iterable[NodeView], documents: Iterable[Node]
-) -> list[NodeView]:
-    """Return the scheduler's views of some devices, with the labels from these signed settings."""
+def with_signed_labels(views: Iterable[NodeView], documents: Iterable[Node]) -> list[NodeView]:
+    """Return the scheduler's view of each device in ``documents``, with that document's labels.
+
+    The ``fact.*`` labels that a device reports itself are kept.
+    """
     labels = {node.name: node.labels for node in documents}
-    return [
-        replace(
-            view,
-            labels=labels[view.name]
-            | {k: v for k, v in view.labels.items() if k.startswith(FACT_PREFIX)},
-        )
-        for view in views
-        if view.name in labels
-    ]
+    return [replace(v, labels=labels[v.name] | _fact_labels(v)) for v in views if v.name in labels]
+
+
+def _fact_labels(view: NodeView) -> dict[str, str]:
+    return {key: value for key, value in view.labels.items() if key.startswith(FACT_PREFIX)}
 
 
 def current_replica_assignments(
     rows: Iterable[ReplicaRow], deployments: Iterable[Deployment]
 ) -> dict[Slot, Held]:
     """Return the device that each replica is assigned to, in the scheduler's input format."""
-    assigned = {Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted}
-    return placement.held(deployments, assigned)
+    return placement.held(deployments, _assigned(rows))
 
 
-def deployment_replica_assignments(
-    rows: Iterable[ReplicaRow], deployment: str
-) -> Mapping[Slot, NodeName]:
+def devices_by_replica(rows: Iterable[ReplicaRow], deployment: str) -> Mapping[Slot, NodeName]:
     """Return the device that each replica of one deployment is assigned to."""
-    return {
-        Slot(row.slot): NodeName(row.node)
-        for row in rows
-        if row.deployment == deployment and row.node and row.wanted
-    }
+    return _assigned(row for row in rows if row.deployment == deployment)
+
+
+def _assigned(rows: Iterable[ReplicaRow]) -> dict[Slot, NodeName]:
+    return {Slot(row.slot): NodeName(row.node) for row in rows if row.node and row.wanted}
 
 
 def volumes_of_moved_replicas(
     node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
 ) -> tuple[LeftBehindVolume, ...]:
-    """Return the volumes whose replica is assigned to another device."""
+    """Return the volumes that were left on a device when their replica moved to another device."""
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
-    assigned = {Slot(r.slot): NodeName(r.node) for r in by_term if r.node and r.wanted}
-    return find_left_behind_volumes(
-        ledger.deployments, scheduler_node_views(node_rows, ledger), assigned
-    )
+    views = scheduler_node_views(node_rows, ledger)
+    return find_left_behind_volumes(ledger.deployments, views, _assigned(by_term))
 
 
 def running_workloads(
     rows: Iterable[ReplicaRow], revisions: Iterable[Deployment]
 ) -> Mapping[Slot, Workload]:
     """Return replica ID → workload, for the replicas that run one of these revisions."""
-    known = {
-        (each.name, each.version, workload.name): workload
-        for each in revisions
-        for workload in each.workloads
-    }
+    known = {(d.name, d.version, w.name): w for d in revisions for w in d.workloads}
     pairs = ((row.slot, known.get((row.deployment, row.revision, row.workload))) for row in rows)
     return {Slot(slot): workload for slot, workload in pairs if workload is not None}
 

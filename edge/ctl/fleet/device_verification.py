@@ -1,8 +1,8 @@
 """Decides which devices' signed enrolment records `edgectl get nodes` has to verify.
 
-In a small fleet all are verified every time. Ten thousand take seconds, so in a large fleet a
-device is skipped if the hub's entry matches what this machine verified before. Nothing is signed or
-encrypted on that basis: skipping only affects the warnings of the list.
+In a small fleet, all are verified every time. Ten thousand would take seconds, so a large fleet
+skips devices that are unchanged since this machine last verified them. Skipping affects only the
+warnings in the list, never what is signed or encrypted.
 """
 
 from collections.abc import Collection, Sequence
@@ -11,9 +11,9 @@ from edge.api.nodes import NodeRow
 from edge.trust import Ledger
 
 SMALL_FLEET_MAX_DEVICES = 200
-"""The number of devices whose documents are verified in about 0.1 s."""
+"""Up to this fleet size, every device's signatures are verified, which takes about 0.1 s."""
 FETCH_TO_VERIFY_COST_RATIO = 50
-"""Fetching one device's documents takes as long as verifying this many devices."""
+"""A separate request for one device costs as much as verifying this many devices in bulk."""
 
 
 def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str] | None:

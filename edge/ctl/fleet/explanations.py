@@ -16,7 +16,7 @@ from edge.text_utils import join_truncated
 
 MAX_HISTORY_STEPS = 20
 OLDEST_HISTORY_STEPS_KEPT = 3
-"""Steps always kept from the start of a long history: they show the deploy."""
+"""How many of the oldest steps are kept when a history is shortened. They show the deploy."""
 ASSIGNMENT_EVENT_KINDS = frozenset({"placed", "takeover"})
 """Event kinds that assign a replica to a device."""
 DEVICE_EVENT_KINDS = frozenset(
@@ -26,15 +26,15 @@ DEVICE_EVENT_KINDS = frozenset(
 SELF_DESCRIBING_EVENT_KINDS = frozenset(
     {"placed", "takeover", "served", "started", "restarted", "trial", "proved", "bad", "went back"}
 )
-"""Event kinds whose text is clear without the kind before it."""
+"""Event kinds whose message is printed without the usual ``kind:`` prefix."""
 
 
-class DecisionHistoryEntry(Struct, frozen=True, kw_only=True):
-    """One decision in a history: its time, its author and its description."""
+class HistoryEntry(Struct, frozen=True, kw_only=True):
+    """One line of `edgectl why` history: when a decision was made, by whom, and what it was."""
 
     at: float
     by: str
-    """A device, or the hub."""
+    """Who made the decision: a device's name, or "hub"."""
     text: str
 
 
@@ -44,10 +44,10 @@ class StateExplanation(Struct, frozen=True, kw_only=True):
     subject: str
     now: str
     waits_for: str = ""
-    """What it waits for, or why nothing runs there; "" if it is healthy."""
+    """Why the replica is not healthy or the device runs nothing; otherwise ""."""
     elsewhere: tuple[str, ...] = ()
-    """Other devices that had the replica or are getting it, each with its state."""
-    steps: tuple[DecisionHistoryEntry, ...] = ()
+    """A status line for each other device that the replica is moving to or from."""
+    steps: tuple[HistoryEntry, ...] = ()
 
 
 def replica_matches_name(row: ReplicaRow, name: str) -> bool:
@@ -59,9 +59,9 @@ def replica_matches_name(row: ReplicaRow, name: str) -> bool:
 def explain_replicas(
     rows: Iterable[ReplicaRow], events: Collection[Event]
 ) -> Iterator[StateExplanation]:
-    """Yield one explanation for each replica, however many devices report it.
+    """Yield the `edgectl why` output for each replica, once even if several devices report it.
 
-    ``events`` are those of its deployment.
+    ``events`` are the events of the replicas' deployment.
     """
     copies: dict[str, list[ReplicaRow]] = {}
     for row in rows:
@@ -91,7 +91,7 @@ def _explain_replica(
 
 
 def _describe_copy(serving: ReplicaRow, other: ReplicaRow) -> str:
-    """Describe a replica's other instance: its device was lost, or it is starting or stopping."""
+    """Describe a second copy of a replica, which is starting, stopping or on a failed device."""
     if other.state == "unknown" and other.term < serving.term:
         return f"no longer on {other.node}: {other.reason}"
     return f"also on {other.node}: {format_replica_state(other)}, revision {other.revision}"
@@ -103,7 +103,10 @@ def explain_device(
     refusals: Mapping[str, str],
     events: Iterable[Event],
 ) -> StateExplanation:
-    """Explain what a device runs; ``refusals`` says why other workloads do not."""
+    """Return the `edgectl why` output for a device: its state, replicas and recent decisions.
+
+    ``refusals`` maps each workload that does not run there to the reason.
+    """
     slots = [each.slot for each in replicas if each.node == row.name]
     verb = "last ran" if row.state in {"dead", "offline"} else "runs"
     runs = f"{verb} {join_truncated(slots, 10)}" if slots else "has nothing to run"
@@ -122,7 +125,7 @@ def explain_device(
 def scheduling_rejection_reasons(
     view: NodeView, deployments: Iterable[Deployment], replicas: Sequence[ReplicaRow]
 ) -> dict[str, str]:
-    """Return why each workload that is not on a device is not there."""
+    """Return workload → why it is not scheduled on this device, for those that are not."""
     load, signed = Load(), tuple(deployments)
     workloads = {(d.name, w.name): w for d in signed for w in d.workloads}
     needs = {each.name: schemas.required_schema(each) for each in signed}
@@ -165,49 +168,38 @@ def _history(row: ReplicaRow, events: Sequence[Event]) -> Iterator[Event]:
     for event in recent:
         ids |= {cause.id for cause in _causes(event, events)}
     order = ("", "", row.deployment, max(row.revision, row.wanted))
-    ids |= {
-        event.id
-        for event in events
-        if (event.slot, event.node, event.deployment, event.version) == order
-    }
+    ids |= {e.id for e in events if (e.slot, e.node, e.deployment, e.version) == order}
     yield from (event for event in events if event.id in ids)
 
 
 def _is_from_device(event: Event) -> bool:
-    """Return whether a device reported the event; the subject then starts with its name."""
+    """Return whether a device, rather than the hub, reported the event."""
     return event.subject.startswith(f"{event.node} ")
 
 
 def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
-    """Yield the latest earlier event that ``event`` names as its cause."""
+    """Yield the event that caused ``event``: the latest earlier one that matches its ``cause``."""
     kind, _, subject = event.cause.partition(" ")
-    earlier = [
-        each
-        for each in events
-        if (each.node, each.kind, each.peer) == (event.node, kind, subject)
-        and happened_at(each) <= happened_at(event)
-    ]
-    yield from earlier[-1:]
+    matching = (e for e in events if (e.node, e.kind, e.peer) == (event.node, kind, subject))
+    yield from [each for each in matching if happened_at(each) <= happened_at(event)][-1:]
 
 
 def devices_reacting_to_peer_state(events: Iterable[Event]) -> list[str]:
-    """Return the devices that acted because they saw a neighbour's state change.
+    """Return the devices that acted because they saw a peer go down or come back.
 
-    Such a change is an event about a device, so it is not among a deployment's events.
+    The caller needs to fetch their events separately, because those belong to no deployment.
     """
     return sorted({e.node for e in events if e.cause.split(" ")[0] in DEVICE_EVENT_KINDS})
 
 
-def _steps(
-    events: Iterable[Event], *, with_slots: bool = False
-) -> tuple[DecisionHistoryEntry, ...]:
+def _steps(events: Iterable[Event], *, with_slots: bool = False) -> tuple[HistoryEntry, ...]:
     """Convert events to the steps that `edgectl why` shows, without repetitions."""
-    unique: dict[tuple[str, str], DecisionHistoryEntry] = {}
+    unique: dict[tuple[str, str], HistoryEntry] = {}
     for event in events:
         by, text = event.node if _is_from_device(event) else "hub", _event_text(event)
         text = f"{event.slot}: {text}" if with_slots and event.slot else text
         unique.pop((by, text), None)
-        unique[by, text] = DecisionHistoryEntry(at=happened_at(event), by=by, text=text)
+        unique[by, text] = HistoryEntry(at=happened_at(event), by=by, text=text)
     steps = tuple(unique.values())
     if len(steps) > MAX_HISTORY_STEPS:  # actions matter less than their causes
         steps = tuple(event for event in steps if not event.text.startswith("action"))

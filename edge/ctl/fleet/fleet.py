@@ -1,8 +1,7 @@
-"""An open fleet: one context with its trust store, hub client and keys.
+"""edgectl's handle on a fleet: one context with its trust store, hub client and keys.
 
-Each part is opened on first use, so reading needs no key and listing contexts needs no
-connection. Documents from the hub are verified as on a device; rejected ones are
-skipped and reported (`problems`).
+Each part is opened on first use, so reading needs no key and listing contexts needs no connection.
+Documents from the hub are verified as on a device. Rejected ones are skipped with a warning.
 """
 
 import time
@@ -39,7 +38,10 @@ DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
 DEVICE_DOCUMENT_PREFIXES = ("voucher/", "revocation", "member/", "node/")
 EXPECTED_DOCUMENT_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
-"""Rejections that are not reported: a revoked device's documents stay on the hub."""
+"""The (document kind, reason) pairs of verification failures that cause no warning.
+
+They are expected, because the hub keeps serving the documents of revoked devices.
+"""
 MAX_WARNINGS_SHOWN = 5
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
@@ -54,7 +56,7 @@ class Fleet(Struct, kw_only=True):
     problems: list[str] = field(default_factory=list)
     """Warnings about documents from the hub that were rejected or are missing."""
     boxes: dict[str, Secret] = field(default_factory=dict)
-    """Secret's name → the copy sealed to this machine's operator."""
+    """Secret name → the copy of the secret that is encrypted for this machine's operator."""
     _hub: HubClient | None = None
     _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
@@ -62,7 +64,7 @@ class Fleet(Struct, kw_only=True):
     _root: SigningKey | None = None
     _public: str = ""
     _spare: list[HubClient] = field(default_factory=list)
-    """Connections opened in advance, for `new_hub_client`."""
+    """Hub clients that were connected in advance, for `new_hub_client` to hand out."""
 
     def __enter__(self) -> Self:
         """Return the fleet; the hub connection and keys are opened on first use."""
@@ -132,7 +134,7 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def operator_key(self) -> OperatorKey:
-        """Return the operator's key: from the agent, or from its file."""
+        """Return the operator's private key, from the key agent or else from the key file."""
         if self._operator is None:
             path = self.folder / OPERATOR_KEY_FILE
             key = keys.read(path)
@@ -142,7 +144,7 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def is_key_unlocked(self) -> bool:
-        """Return whether `operator` is available without a passphrase prompt."""
+        """Return whether the operator's private key can be used without a passphrase prompt."""
         try:
             key = keys.read(self.folder / OPERATOR_KEY_FILE)
         except EdgeError:
@@ -156,18 +158,20 @@ class Fleet(Struct, kw_only=True):
         for operator in self.trusted_keys.operators:
             if operator.key == public:
                 return operator
-        problem = f"cannot sign: fleet {self.context.fleet!r} has no operator"
-        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} with key {public}")
+        problem = f"cannot sign: fleet {self.context.fleet!r} has no operator with key {public}"
+        raise CommandExit(ExitCode.NOT_ALLOWED, problem)
 
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
-        """Return the next version of a device's signed labels and approval, content unchanged."""
+        """Return an unsigned copy of a device's labels and approval, with the next version."""
         version = self.store.next_document_version(f"node/{device.id}")
-        return approval.build_device_approval(
-            device, version, self.local_operator_entry.scope.name, self.now()
-        )
+        scope = self.local_operator_entry.scope.name
+        return approval.build_device_approval(device, version, scope, self.now())
 
     def deployment_permission_scope(self, name: str) -> str:
-        """Return the permission scope to sign a deployment in: the operator's, or its current."""
+        """Return the permission scope that a new revision of a deployment belongs to.
+
+        A restricted operator uses their own scope. An unrestricted one keeps the deployment's.
+        """
         head = self.ledger.head(f"deployment/{name}")
         return self.local_operator_entry.scope.name or (head.scope if head else "")
 
@@ -190,16 +194,14 @@ class Fleet(Struct, kw_only=True):
         )
 
     def root_key(self, path: Path | None = None) -> SigningKey:
-        """Return the fleet's root key from its file; raise if it is another fleet's.
+        """Return the fleet's root key from its file; raise if the key belongs to another fleet.
 
         The key's passphrase is asked for once.
         """
         key = self._root or keys.unlock_root_key(path or self.folder / ROOT_KEY_FILE)
         if key.public not in self.trusted_keys.root.keys:
             problem = f"cannot change the trusted keys of fleet {self.context.fleet!r}"
-            raise CommandExit(
-                ExitCode.NOT_ALLOWED, f"{problem}: the given key is another fleet's root key"
-            )
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}: this is another fleet's root key")
         self._root = key
         return key
 
@@ -209,9 +211,8 @@ class Fleet(Struct, kw_only=True):
 
     def sync_trust(self) -> None:
         """Fetch updates to the fleet's trusted-key list; raise `TrustError` for a forgery."""
-        self.verify_and_store_trusted_keys(
-            self.hub.get_trusted_key_updates(self.trusted_keys.version)
-        )
+        updates = self.hub.get_trusted_key_updates(self.trusted_keys.version)
+        self.verify_and_store_trusted_keys(updates)
 
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
@@ -224,7 +225,7 @@ class Fleet(Struct, kw_only=True):
             self.store.save()
 
     def _follow_hub_move(self, old: str, new: str) -> None:
-        """Switch to the hub's new signed URL, unless the context has a custom one."""
+        """Update the context when the hub's URL changes, unless the user set a custom URL."""
         if new not in {"", old} and old and self.context.hub == _normalise_url(old):
             self.context = structs.replace(self.context, hub=_normalise_url(new))
             contexts.update(self.name, self.context)
@@ -240,9 +241,8 @@ class Fleet(Struct, kw_only=True):
                 self._verify(data)
             for stream in self.store.documents_missing_from_hub(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw earlier"
-                self.problems.append(
-                    f"{problem}: the hub was restored from a backup, or is hiding the document"
-                )
+                cause = "the hub was restored from a backup, or is hiding the document"
+                self.problems.append(f"{problem}: {cause}")
 
     def refresh_keys_and_documents(self, *prefixes: str) -> None:
         """Fetch the trusted keys and the named documents, and warn about rejected ones."""
@@ -281,7 +281,7 @@ class Fleet(Struct, kw_only=True):
         return results
 
     def print_warnings(self) -> None:
-        """Print the collected `problems` and clear them."""
+        """Print and clear the warnings about documents that were rejected or are missing."""
         for problem in self.problems[:MAX_WARNINGS_SHOWN]:
             terminal.print_message(f"warning: {problem}")
         if (more := len(self.problems) - MAX_WARNINGS_SHOWN) > 0:
@@ -303,16 +303,13 @@ class Fleet(Struct, kw_only=True):
                 message = f"rejected {what} from the hub: {verdict.problem}"
                 self.problems += [] if message in self.problems else [message]
             return
-        document = verdict.document
-        if (
-            isinstance(document, Secret)
-            and document.recipient == f"operator:{self.operator_public_key}"
-        ):
-            self.boxes[document.name] = document
+        box = verdict.document
+        if isinstance(box, Secret) and box.recipient == f"operator:{self.operator_public_key}":
+            self.boxes[box.name] = box
 
     @property
     def operator_public_key(self) -> str:
-        """Return this machine's operator's public key, which needs no unlocking."""
+        """Return the local operator's public key. Reading it needs no passphrase."""
         if not self._public:
             self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
         return self._public
@@ -320,7 +317,7 @@ class Fleet(Struct, kw_only=True):
     def _new_connection(self) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url
         if not url or not self.trusted_keys.ca:
-            problem = f"cannot reach a hub: fleet {self.context.fleet!r} has none yet"
+            problem = f"cannot reach a hub: fleet {self.context.fleet!r} has no hub yet"
             raise ConfigError(f"{problem}; run `edgectl hub adopt`")
         if self._tls is None:
             self._tls = tls.client_context(self.trusted_keys.ca.encode())
@@ -352,7 +349,7 @@ class Fleet(Struct, kw_only=True):
 
 
 def open_fleet(name: str | None = None) -> Fleet:
-    """Return the fleet of a context, or of the current one."""
+    """Open the fleet of the named edgectl context, by default the current context."""
     context_name, context = contexts.get(name)
     folder = contexts.context_folder(context_name)
     store = trust_store.load(folder, context.fleet, context.anchor)
@@ -360,7 +357,7 @@ def open_fleet(name: str | None = None) -> Fleet:
 
 
 def check_hub_supports_documents(drafts: Iterable[Document], hub: HubClient) -> None:
-    """Reject documents that the hub is too old for, before a version number is reserved."""
+    """Raise `ConfigError` if a document uses a feature that the hub is too old for."""
     needs = (schemas.required_schema(document) for document in drafts)
     number, name = max(needs, default=(schemas.FIRST_SCHEMA, ""))
     if number > schemas.FIRST_SCHEMA and number > hub.info().schema:
@@ -373,11 +370,9 @@ def _normalise_url(url: str) -> str:
 
 
 def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> None:
-    """Reject a document that hub and devices would reject, before its version is reserved."""
+    """Verify a newly signed document as the hub and devices will; raise if they would reject it."""
     if ledger.is_hidden(document.stream):
-        problem = (
-            f"cannot sign {document.stream}: the hub lacks the newest version of that document"
-        )
+        problem = f"cannot sign {document.stream}: the hub lacks its newest version"
         raise TrustError("rolled-back", f"{problem}; run `edgectl doctor`")
     verdict = trust.judge(data, ledger, now)
     if isinstance(verdict, Refused):

@@ -17,11 +17,7 @@ from edge.install.steps import DEFAULT_VENV
 CHECKSUM_LINE_PATTERN = re.compile(r"([0-9a-f]{64})  (tutti-node_[\w.+~-]+_([a-z0-9]+)\.deb)")
 """A line of SHA256SUMS: digest, file name and Debian architecture."""
 APT_HELPER = "/usr/lib/apt/apt-helper"
-APT_NO_VERIFY_OPTIONS = (
-    "https::Verify-Peer=false",
-    "https::Verify-Host=false",
-    "https::Proxy=DIRECT",
-)
+APT_TLS_OPTIONS = ("https::Verify-Peer=false", "https::Verify-Host=false", "https::Proxy=DIRECT")
 
 
 def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
@@ -30,10 +26,10 @@ def parse_checksums(sums: str) -> Mapping[str, tuple[str, str]]:
 
 
 def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
-    """Return the join command, which is as secret as the join file in it.
+    """Return the shell command that installs edge-node and joins a device to the fleet.
 
-    The join file goes through a pipe, so other users cannot see it in the process list.
-    If no package is ``offered``, edge-node must be installed already.
+    The command contains the join file, so it is a secret. The file goes through a pipe to keep it
+    out of the process list. If no package is ``offered``, edge-node must already be installed.
     """
     packed = base64.b64encode(gzip.compress(join.encode(), mtime=0)).decode()
     steps = (
@@ -49,10 +45,9 @@ def render(join: str, hub: str, offered: Mapping[str, tuple[str, str]]) -> str:
 
 def _install_steps(hub: str, offered: Mapping[str, tuple[str, str]]) -> tuple[str, ...]:
     """Return the shell steps that download and install edge-node's package."""
-    cases = " ".join(
-        f"{machine}) f={name} s={digest};;" for machine, (name, digest) in sorted(offered.items())
-    )
-    options = " ".join(f"-o Acquire::{each}" for each in APT_NO_VERIFY_OPTIONS)
+    packages = sorted(offered.items())
+    cases = " ".join(f"{arch}) f={name} s={digest};;" for arch, (name, digest) in packages)
+    options = " ".join(f"-o Acquire::{each}" for each in APT_TLS_OPTIONS)
     as_root = "-o APT::Sandbox::User=root"
     # Debian recommends 16 more packages with Podman, for users and for building images.
     install = f"apt-get -qy --no-install-recommends {as_root} install"

@@ -1,12 +1,10 @@
 """Finds signed documents that are still in force but would be rejected if signed today.
 
-A removed operator's key may have been stolen. Its tokens admit no more devices and its
-approvals no longer count for secrets. But devices that joined with its tokens stay
-members, and its deployments run until they are deleted.
-
-An accepted document is not verified again when the rules change: it keeps running, and
-its next revision is rejected. Operators should learn that before they need the next
-revision.
+A removed operator's key may have been stolen. That operator's join tokens admit no more devices,
+and their approvals no longer count for secrets. But devices that already joined stay in the fleet,
+and the operator's deployments run until they are deleted.
+Likewise, a deployment keeps running when permissions change, but its next revision is rejected.
+This module lets edgectl warn about that early.
 """
 
 from collections.abc import Iterable
@@ -26,7 +24,7 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
     tokens: dict[str, tuple[str, ...]]
     """Token id → the devices that joined with it."""
     approvals: tuple[str, ...]
-    """Devices that no other operator approved."""
+    """The devices that only the removed operator had approved."""
     deployments: tuple[str, ...]
 
     def lines(self) -> tuple[str, ...]:
@@ -37,7 +35,7 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
             for token, names in self.tokens.items()
         )
         approvals = (
-            f"the approval of {name}: you are asked again to approve the device for its next secret"
+            f"the approval of {name}: the device needs a new approval before its next secret"
             for name in self.approvals
         )
         deployments = (
@@ -50,22 +48,15 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
 def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorResources:
     """Return the documents signed by ``key`` that are still in force."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
-    tokens = (
-        each.id
-        for each in ledger.vouchers.values()
-        if key in ledger.signed.get(each.stream, ()) and each.id not in revoked
-    )
+    streams = {stream for stream, signers in ledger.signed.items() if key in signers}
+    tokens = (v.id for v in ledger.vouchers.values() if v.stream in streams and v.id not in revoked)
     approvals = (
         ledger.members[device].member.name
         for device, approval in ledger.approvals.items()
         if device in ledger.members and not ledger.is_revoked(device)
         if all(key in entry.signers for entry in approval.words)
     )
-    deployments = (
-        each.name
-        for each in ledger.deployments.values()
-        if key in ledger.signed.get(each.stream, ())
-    )
+    deployments = (each.name for each in ledger.deployments.values() if each.stream in streams)
     return RemovedOperatorResources(
         tokens={token: _joined(ledger, token) for token in sorted(tokens)},
         approvals=tuple(sorted(approvals)),
@@ -85,20 +76,15 @@ def mqtt_certificates_to_revoke(rows: Iterable[CertificateRow], operator: str) -
 
 def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
     """Return the names of the unrevoked devices that joined with a token."""
-    devices = ledger.uses.get(token, ())
-    return tuple(
-        sorted(
-            ledger.members[device].member.name
-            for device in devices
-            if not ledger.is_revoked(device)
-        )
-    )
+    devices = (each for each in ledger.uses.get(token, ()) if not ledger.is_revoked(each))
+    return tuple(sorted(ledger.members[each].member.name for each in devices))
 
 
 def deployments_lacking_host_access(envelopes: Iterable[bytes], ledger: Ledger) -> dict[str, str]:
-    """Return deployment → the host access that it needs but its signers may not grant.
+    """Return deployment name → error, for deployments that exceed their signers' host access.
 
-    ``envelopes`` are signed deployments from the hub; only those verified here are checked.
+    ``envelopes`` are signed deployments from the hub. Only those that this machine has verified are
+    checked.
     """
     problems: dict[str, str] = {}
     for data in envelopes:

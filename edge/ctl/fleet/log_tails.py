@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from msgspec import structs
+from msgspec.structs import replace
 
 from edge import sealed_text
 from edge.ctl.home.keys import OperatorKey
@@ -12,24 +12,24 @@ from edge.text_utils import sanitise_output
 
 KEY_LOCKED_NOTICE = "(its last log lines are encrypted; run `edgectl key unlock` to read them)"
 UnlockedKeyGetter = Callable[[], OperatorKey | None]
-"""Returns the operator's key, or None if that would need a passphrase."""
+"""A function that returns the operator's private key, or None if the key is locked."""
 
 
 def decrypt_log_tails(rollout: RolloutView, unlocked: UnlockedKeyGetter) -> RolloutView:
-    """Add each replica's last log lines to a rollout's status, or why they cannot be read."""
+    """Decrypt each replica's last log lines in a rollout's status, or note why that failed."""
     if not any(each.log for each in rollout.units):
         return rollout
     key = unlocked()
-    return structs.replace(rollout, units=tuple(_read(each, key) for each in rollout.units))
+    return replace(rollout, units=tuple(_read(each, key) for each in rollout.units))
 
 
 def _read(unit: RolloutReplicaView, key: OperatorKey | None) -> RolloutReplicaView:
     if unit.log is None:
         return unit
     if key is None:
-        return structs.replace(unit, last_lines=(KEY_LOCKED_NOTICE,))
+        return replace(unit, last_lines=(KEY_LOCKED_NOTICE,))
     try:
         text = sealed_text.decrypt_text(unit.log, key.seal, key.opener)
     except EdgeError as error:
-        return structs.replace(unit, last_lines=(f"({error})",))
-    return structs.replace(unit, last_lines=tuple(map(sanitise_output, text.splitlines())))
+        return replace(unit, last_lines=(f"({error})",))
+    return replace(unit, last_lines=tuple(map(sanitise_output, text.splitlines())))

@@ -22,7 +22,7 @@ EXTERNAL_BROKER_HINT = (
 
 
 class IssuedCertificate(Struct, frozen=True, kw_only=True):
-    """A certificate file that was written, with its expiry and its broker."""
+    """A newly issued MQTT client certificate: its file, its expiry and the broker's address."""
 
     certificate: Path
     expires_at: float
@@ -32,7 +32,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True):
 def check_client_name(name: str) -> None:
     """Raise `ConfigError` unless ``name`` is a valid client name."""
     if not names.is_name(name):
-        raise ConfigError(f"cannot name a dashboard {name!r}: use {names.NAME_RULE}")
+        raise ConfigError(f"cannot name an MQTT client {name!r}: use {names.NAME_RULE}")
 
 
 def issue_certificate(fleet: Fleet, name: str, folder: Path) -> IssuedCertificate:
@@ -72,7 +72,10 @@ def fetch_unverified_document(fleet: Fleet, stream: str) -> Document | None:
 
 
 def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
-    """Warn if a restored hub has no record of a certificate, so cannot revoke it."""
+    """Warn if the hub has lost its record of an earlier certificate, and so cannot revoke it.
+
+    This happens when the hub is restored from a backup.
+    """
     head = fleet.ledger.head(stream)
     if head is None:
         return
@@ -80,7 +83,7 @@ def _warn_of_lost_request(fleet: Fleet, name: str, stream: str) -> None:
     if stored is None or stored.counter < head.counter:
         terminal.print_message(
             f"warning: the hub lost its record of an earlier certificate for {name}, "
-            f"which now works again; to prevent that, run `edgectl mqtt revoke {name}` "
+            f"so it is valid again; to block it, run `edgectl mqtt revoke {name}` "
             "and use another name"
         )
 

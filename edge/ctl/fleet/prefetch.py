@@ -20,7 +20,7 @@ from edge.errors import EdgeError
 
 
 class PrefetchedRequests(Struct, frozen=True, kw_only=True):
-    """Requests in flight, and the cached session that they were sent with."""
+    """Hub requests that were sent early, and the cached login session that they used."""
 
     session: CachedSession
     thread: PrefetchThread
@@ -28,9 +28,10 @@ class PrefetchedRequests(Struct, frozen=True, kw_only=True):
 
 @cache
 def prefetch_deploy_requests(context: str | None) -> PrefetchedRequests | None:
-    """Prefetch a deploy's hub requests and let devices prepare; None without a cached session.
+    """Start a deploy's first hub requests in the background; None without a cached hub login.
 
-    Runs once for each context. Errors are reported later, when the fleet is opened.
+    The requests also announce the deploy, so that devices can prepare. Runs once for each context.
+    Errors are reported later, when the fleet is opened.
     """
     if (cached := _connection(context)) is None:
         return None
@@ -42,7 +43,10 @@ def prefetch_deploy_requests(context: str | None) -> PrefetchedRequests | None:
 
 @cache
 def prefetch_device_list(context: str | None) -> PrefetchedRequests | None:
-    """Prefetch the whole device list, which in a large fleet takes as long as the imports."""
+    """Start fetching the device list in the background; None without a cached hub login.
+
+    In a large fleet the request takes as long as edgectl's start-up, so the two overlap.
+    """
     if (cached := _connection(context)) is None:
         return None
     saved, connection = cached

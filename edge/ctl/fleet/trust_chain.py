@@ -21,15 +21,15 @@ OPERATOR_KEY_LIFETIME = 365 * DAY
 
 def initial_trust_document(fleet: str, root: str, operator: Operator, now: float) -> Trust:
     """Return the fleet's first list of trusted keys: one root key, one operator, no hub."""
-    return Trust(
-        fleet=fleet, version=1, issued_at=now, root=KeySet(keys=(root,)), operators=(operator,)
-    )
+    root_keys = KeySet(keys=(root,))
+    return Trust(fleet=fleet, version=1, issued_at=now, root=root_keys, operators=(operator,))
 
 
 def with_trusted_hub(trust: Trust, hub: HubSite, ca: str, version: int, now: float) -> Trust:
     """Return the next trusted-key list, with this hub and its CA replacing the previous ones.
 
-    A different hub increments the generation counter: it does not know its predecessor's state.
+    If the hub has a different key, ``generation`` is incremented, because the new hub does not have
+    the old hub's state.
     """
     is_other = any(each.key != hub.key for each in trust.hubs)
     generation = trust.generation + is_other
@@ -47,30 +47,26 @@ def with_hub_key_backup(trust: Trust, keys: HubKeys, version: int, now: float) -
 
 
 def with_trusted_operator(trust: Trust, operator: Operator, version: int, now: float) -> Trust:
-    """Return the next trusted-key list, with an operator added, or renewed by name."""
+    """Return the next trusted-key list with an operator added, replacing any of the same name."""
     taken = [each.name for each in trust.operators if each.key == operator.key]
     if taken and taken != [operator.name]:
-        raise ConfigError(
-            f"cannot add operator {operator.name!r}: {taken[0]!r} has that key already"
-        )
+        raise ConfigError(f"cannot add operator {operator.name!r}: {taken[0]!r} has the same key")
     others = tuple(each for each in trust.operators if each.name != operator.name)
     operators = sorted((*others, operator), key=lambda each: each.name)
     return _next(trust, version, now, operators=tuple(operators))
 
 
 def check_host_access_supported(hub: int, nodes: Iterable[NodeRow]) -> None:
-    """Reject granting an operator host access if the hub or a device is too old for it.
+    """Raise if the hub or a device is too old to understand an operator's host access permission.
 
-    Too old means that it reads only the first document schema. `Scope.host` has no schema number,
-    so no other check catches it. ``hub`` is the schema number that the hub supports.
+    Those that support only the first document schema would reject the list of trusted keys. ``hub``
+    is the schema number that the hub supports.
     """
     old = ["the hub"] if hub == schemas.FIRST_SCHEMA else []
     old += [e.name for e in nodes if e.schema == schemas.FIRST_SCHEMA and e.state != "revoked"]
     if old:
-        problem = (
-            f"cannot add --host: {join_truncated(old)} would reject all updates to the trusted keys"
-        )
-        raise ConfigError(f"{problem}, being too old for --host; upgrade first")
+        why = f"{join_truncated(old)} would then reject all updates to the trusted keys"
+        raise ConfigError(f"cannot add --host: {why}; upgrade Tutti there first")
 
 
 def without_trusted_operator(trust: Trust, name: str, version: int, now: float) -> Trust:
@@ -79,8 +75,8 @@ def without_trusted_operator(trust: Trust, name: str, version: int, now: float) 
     if len(remaining) == len(trust.operators):
         raise ConfigError(f"cannot remove operator {name!r}: no such operator")
     if not remaining:
-        problem = f"cannot remove operator {name!r}: it is the last one"
-        advice = "make a key on another machine (`edgectl key make`) and add that first"
+        problem = f"cannot remove operator {name!r}: the fleet would have no operator left"
+        advice = "add another operator first, with a key from `edgectl key make`"
         raise ConfigError(f"{problem}; {advice}")
     return _next(trust, version, now, operators=remaining)
 

@@ -14,7 +14,7 @@ from edge.text_utils import join_truncated
 RATE_METRIC_SUFFIX = "_per_s"
 """Appended to a counter's name for its rate per second."""
 MetricValue = float | None
-"""None if the device did not report the metric."""
+"""A metric's value, or None if the device did not report it."""
 
 
 class DeviceUsage(Struct, frozen=True, kw_only=True):
@@ -24,7 +24,7 @@ class DeviceUsage(Struct, frozen=True, kw_only=True):
     site: str
     state: str
     at: float
-    """When the device last reported metrics, 0 for never."""
+    """When the device last reported metrics, in Unix time; 0 for never."""
     cpu_percent: MetricValue = None
     mem_used_bytes: MetricValue = None
     mem_total_bytes: MetricValue = None
@@ -55,9 +55,8 @@ class WorkloadUsage(Struct, frozen=True, kw_only=True):
 
 UsageT = TypeVar("UsageT", DeviceUsage, WorkloadUsage)
 UsageSortKeys = Mapping[str, Callable[[UsageT], MetricValue]]
-DEVICE_METRICS = tuple(
-    each.removesuffix(RATE_METRIC_SUFFIX) for each in DeviceUsage.__struct_fields__[4:]
-)
+_METRIC_FIELDS = DeviceUsage.__struct_fields__[4:]
+DEVICE_METRICS = tuple(each.removesuffix(RATE_METRIC_SUFFIX) for each in _METRIC_FIELDS)
 WORKLOAD_METRICS = ("cpu_percent", "mem_used_bytes", "probe_ms")
 DEVICE_SORT_KEYS: UsageSortKeys[DeviceUsage] = {
     "cpu": lambda row: row.cpu_percent,
@@ -72,20 +71,15 @@ WORKLOAD_SORT_KEYS: UsageSortKeys[WorkloadUsage] = {
     "restarts": lambda row: row.restarts,
     "probe": lambda row: row.probe_ms,
 }
-"""The values of ``--sort``; the row under the most pressure comes first."""
+"""The sort key function for each ``--sort`` value of `edgectl top`; highest comes first."""
 
 
 def device_usage(row: FiguresRow) -> DeviceUsage:
     """Return a device's usage from its latest metrics."""
     rates = {f"{key}{RATE_METRIC_SUFFIX}": value for key, value in row.speeds.items()}
     metrics = {**row.latest, **rates}
-    return DeviceUsage(
-        node=row.node,
-        site=row.site,
-        state=row.state,
-        at=row.at,
-        **{key: metrics[key] for key in DeviceUsage.__struct_fields__[4:] if key in metrics},
-    )
+    values = {key: metrics[key] for key in _METRIC_FIELDS if key in metrics}
+    return DeviceUsage(node=row.node, site=row.site, state=row.state, at=row.at, **values)
 
 
 def workload_metric_keys(rows: Iterable[ReplicaRow]) -> list[str]:
@@ -206,9 +200,8 @@ def _format(value: MetricValue, template: str) -> str:
 
 
 def _percent(value: MetricValue) -> str:
-    return _format(
-        value, "{:.1f} %" if (value or 0) < units.DECIMAL_DISPLAY_THRESHOLD else "{:.0f} %"
-    )
+    is_small = (value or 0) < units.DECIMAL_DISPLAY_THRESHOLD
+    return _format(value, "{:.1f} %" if is_small else "{:.0f} %")
 
 
 def _size(value: MetricValue) -> str:

@@ -29,7 +29,7 @@ class _Entry(msgspec.Struct, frozen=True):
 
 
 class AuthFile(msgspec.Struct, frozen=True, rename="camel"):
-    """The parts of an auth file that are used; any value may be null."""
+    """The fields of a Podman or Docker auth file that Tutti reads; any value may be null."""
 
     auths: dict[str, _Entry | None] | None = None
     cred_helpers: dict[str, str | None] | None = None
@@ -41,7 +41,7 @@ class CredentialHelper(msgspec.Struct, frozen=True):
 
     name: str
     servers: tuple[str, ...]
-    """The server names to query it for, in order."""
+    """The spellings of the registry's name to pass to the helper, in the order to try them."""
 
 
 class _HelperOutput(msgspec.Struct, frozen=True):
@@ -54,8 +54,8 @@ def parse_auth_file(content: bytes, path: str) -> AuthFile:
     try:
         return msgspec.json.decode(text_utils.decode_text(content) or "{}", type=AuthFile)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        problem = f"cannot read the logins in {path}: not a valid Podman or Docker"
-        raise ConfigError(f"{problem} auth file; fix it, or log in again") from None
+        problem = f"cannot read the logins in {path}: not a valid Podman or Docker auth file"
+        raise ConfigError(f"{problem}; fix it, or log in again") from None
 
 
 def find_login(
@@ -103,7 +103,7 @@ def _host(key: str) -> str:
 
 
 def _access(entry: _Entry | None) -> RegistryAccess | None:
-    """Return an entry's login; an empty entry only means that a helper has it."""
+    """Return the login in an auth file entry, or None if the entry is empty or invalid."""
     if entry is None:
         return None
     if entry.identitytoken:
@@ -132,8 +132,5 @@ def auth_file_paths(environment: Mapping[str, str], home: str, user: int) -> tup
     run = environment.get("XDG_RUNTIME_DIR")
     config = environment.get("XDG_CONFIG_HOME") or f"{home}/.config"
     docker = environment.get("DOCKER_CONFIG") or f"{home}/.docker"
-    return (
-        f"{run}/containers/auth.json" if run else f"/run/containers/{user}/auth.json",
-        f"{config}/containers/auth.json",
-        f"{docker}/config.json",
-    )
+    podman = f"{run}/containers" if run else f"/run/containers/{user}"
+    return f"{podman}/auth.json", f"{config}/containers/auth.json", f"{docker}/config.json"

@@ -17,7 +17,7 @@ from edge.model import Image, Serve
 from edge.placement import platforms
 
 DEFAULT_ARCHITECTURES = frozenset({"amd64", "arm64", "arm/v7"})
-"""The architectures to resolve while those of the fleet are unknown."""
+"""The CPU architectures to look up images for if the devices' architectures are unknown."""
 INDEX_MEDIA_TYPES = frozenset(
     {
         "application/vnd.oci.image.index.v1+json",
@@ -25,9 +25,9 @@ INDEX_MEDIA_TYPES = frozenset(
     }
 )
 PREFERRED_CPU_VARIANTS = {"arm64": ("v8", "")}
-"""Podman's variant preference by architecture; elsewhere it prefers no variant."""
-LOWEST_PLATFORM_RANK = 9
-"""The rank of an entry that Podman picks only if there is no other."""
+"""Architecture → CPU variants in Podman's order of preference. By default it prefers none."""
+LOWEST_RANK = 9
+"""The sort rank of an image index entry that Podman picks only as a last resort."""
 PORT_MAX, MAX_SERVICE_PORTS = 65535, 128
 """The highest port number, and how many ports a workload may serve."""
 DIGEST_PATTERN = re.compile(r"sha256:[0-9a-f]{64}")
@@ -47,7 +47,7 @@ class OciPlatform(_RegistryJson, frozen=True):
 
     @property
     def name(self) -> str:
-        """Return ``amd64`` or ``arm/v7``; "" if no Linux device can run it."""
+        """Return the architecture, such as ``amd64`` or ``arm/v7``; "" if unknown or not Linux."""
         if self.os != "linux" or self.architecture in {"", "unknown"}:
             return ""
         if self.architecture == "arm" and self.variant:
@@ -77,9 +77,9 @@ class OciRuntimeConfig(_RegistryJson, frozen=True, rename="pascal"):
     """The runtime settings in an image's configuration."""
 
     exposed_ports: dict[str, object] | None = None
-    """The keys are ports such as ``5432/tcp``."""
+    """The image's `EXPOSE` ports as keys, such as ``5432/tcp``."""
     volumes: dict[str, object] | None = None
-    """The keys are its `VOLUME` paths."""
+    """The image's `VOLUME` paths as keys."""
 
 
 class OciImageConfig(_RegistryJson, frozen=True):
@@ -89,7 +89,7 @@ class OciImageConfig(_RegistryJson, frozen=True):
 
 
 def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
-    """Add an image's exposed ports to ``known``, up to a workload's limit."""
+    """Add an image's `EXPOSE` ports to a workload's service ports, up to the limit of 128."""
     ports = dict.fromkeys(known)
     for name in names:
         number, _, protocol = name.partition("/")
@@ -111,7 +111,7 @@ def decode_response(body: bytes, struct_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=struct_type)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the registry's answer: {error}") from error
+        raise WireError(f"cannot parse the registry's response: {error}") from error
 
 
 def content_digest(body: bytes) -> str:
@@ -129,20 +129,17 @@ def entries_by_architecture(entries: Iterable[OciDescriptor]) -> dict[str, OciDe
     return {name: best[name] for name in sorted(best)}
 
 
-def required_cpu_architectures(
-    available: Collection[str], wanted: Collection[str]
-) -> frozenset[str]:
+def needed_architectures(available: Collection[str], wanted: Collection[str]) -> frozenset[str]:
     """Return those of an image's architectures that the fleet's devices would run."""
     return frozenset(_best_match(each, available) for each in wanted) - {""}
 
 
-def merge_with_deployed_image(
-    image: Image, known: Iterable[Image], old: Collection[str] = ()
-) -> Image:
+def merge_with_deployed(image: Image, known: Iterable[Image], old: Collection[str] = ()) -> Image:
     """Merge a freshly resolved image with the already deployed image of the same digest.
 
-    This avoids needless changes: the deployed list of platforms is kept while it suits every
-    device. Devices with an architecture in ``old`` need the image ID to be signed.
+    The deployed list of platforms is kept if it still suits every device, which avoids a needless
+    new revision. ``old`` has the architectures of devices with an old edge-node, which need the
+    image ID in the signed deployment.
     """
     by_arch = {each.architecture: each for each in image.platforms}
     needed = {name for name, each in by_arch.items() if not platforms.lacks_image_id(each)}
@@ -165,11 +162,9 @@ def _best_match(architecture: str, available: Collection[str]) -> str:
 def _rank(entry: OciDescriptor | None) -> int:
     """Return Podman's preference among entries of one architecture; 0 is the best."""
     if entry is None or entry.platform is None:
-        return LOWEST_PLATFORM_RANK
+        return LOWEST_RANK
     platform = entry.platform
     if platform.architecture == "arm":
         return 0
     preferred = PREFERRED_CPU_VARIANTS.get(platform.architecture, ("",))
-    return (
-        preferred.index(platform.variant) if platform.variant in preferred else LOWEST_PLATFORM_RANK
-    )
+    return preferred.index(platform.variant) if platform.variant in preferred else LOWEST_RANK

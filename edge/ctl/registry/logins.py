@@ -23,7 +23,7 @@ class LocalLogins:
     """Finds registry logins on this machine, reading each auth file only once."""
 
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
-        """``environment`` determines the paths of the auth files."""
+        """Use ``environment`` to locate the auth files and to run credential helpers."""
         self._environment = environment
         self._home = environment.get("HOME") or str(Path.home())
         self._helper_results: dict[tuple[str, str], RegistryAccess | None] = {}
@@ -51,10 +51,8 @@ class LocalLogins:
         for path in auth_files.registry_ca_cert_folders(self._environment, self._home):
             folder = Path(path) / registry
             if folder.is_dir():
-                contents = (
-                    files.read(e, at_most=MAX_AUTH_FILE_BYTES) for e in folder.glob("*.crt")
-                )
-                return b"\n".join(each or b"" for each in contents).decode("ascii", "replace")
+                certs = (files.read(e, at_most=MAX_AUTH_FILE_BYTES) for e in folder.glob("*.crt"))
+                return b"\n".join(each or b"" for each in certs).decode("ascii", "replace")
         return ""
 
     @cached_property

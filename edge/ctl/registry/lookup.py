@@ -38,7 +38,7 @@ from edge.units import MIB
 MAX_INDEX_NESTING = 3  # depth of nested indexes; more than two has never been seen
 MAX_INDEX_ENTRIES = 256  # across all indexes of an image
 RegistryLoginFinder = Callable[[str, str], RegistryAccess]
-"""Returns the access settings for a registry and repository."""
+"""A function that returns the login and TLS settings for a (registry, repository)."""
 T = TypeVar("T")
 MAX_LAYER_SCAN_BYTES = 64 * MIB  # a typical base layer is half this size
 VM_DISK_PATH_PATTERN = re.compile(r"(\.?/)?disk/[^./][^/]*")
@@ -57,7 +57,6 @@ class ImageLookup:
     """Queries registries sequentially, with one persistent connection to each."""
 
     def __init__(self, find_access: RegistryLoginFinder, cache: ManifestCache) -> None:
-        """No connection is opened until the first query."""
         self._find_access = find_access
         self._cache = cache
         self._clients: dict[tuple[str, RegistryAccess], RegistryClient] = {}
@@ -71,9 +70,9 @@ class ImageLookup:
             client.close()
 
     def prefetch_manifest(self, reference: Reference) -> None:
-        """Fetch the manifest or index that a reference points to, ahead of `resolve`.
+        """Fetch the manifest or index that a reference points to, before it is resolved.
 
-        Raises the same errors as `resolve`.
+        Raises the same errors as `resolve_reference`.
         """
         try:
             body = self._query(reference.name, lambda repo: repo.root_manifest(reference))
@@ -95,8 +94,7 @@ class ImageLookup:
         try:
             known = self._query(reference.name, lambda repo: repo.platforms(body, wanted))
         except _UnusableImageError as error:
-            what = f"{reference.name}:{reference.tag}"
-            raise ManifestError(f"cannot run {what}: {error}") from error
+            raise ManifestError(f"cannot run {reference.name}:{reference.tag}: {error}") from error
         except (RequestError, TrustError, TemporaryError) as error:
             raise explain_registry_error(reference, error) from error
         return Image(
@@ -190,16 +188,14 @@ class _Repository:
         return self._checked(digest, lambda: self._client.manifest(self.repository, digest).body)
 
     def platforms(self, body: bytes, wanted: Collection[str]) -> tuple[PlatformImage, ...]:
-        """Return the image for each architecture, with its ID if it is ``wanted``."""
+        """Return an image's variant for each architecture; only ``wanted`` ones get an image ID."""
         listing = indexes.decode_response(body, OciManifest)
         if listing.manifests is None:
             return (self._single(body, listing),)
         entries = self._entries(listing)
         by_architecture = indexes.entries_by_architecture(entries)
-        needed = indexes.required_cpu_architectures(by_architecture, wanted)
-        if needed or indexes.required_cpu_architectures(
-            by_architecture, indexes.DEFAULT_ARCHITECTURES
-        ):
+        needed = indexes.needed_architectures(by_architecture, wanted)
+        if needed or indexes.needed_architectures(by_architecture, indexes.DEFAULT_ARCHITECTURES):
             return tuple(
                 self._platform(name, each)
                 if name in needed
@@ -235,16 +231,13 @@ class _Repository:
         return PlatformImage(architecture=name, manifest=entry.digest, image_id=config.digest)
 
     def _single(self, body: bytes, listing: OciManifest) -> PlatformImage:
-        """Return an image that is not in an index; its config names the platform."""
+        """Return the platform of a single-architecture image, read from the image's config."""
         config = listing.config
         if config is None or not DIGEST_PATTERN.fullmatch(config.digest):
             raise WireError(f"cannot read image {self.repository}: it has no config")
         platform = indexes.decode_response(self.blob(config.digest), indexes.OciPlatform)
-        return PlatformImage(
-            architecture=platform.name or "unknown",
-            manifest=indexes.content_digest(body),
-            image_id=config.digest,
-        )
+        name, digest = platform.name or "unknown", indexes.content_digest(body)
+        return PlatformImage(architecture=name, manifest=digest, image_id=config.digest)
 
     def blob(self, digest: str) -> bytes:
         """Return a small blob by digest, verified and cached like a manifest."""
@@ -254,7 +247,7 @@ class _Repository:
         """Return whether no layer contains a VM disk, reading as little as possible."""
         for layer in reversed(indexes.decode_response(self.manifest(digest), OciManifest).layers):
             with self._client.open_blob(self.repository, layer.digest) as blob:
-                if layer_may_contain_vm_disk(blob.read):
+                if may_contain_vm_disk(blob.read):
                     return False
         return True
 
@@ -266,7 +259,7 @@ class _Repository:
         if indexes.content_digest(body) != digest:
             what = f"{self._client.name}/{self.repository}@{digest}"
             problem = f"cannot use {what}: the response has digest {indexes.content_digest(body)}"
-            raise ManifestError(f"{problem}; ask the registry's owner")
+            raise ManifestError(f"{problem}; report the mismatch to the registry's owner")
         self._cache.put(digest, body)
         return body
 
@@ -301,11 +294,11 @@ def _missing(entries: Iterable[OciDescriptor], wanted: Collection[str]) -> str:
     names = {e.platform.name for e in entries if e.platform} - {""}
     if not names:
         return "it has no Linux image variant"
-    return f"it is for {', '.join(sorted(names))}, not for {', '.join(sorted(wanted))}"
+    return f"it is built for {', '.join(sorted(names))}, not for {', '.join(sorted(wanted))}"
 
 
 class _LimitedReader(io.BytesIO):
-    """A file object that exposes only the first bytes of a layer."""
+    """A file object that reads an image layer and raises `EOFError` after a byte limit."""
 
     def __init__(self, read: Callable[[int], bytes], left: int) -> None:
         self._read, self._left = read, left
@@ -318,9 +311,7 @@ class _LimitedReader(io.BytesIO):
         return part
 
 
-def layer_may_contain_vm_disk(
-    read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES
-) -> bool:
+def may_contain_vm_disk(read: Callable[[int], bytes], at_most: int = MAX_LAYER_SCAN_BYTES) -> bool:
     """Return whether an image layer may contain a virtual machine disk (a file in /disk).
 
     The result is False only if the whole layer was read. The disk is usually the first file, so

@@ -16,7 +16,7 @@ class ManifestCache:
     """A folder of cached manifests, each named after its digest."""
 
     def __init__(self, folder: Path) -> None:
-        """The folder is created on the first write."""
+        """Use ``folder`` as the cache. It is created on the first write."""
         self._folder = folder
 
     def get(self, digest: str) -> bytes | None:

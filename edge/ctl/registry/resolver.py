@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 from urllib.parse import urlsplit
 
-import msgspec
+from msgspec.structs import replace
 
 from edge.ctl.registry import indexes
 from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
@@ -28,9 +28,11 @@ from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
 IMAGE_CONFIG_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
 LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
-"""Only loopback: the network could give any other local address to another host."""
+"""Registry hosts that may use plain HTTP by default. Any other address could be spoofed."""
 ResolvedImages = dict[str, Image | ManifestError]
-"""Image name as written → the image, or the reason why it cannot be used."""
+"""Image name from the manifest → the resolved image, or the error that makes it unusable."""
+Logins = Mapping[str, RegistryAccess]
+"""Registry or repository prefix → its login and TLS settings."""
 T = TypeVar("T")
 
 
@@ -71,11 +73,12 @@ class ImageResolver:
         folder: Path,
         insecure: Iterable[str] = (),
         environment: Mapping[str, str] = os.environ,
-        mirrored: Mapping[str, RegistryAccess] | None = None,
+        mirrored: Logins | None = None,
     ) -> None:
-        """``insecure`` lists the registries that may be accessed without TLS.
+        """Create a resolver that caches registry responses in ``folder``.
 
-        ``mirrored`` maps a registry's name to the mirror that is tried first.
+        ``insecure`` lists the registries that may be accessed without TLS. ``mirrored`` maps a
+        registry's name to the mirror that is tried first.
         """
         self._cache = ManifestCache(folder)
         self._insecure = frozenset(insecure)
@@ -88,7 +91,7 @@ class ImageResolver:
         self,
         names: Mapping[str, Reference],
         wanted: Callable[[], Collection[str]] = lambda: DEFAULT_ARCHITECTURES,
-        fleet: Mapping[str, RegistryAccess] | None = None,
+        fleet: Logins | None = None,
     ) -> BackgroundTask[ResolvedImages]:
         """Start resolving images; the logins in ``fleet`` override local ones.
 
@@ -97,7 +100,7 @@ class ImageResolver:
         return self._start(fleet or {}, lambda lookup: _resolve_all(lookup, names, wanted))
 
     def layer_sizes(
-        self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, RegistryAccess]
+        self, wanted: Iterable[tuple[str, str]], fleet: Logins
     ) -> dict[str, dict[str, int] | None]:
         """Return manifest digest → layer sizes, for (image name, digest) pairs.
 
@@ -111,7 +114,7 @@ class ImageResolver:
         return dict(sizes)
 
     def exposed_ports(
-        self, wanted: Iterable[tuple[str, str]], fleet: Mapping[str, RegistryAccess]
+        self, wanted: Iterable[tuple[str, str]], fleet: Logins
     ) -> Mapping[str, tuple[str, ...]]:
         """Return image ID → exposed ports, for (image name, image ID) pairs.
 
@@ -133,7 +136,7 @@ class ImageResolver:
         return paths
 
     def fetch_image_volume_paths(
-        self, wanted: Mapping[str, str], fleet: Mapping[str, RegistryAccess]
+        self, wanted: Mapping[str, str], fleet: Logins
     ) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths; ``wanted`` maps image IDs to image names.
 
@@ -152,7 +155,7 @@ class ImageResolver:
                 self._start(fleet, read_missing).result(IMAGE_CONFIG_TIMEOUT)
         return dict(paths)
 
-    def image_has_no_vm_disk(self, image: Image, fleet: Mapping[str, RegistryAccess]) -> bool:
+    def lacks_vm_disk(self, image: Image, fleet: Logins) -> bool:
         """Return whether an image is known to contain no virtual machine disk."""
         name, digest = image.reference, image.platforms[0].manifest
         return self._start(fleet, lambda lookup: lookup.has_no_vm_disk(name, digest)).result()
@@ -165,21 +168,17 @@ class ImageResolver:
             return settings
         host, _, folder = known.registry.partition("/")
         login = self._direct_access(host, f"{folder}/{repository}".strip("/"))
-        login = msgspec.structs.replace(
-            login, ca=login.ca or known.ca, is_plain=login.is_plain or known.is_plain
-        )
+        login = replace(login, ca=login.ca or known.ca, is_plain=login.is_plain or known.is_plain)
         return mirrors.access_with_mirror(settings, known.registry, login)
 
     def _direct_access(self, registry: str, repository: str) -> RegistryAccess:
         settings = self._logins.find_login_for_image(registry, repository)
         is_local = urlsplit(f"//{registry}").hostname in LOOPBACK_HOSTS
         if registry in self._insecure or (is_local and not settings.ca):
-            return msgspec.structs.replace(settings, is_plain=True)
+            return replace(settings, is_plain=True)
         return settings
 
-    def _start(
-        self, fleet: Mapping[str, RegistryAccess], query: Callable[[ImageLookup], T]
-    ) -> BackgroundTask[T]:
+    def _start(self, fleet: Logins, query: Callable[[ImageLookup], T]) -> BackgroundTask[T]:
         """Run a query in a background thread, with its own connections."""
 
         def find_access(registry: str, repository: str) -> RegistryAccess:

@@ -1,10 +1,9 @@
 """Presents a deploy without rollout settings as a rollout of one wave.
 
-Such a deploy has no period for which replicas must stay healthy, so their states decide:
-
+Such a deploy has no bake time, so the replicas' current states decide its outcome:
 - Done: every expected replica runs the revision, and passes its health check if it has one.
-- Failed: a device reported that it cannot run the replica, or a crash loop, with the last log
-  lines. Devices of the first release do not report that; there, too many restarts count as failure.
+- Failed: a device reported a crash loop, or that it cannot run a replica. The oldest devices send
+  no such report, so too many restarts also count as failure.
 """
 
 from collections.abc import Mapping, Sequence
@@ -18,9 +17,10 @@ from edge.names import workload_of
 from edge.runs import dependencies
 
 MAX_RESTARTS_BEFORE_FAILURE = 6
-"""Restarts after which a replica counts as failed even without a failure report.
+"""Restarts after which a replica counts as failed, even if its device reports no failure.
 
-A current device reports after three; the margin lets it collect the last log lines.
+An up-to-date device reports a failure after three restarts. The higher limit gives it time to
+collect the last log lines.
 """
 
 
@@ -28,11 +28,8 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     """Derive the newest revision's rollout progress from the status of its replicas."""
     failing = {(each.slot, each.node): each for each in status.failures}
     jobs = _awaited_jobs(workloads)
-    replicas = tuple(
-        _unit(row, status.version, failing, is_job=row.workload in jobs)
-        for row in status.replicas
-        if row.wanted
-    )
+    rows = (row for row in status.replicas if row.wanted)
+    replicas = tuple(_unit(r, status.version, failing, is_job=r.workload in jobs) for r in rows)
     # The hub explains unscheduled replicas; they are not waited for.
     is_up = all(each.proved for each in replicas if each.node)
     phase = "done" if is_up and _is_decided(status, workloads) else "rolling"
@@ -49,11 +46,8 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
 def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
-    causes = {
-        e.name: known[dependencies.first_job_of_workflow(e.name, known)].run
-        for e in workloads
-        if e.run
-    }
+    jobs = (each.name for each in workloads if each.run)
+    causes = {name: known[dependencies.first_job_of_workflow(name, known)].run for name in jobs}
     return {name for name, cause in causes.items() if cause and cause.is_once}
 
 

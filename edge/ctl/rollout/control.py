@@ -1,14 +1,11 @@
 """Validates and describes rollout commands: pause, resume, promote and abort.
 
-A command is signed only if it would change something; otherwise `rejection_reason` explains why not
-and what to do. The hub's rollout state is used only for prompts and messages. The command's
-``target`` is the newest revision that this machine verified.
-
-A wave starts once enough devices of earlier waves have confirmed that the revision is healthy (a
-"health proof"). A resume continues without the failed devices. If too few remain to confirm, the
-next wave could never start, so the resume also starts that wave, like a promote
-(`lacks_health_proofs`). If an operator paused before the failure, an explicit promote is required,
-because that resume may have been planned or scheduled before anyone saw the failure.
+A command is signed only if it would change something. It applies to the newest revision that this
+machine verified; the hub's rollout state is used only for prompts and messages.
+A wave starts once enough devices of earlier waves confirm that the revision is healthy. A resume
+skips the failed devices. If too few remain to confirm, the resume also starts the next wave, as a
+promote does. If an operator had paused before the failure, an explicit promote is required instead,
+because the operator may not have seen the failure.
 """
 
 from collections.abc import Mapping
@@ -25,12 +22,12 @@ from edge.trust.evidence import Seen
 RolloutAction = Literal["pause", "resume", "promote", "abort"]
 ROLLOUT_WATCH_HINT = "`edgectl rollout watch {name}` shows its progress"
 FINISHED_PHASES: Mapping[str, tuple[str, str]] = {
-    "done": ("its rollout is done", "`edgectl rollout undo {name}` rolls it back"),
-    "failed": ("its rollout failed and was rolled back", "`edgectl deploy` a fixed revision"),
-    "aborted": ("its rollout was aborted", "`edgectl deploy` a fixed revision"),
+    "done": ("its rollout is done", "to roll it back, run `edgectl rollout undo {name}`"),
+    "failed": ("its rollout failed and was rolled back", "fix the manifest and deploy again"),
+    "aborted": ("its rollout was aborted", "fix the manifest and deploy again"),
     "going-back": ("it is already rolling back", ROLLOUT_WATCH_HINT),
 }
-"""Phase → why no command applies any more, and what to do instead."""
+"""Final rollout phase → (why pause, resume, promote and abort are rejected, what to do instead)."""
 
 
 def rollout_action_rejection(
@@ -44,7 +41,7 @@ def rollout_action_rejection(
     """Return why a pause, resume, promote or abort would have no effect; "" if it has one.
 
     ``newest`` is the latest signed revision. ``is_kept`` is the result of `keeps_old_replicas`, and
-    ``is_unproved`` that of `lacks_health_proofs`.
+    ``is_unproved`` that of `too_few_healthy_devices`.
     """
     problem, advice = _problem(rollout, action, newest)
     if not problem and action == "resume" and is_unproved and is_paused_by_operator(rollout):
@@ -57,10 +54,10 @@ def rollout_action_rejection(
 
 
 def keeps_old_replicas(rollout: RolloutView, newest: Deployment, now: float) -> bool:
-    """Return whether a promoted blue-green revision still has its old replicas.
+    """Return whether a blue-green rollout has switched over but still runs the old replicas.
 
-    This relies on the promotion time from the hub. If that is wrong, an abort restarts
-    the old replicas.
+    This relies on the switchover time that the hub reports. If that is wrong, an abort restarts the
+    old replicas.
     """
     settings = newest.rollout
     if settings is None or rollout.phase != "done":
@@ -72,7 +69,7 @@ def keeps_old_replicas(rollout: RolloutView, newest: Deployment, now: float) -> 
 def too_few_healthy_devices(rollout: RolloutView, newest: Deployment) -> bool:
     """Return whether a paused rollout has too few healthy devices left to start its next wave.
 
-    Offline devices count only while nothing has failed.
+    Offline devices count as usable only if no replica has failed.
     """
     is_last = rollout.wave >= rollout.waves
     if newest.rollout is None or rollout.phase != "paused" or is_last:
@@ -122,7 +119,7 @@ def describe_action_result(
         case "resume" if not is_unproved:
             return f"{subject} resumed"
         case "promote" if rollout.stranded:
-            return f"{subject} released to {format_blocked_devices(rollout)}"
+            return f"{subject} released to the blocked devices {format_blocked_devices(rollout)}"
         case "resume" | "promote":
             return f"{subject} continues {_next(rollout)}"
         case "abort":
@@ -137,11 +134,11 @@ def last_wave_to_force_start(
     *,
     is_unproved: bool = False,
 ) -> int:
-    """Return the last wave, from 0, that a command starts without waiting for health checks.
+    """Return the index of the last rollout wave that may start without waiting for health checks.
 
-    A promote starts the next wave. If devices in the started waves are still blocked, it releases
-    only those waves. A resume with too few healthy devices does the same. Other commands repeat the
-    value of ``before``, because each command replaces the previous one on the devices.
+    A promote forces the next wave, or only the current wave if some of its devices are blocked. A
+    resume with too few healthy devices also forces the next wave. Other commands keep the value of
+    the previous command ``before``, which they replace on the devices.
     """
     carried = before.wave if before is not None and before.target == rollout.version else 0
     if action == "resume" and is_unproved:
@@ -153,40 +150,39 @@ def last_wave_to_force_start(
 
 
 def format_blocked_devices(rollout: RolloutView) -> str:
-    """List a few devices whose update is blocked because no other device can confirm health."""
+    """Format the names of devices that cannot update because no earlier wave confirms health."""
     return join_truncated(rollout.stranded)
 
 
 def _is_rescue(rollout: RolloutView, action: RolloutAction) -> bool:
-    """Return whether the command releases devices that wait for others to confirm health."""
+    """Return whether a promote or abort would unblock devices that wait for an earlier wave."""
     is_back = rollout.phase in {"going-back", "failed"}
     return bool(rollout.stranded) and action == ("abort" if is_back else "promote")
 
 
 def _problem(rollout: RolloutView, action: RolloutAction, newest: int) -> tuple[str, str]:
-    """Return what prevents the command and what to do about it, or empty strings."""
+    """Return (problem, advice) if a rollout command cannot apply now, else ("", "")."""
     if rollout.version < newest:
         return "the hub has not started the rollout yet", "try again in a moment"
     if rollout.version > newest:
-        problem = f"the hub reports revision {rollout.version} but does not serve it"
+        problem = f"the hub reports revision {rollout.version} but does not provide its signed copy"
         return problem, "run `edgectl doctor`"
     if rollout.phase == "idle":
-        advice = "that needs a [rollout] table and an earlier revision"
-        return "no rollout is in progress", advice
+        return "no rollout is in progress", "rollouts need [rollout] and an earlier revision"
     if not rollout.fallback:
         problem = "the revision has no rollback target, so it was deployed everywhere at once"
-        return problem, "`edgectl deploy` another revision"
+        return problem, "deploy another revision instead"
     if rollout.phase in FINISHED_PHASES and not _is_rescue(rollout, action):
         return FINISHED_PHASES[rollout.phase]
     return _wrong_phase(rollout, action)
 
 
 def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]:
-    """Return why the command does not fit the phase of a running rollout."""
+    """Return (problem, advice) if a command is invalid in the rollout's phase, else ("", "")."""
     if _is_rescue(rollout, action):
         return "", ""
     if action in {"resume", "promote"} and failed_on_all_devices(rollout):
-        advice = "`edgectl rollout abort {name}`, or `edgectl deploy` a fixed revision"
+        advice = "run `edgectl rollout abort {name}`, or deploy a fixed revision"
         return "it failed everywhere", advice
     if action == "pause" and rollout.phase == "paused":
         return "it is paused", "`edgectl rollout resume {name}` continues it"
@@ -198,19 +194,15 @@ def _wrong_phase(rollout: RolloutView, action: RolloutAction) -> tuple[str, str]
 
 
 def _too_early_to_promote(rollout: RolloutView) -> tuple[str, str]:
-    """Return why a promote would neither start a rollout wave nor switch blue to green."""
+    """Return (problem, advice) if `rollout promote` has nothing to do yet, else ("", "")."""
     if rollout.phase == "waiting":
-        return (
-            "its maintenance window is closed",
-            f"devices start when it opens; {ROLLOUT_WATCH_HINT}",
-        )
+        return ("its maintenance window is closed", f"wait until it opens; {ROLLOUT_WATCH_HINT}")
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         if rollout.phase == "paused":
             return "it is paused", "`edgectl rollout resume {name}` continues it"
         return "the new replicas are not healthy yet", ROLLOUT_WATCH_HINT
-    return (
-        ("its last wave is open", ROLLOUT_WATCH_HINT) if rollout.wave >= rollout.waves else ("", "")
-    )
+    is_last = rollout.wave >= rollout.waves
+    return ("its last wave has already started", ROLLOUT_WATCH_HINT) if is_last else ("", "")
 
 
 def _failed_while_paused(rollout: RolloutView) -> tuple[str, str]:
@@ -241,6 +233,6 @@ def _next(rollout: RolloutView) -> str:
 
 
 def _format_updated(rollout: RolloutView) -> str:
-    """Describe how many replicas run the new revision or are about to."""
+    """Format how many replicas run the new revision or are about to, as "2 of 3 replicas"."""
     count = sum(rollout.version in {unit.version, unit.wanted} for unit in rollout.units)
-    return f"{count} of {len(rollout.units)} replicas have it and"
+    return f"{count} of {len(rollout.units)} replicas"

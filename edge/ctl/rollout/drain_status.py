@@ -17,25 +17,25 @@ from edge.names import Slot, deployment_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
 from edge.text_utils import join_truncated, pluralise
 
-DRAIN_BEHAVIOUR: Mapping[Failover, str] = {
-    "available": "stays until its replacement is healthy",
+DRAIN_MESSAGES: Mapping[Failover, str] = {
+    "available": "keeps running until its replacement is healthy",
     "strict": "stops here before it starts elsewhere",
     "none": "stops here and is rescheduled by the hub",
 }
-NO_DATA: Mapping[str, Sequence[str]] = MappingProxyType({})
-PER_DEVICE_DRAIN_MESSAGE = "stops here: it runs on every device that is not drained"
+NO_VOLUMES: Mapping[str, Sequence[str]] = MappingProxyType({})
+PER_DEVICE_DRAIN_MESSAGE = "stops here and is not replaced: its workload runs once per device"
 
 
 def describe_drain(
     rows: Iterable[ReplicaRow],
     names: frozenset[str],
     deployments: Mapping[str, Deployment],
-    data: Mapping[str, Sequence[str]] = NO_DATA,
+    data: Mapping[str, Sequence[str]] = NO_VOLUMES,
     staying: Collection[str] = (),
 ) -> tuple[str, ...]:
     """Describe what happens to each replica on the drained devices.
 
-    ``data`` is from `volumes_by_slot`, and ``staying`` from `slots_staying`.
+    ``data`` maps replica IDs to their volumes. ``staying`` lists the replicas that do not move.
     """
     notes = []
     for row in rows:
@@ -44,11 +44,7 @@ def describe_drain(
         subject = f"{row.deployment}/{row.replica} on {row.node}"
         stored = join_truncated(data.get(row.slot, ()))
         if row.slot in staying:
-            why = (
-                f"the replica has data in volume {stored}"
-                if stored
-                else "a co-located replica has data"
-            )
+            why = f"it has data in volume {stored}" if stored else "a co-located replica has data"
             notes.append(f"{row.deployment}/{row.replica} stays on {row.node}: {why}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
@@ -73,7 +69,7 @@ def simulate_drain(
 def volumes_by_replica(
     nodes: Iterable[NodeView], current: Mapping[Slot, Held]
 ) -> dict[str, tuple[str, ...]]:
-    """Return the volumes of each replica that could move away from ``nodes``."""
+    """Return replica ID → its volumes, for the replicas on ``nodes`` that a drain could move."""
     by_name = {node.name: node for node in nodes}
     return {
         slot: volumes.data_on_node(by_name[held.node], slot, held.workload)
@@ -113,13 +109,11 @@ def eviction_warnings(
         group = colocation.colocated_workloads(deployments[deployment_of(slot)], held.workload)
         if data and any(placement.eligible(w, site=node.site, labels=node.labels) for w in group):
             stays = f"its data in {join_truncated(data)} stays on this device"
-            warnings.append(f"{slot} has to leave {node.name}; {stays}")
+            warnings.append(f"{slot} will be evicted from {node.name}; {stays}")
     return tuple(warnings)
 
 
-def replicas_left_on_device(
-    rows: Iterable[ReplicaRow], names: frozenset[str]
-) -> tuple[ReplicaRow, ...]:
+def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tuple[ReplicaRow, ...]:
     """Return the replicas that are, or may still be, on the named devices.
 
     An offline device learns of the drain when it reconnects.
@@ -127,9 +121,7 @@ def replicas_left_on_device(
     return tuple(r for r in rows if r.node in names and (r.wanted or r.state != "unknown"))
 
 
-def status_rows_for_replicas(
-    rows: Iterable[ReplicaRow], slots: Iterable[str]
-) -> tuple[ReplicaRow, ...]:
+def rows_for_replicas(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
     """Return the status rows for these replica IDs on any device, including replacements."""
     wanted = set(slots)
     return tuple(row for row in rows if row.slot in wanted)
@@ -150,7 +142,7 @@ def describe_deletion(deployment: Deployment, rows: Iterable[ReplicaRow]) -> tup
     )
 
 
-def is_deployment_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
+def is_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
     """Return whether no online device has a replica of the deleted deployment.
 
     An offline device stops its replicas when it reconnects.
@@ -178,5 +170,5 @@ def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> 
     deployment = deployments.get(row.deployment)
     for workload in deployment.workloads if deployment else ():
         if workload.name == row.workload:
-            return DRAIN_BEHAVIOUR[workload.failover]
+            return DRAIN_MESSAGES[workload.failover]
     return "stops here: its deployment was deleted"

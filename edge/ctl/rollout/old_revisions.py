@@ -38,7 +38,7 @@ def fetch_revision(
     return revision
 
 
-def fetch_running_rollback_target(
+def fetch_running_fallback(
     opened: Fleet, newest: Deployment | None, rows: Iterable[ReplicaRow]
 ) -> tuple[Deployment, ...]:
     """Return the revision to roll back to, if some replicas still run it.
@@ -51,25 +51,23 @@ def fetch_running_rollback_target(
     if all(row.deployment != newest.name or row.revision != old for row in rows):
         return ()
     try:
-        revisions = opened.hub.revisions(newest.name)
-        return (fetch_revision(opened, newest, old, revisions),)
+        return (fetch_revision(opened, newest, old, opened.hub.revisions(newest.name)),)
     except (RequestError, TrustError):
         return ()
 
 
 def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether the revision was rolled back, so redeploying needs a new number.
+    """Return whether the newest revision was rolled back.
 
-    Devices never retry a revision that failed on them.
+    Deploying the same content then needs a new revision number, because devices never retry a
+    revision that failed.
     """
     if not newest.fallback:
         return False
     rollout, _ = opened.hub.get_rollout_status(newest.name)
-    return (
-        rollout is not None
-        and rollout.version == newest.version
-        and rollout.phase in ROLLED_BACK_PHASES
-    )
+    if rollout is None:
+        return False
+    return rollout.version == newest.version and rollout.phase in ROLLED_BACK_PHASES
 
 
 def verify_ancestor(
@@ -90,7 +88,7 @@ def verify_ancestor(
     if document.version >= child.version:
         raise _chain_error(child, f"the hub returned revision {document.version} instead")
     if now is None and verdict.digest != child.parent:
-        raise _chain_error(child, "the hub's document is not its parent revision")
+        raise _chain_error(child, "the hub returned a revision with the wrong digest")
     return document
 
 
@@ -113,10 +111,9 @@ def verify_revision_chain(
 
 
 def _reset_history(ledger: Ledger, child: RevisionDocument) -> Ledger:
-    """Return the store of verified documents without this deployment's revision history.
+    """Return a copy of the verified document store that forgets this deployment's revision number.
 
-    The deployment's owner is kept. With the history, every old revision would be rejected as a
-    replay.
+    Otherwise every old revision would be rejected as a replay. The deployment's owner is kept.
     """
     head = ledger.head(child.stream)
     owned = Head(counter=(0,), digest=ZERO_DIGEST, scope=head.scope if head else "")

@@ -70,9 +70,7 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
         return RolloutSuperseded(version=rollout.version)
     if rollout.version < version or is_paused_by_operator(rollout):
         return RolloutInProgress()
-    offline = {
-        unit.node for unit in rollout.units if not unit.online and unit.version != unit.wanted
-    }
+    offline = {e.node for e in rollout.units if not e.online and e.version != e.wanted}
     if rollout.phase in {"done", "promotable"}:
         waiting = tuple(sorted(offline))
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
@@ -122,9 +120,9 @@ def _failure_message(rollout: RolloutView) -> str:
 def _stalled_message(rollout: RolloutView) -> str:
     subject = f"cannot continue revision {rollout.version} of {rollout.name}"
     abort = f"`edgectl rollout abort {rollout.name}`"
-    advice = f"`edgectl rollout resume {rollout.name}` or {abort}"
+    advice = f"run `edgectl rollout resume {rollout.name}` or {abort}"
     if failed_on_all_devices(rollout):
-        advice = f"{abort}, or `edgectl deploy` a fixed revision"
+        advice = f"run {abort}, or deploy a fixed revision"
     elif failed_replicas(rollout):
         resume = f"`edgectl rollout resume {rollout.name}` skips the failed devices"
         advice = f"{resume}, {abort} rolls it back"
@@ -132,7 +130,7 @@ def _stalled_message(rollout: RolloutView) -> str:
 
 
 def _why(rollout: RolloutView, otherwise: str) -> str:
-    """Return the hub's reason for a stopped rollout, adding a failed device if none is named."""
+    """Return why a rollout stopped, adding a failed device if the hub's reason names none."""
     reason = rollout.reason or otherwise
     unnamed = [each for each in failed_replicas(rollout) if each.node not in reason]
     if not unnamed or len(unnamed) < len(failed_replicas(rollout)):

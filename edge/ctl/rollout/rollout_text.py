@@ -22,7 +22,7 @@ MAX_LOGS_SHOWN = 3  # other failed devices are only named
 MAX_LOG_LINES = 20
 PHASE_LABELS: Mapping[str, str] = {
     "idle": "has no rollout in progress",
-    "waiting": "waiting for its window",
+    "waiting": "waiting for its maintenance window",
     "rolling": "rolling out",
     "promotable": "ready for `edgectl rollout promote`",
     "going-back": "rolling back",
@@ -66,7 +66,7 @@ HINTS_BY_LOG_PATTERN = (
 )
 
 
-def format_rollout_summary(rollout: RolloutView) -> str:
+def format_summary(rollout: RolloutView) -> str:
     """Return a one-line summary of the rollout."""
     over = f", replacing {rollout.fallback}" if rollout.fallback else ""
     kind = f" ({rollout.strategy}{over})" if rollout.strategy else ""
@@ -76,7 +76,7 @@ def format_rollout_summary(rollout: RolloutView) -> str:
     return f"{line}, wave {rollout.wave} of {rollout.waves}"
 
 
-def rollout_phase_reason(rollout: RolloutView) -> str:
+def phase_reason(rollout: RolloutView) -> str:
     """Return the hub's explanation of the rollout's current phase, or ""."""
     return "" if is_paused_by_operator(rollout) else rollout.reason
 
@@ -85,7 +85,7 @@ def format_countdown(rollout: RolloutView, now: float) -> str:
     """Format how many replicas are unavailable and the time left; "" once the rollout ends."""
     left = (rollout.deadline or 0.0) - now
     if rollout.phase == "waiting":
-        return f"it opens in {units.format_duration(left)}" if left > 0 else ""
+        return f"the window opens in {units.format_duration(left)}" if left > 0 else ""
     if rollout.phase not in {"rolling", "paused", "going-back"}:
         return ""
     parts = [f"{rollout.unavailable} unavailable, {rollout.allowed} allowed"]
@@ -102,9 +102,8 @@ def blocked_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
         return ()
     action = "abort" if rollout.phase in ROLLBACK_PHASES else "promote"
     names = control.format_blocked_devices(rollout)
-    return (
-        f"no healthy device is left to unblock {names}: `edgectl rollout {action} {rollout.name}`",
-    )
+    command = f"edgectl rollout {action} {rollout.name}"
+    return (f"no healthy device is left to unblock {names}: run `{command}`",)
 
 
 def offline_devices_hint(rollout: RolloutView) -> tuple[str, ...]:
@@ -135,18 +134,14 @@ def format_replicas(rollout: RolloutView) -> tuple[str, ...]:
 
 def progress_log_lines(rollout: RolloutView) -> tuple[str, ...]:
     """Return rollout progress as lines for a log; the caller prints only the new ones."""
-    head = ": ".join(
-        part for part in (format_rollout_summary(rollout), rollout_phase_reason(rollout)) if part
-    )
+    head = ": ".join(filter(None, (format_summary(rollout), phase_reason(rollout))))
     return (head, *_details(rollout))
 
 
 def live_view_lines(rollout: RolloutView, now: float) -> tuple[str, ...]:
     """Return all lines of the live view, which is redrawn continuously."""
-    notes = [
-        part for part in (rollout_phase_reason(rollout), format_countdown(rollout, now)) if part
-    ]
-    return (format_rollout_summary(rollout), *_indented((*notes, *_details(rollout))))
+    notes = filter(None, (phase_reason(rollout), format_countdown(rollout, now)))
+    return (format_summary(rollout), *_indented((*notes, *_details(rollout))))
 
 
 def _details(rollout: RolloutView) -> tuple[str, ...]:
@@ -207,7 +202,7 @@ def _wave(rollout: RolloutView, number: int) -> str:
 
 
 def _replica_state(rollout: RolloutView, unit: RolloutReplicaView) -> str:
-    """Return a replica's progress state, checking the most important first."""
+    """Classify a replica's rollout progress. If several states apply, a failure comes first."""
     if unit.bad:
         return "failed"
     is_new = unit.version == rollout.version
@@ -229,7 +224,7 @@ def _format_replica(rollout: RolloutView, unit: RolloutReplicaView) -> str:
             now = f"; now at {at}" if unit.version not in {0, rollout.version} else ""
             return f"{_label(unit)}: revision {rollout.version} failed{why}{now}"
         case "offline":
-            gets = f"; updates to {unit.wanted} on reconnecting"
+            gets = f"; updates to revision {unit.wanted} on reconnecting"
             is_behind = unit.wanted not in {0, unit.version}
             return f"{_label(unit)}: offline at {at}{gets if is_behind else ''}"
         case "back":
@@ -256,12 +251,9 @@ def _indented(lines: Iterable[str]) -> tuple[str, ...]:
 def hints_from_log(lines: Iterable[str]) -> tuple[str, ...]:
     """Return hints for well-known errors in a failed container's last log lines.
 
-    Most images expect to start as root with fourteen capabilities. Here they start with
-    none, which causes the same few errors.
+    Most images expect root with Docker's default capabilities. Tutti grants none by default, which
+    causes the same few errors.
     """
     log = tuple(lines)
-    return tuple(
-        f"{hint} ({IMAGES_DOC_PATH})"
-        for pattern, hint in HINTS_BY_LOG_PATTERN
-        if any(pattern.search(line) for line in log)
-    )
+    hints = (hint for pattern, hint in HINTS_BY_LOG_PATTERN if any(map(pattern.search, log)))
+    return tuple(f"{hint} ({IMAGES_DOC_PATH})" for hint in hints)

@@ -24,7 +24,10 @@ APPROVE_DEVICES_HINT = "if the devices are yours, add --yes, or run `edgectl nod
 
 
 def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPrompt:
-    """Return the approval prompt; without a terminal, only ``--yes`` approves."""
+    """Return a function that asks the user to approve new devices.
+
+    Without a terminal, the devices are approved only with ``--yes``.
+    """
     joined = {row.id: row.joined_at for row in rows}
 
     def ask(devices: Sequence[EnrolledDevice]) -> bool:
@@ -34,7 +37,7 @@ def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPr
         if is_yes:
             return True
         if not sys.stdin.isatty():
-            terminal.print_message(f"warning: they get no secrets: {APPROVE_DEVICES_HINT}")
+            terminal.print_message(f"warning: these devices get no secrets: {APPROVE_DEVICES_HINT}")
             return False
         return click.confirm("Approve these devices to receive secrets?", err=True)
 
@@ -42,10 +45,10 @@ def make_approval_prompt(rows: Iterable[NodeRow], *, is_yes: bool) -> ApprovalPr
 
 
 def describe_device(device: EnrolledDevice, joined_at: float) -> str:
-    """Format the details that identify a device, including the ID that it displays itself."""
+    """Format a device's name, site, ID and join details, so the user can recognise the device."""
     when = f" {tables.format_time(joined_at)} UTC" if joined_at else ""
     token = device.enrolled.member.voucher
-    return f"{device.name} at {device.site}: {device.id}, joined{when} with {token}"
+    return f"{device.name} at {device.site}: {device.id}, joined{when} with token {token}"
 
 
 def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> tuple[Node, ...]:
@@ -69,7 +72,7 @@ def device_label_updates(opened: Fleet, rows: FleetStatus, *, is_yes: bool) -> t
 def _require_approval(
     opened: Fleet, devices: Sequence[EnrolledDevice], rows: FleetStatus, *, is_yes: bool
 ) -> None:
-    """Raise unless the user confirms that these new devices are theirs."""
+    """Raise unless the user approves these new devices."""
     for device in devices:
         seen, now = opened.store.first_seen, opened.now()
         if why := approval.bulk_approval_blocker(device, opened.ledger, seen, now):

@@ -1,15 +1,15 @@
 """Builds the documents that deliver each secret to every device that needs it.
 
-These are an approval for each receiving device that has none, and an encrypted copy for every
-device and operator that lacks the newest version. A value is decrypted, from this operator's own
-copy, only if a copy is missing.
+Each unapproved recipient device gets an approval. Each device or operator that lacks the secret's
+newest version gets an encrypted copy. This operator's own copy is decrypted only when a new copy
+has to be made.
 """
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
-import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge import trust
 from edge.ctl.fleet import approval
@@ -30,15 +30,15 @@ class SecretChanges(Struct, kw_only=True):
     documents: list[Document] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     missing: list[str] = field(default_factory=list)
-    """Full names of the deployment's secrets that were never set."""
+    """The ``deployment/name`` of each secret that the deployment uses but that was never set."""
     sealed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Full name → the devices that will hold the secret."""
+    """Secret (``deployment/name``) → the devices that will have an encrypted copy."""
     to_approve: frozenset[str] = frozenset()
     """Devices that the user will be asked to approve."""
     denied: dict[str, dict[str, str]] = field(default_factory=dict)
-    """Full name → device that needs the secret but does not get it → reason."""
+    """Secret (``deployment/name``) → {device → why it does not get this needed secret}."""
 
-    def merge_changes(self, other: "SecretChanges") -> None:
+    def extend(self, other: "SecretChanges") -> None:
         """Append the documents and notes of ``other``."""
         self.documents += other.documents
         self.notes += other.notes
@@ -54,9 +54,9 @@ class SecretDistributor(Struct, kw_only=True):
 
     holders: SecretEligibility
     approved: set[str] = field(default_factory=set)
-    """Ids of the devices whose approval is already in a `SecretChanges`."""
+    """The IDs of the devices that this command has already approved."""
     given: Mapping[str, bytes] = field(default_factory=dict)
-    """Short name → secret value that comes with the deployment."""
+    """Secret name → value, for the secrets that a Compose file supplies with the deploy."""
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the device approvals and encrypted secret copies that a deployment still needs."""
@@ -66,11 +66,10 @@ class SecretDistributor(Struct, kw_only=True):
         for name in existing:
             full = f"{deployment.name}/{name}"
             devices = self._recipients(changes, deployment, name)
-            heads = sealed.secret_versions_by_recipient(self._opened.ledger, full, deployment.scope)
+            heads = self._versions(full, deployment.scope)
             keys = self.recipient_keys(devices, deployment.scope)
-            lacking = sealed.recipients_missing_version(
-                heads, sealed.newest_secret_version(heads), keys
-            )
+            newest = sealed.newest_secret_version(heads)
+            lacking = sealed.recipients_missing_version(heads, newest, keys)
             self._approve(changes, devices, deployment.scope)
             if (new := self._new_value(full, deployment.scope, keys)) is not None:
                 self._seal(changes, new, keys)
@@ -88,13 +87,10 @@ class SecretDistributor(Struct, kw_only=True):
             if name in existing:
                 new |= {d.name for d in devices if self.holders.needs_approval(d, deployment.scope)}
             full = f"{deployment.name}/{name}"
-            copies = sealed.secret_versions_by_recipient(
-                self._opened.ledger, full, deployment.scope
-            )
-            if name in self.given and not sealed.newest_secret_version(copies):
-                changes.notes.append(f"sets secret {full}")
+            if name in self.given and not self._newest_version(full, deployment.scope):
+                changes.notes.append(f"will set secret {full}")
         changes.to_approve = frozenset(new)
-        changes.notes += [f"asks you to approve {name}" for name in sorted(new)]
+        changes.notes += [f"will ask you to approve {name}" for name in sorted(new)]
         return changes
 
     def seal_new_value(
@@ -114,7 +110,7 @@ class SecretDistributor(Struct, kw_only=True):
         changes = SecretChanges()
         known = tuple(devices)
         keys = self.recipient_keys(known, value.scope)
-        heads = sealed.secret_versions_by_recipient(self._opened.ledger, value.name, value.scope)
+        heads = self._versions(value.name, value.scope)
         lacking = sealed.recipients_missing_version(heads, value.version, keys)
         self._approve(changes, known, value.scope)
         if lacking:
@@ -132,26 +128,30 @@ class SecretDistributor(Struct, kw_only=True):
     def recipient_keys(self, devices: Iterable[EnrolledDevice], scope: str) -> dict[str, str]:
         """Return the public encryption keys of these devices and of the permitted operators."""
         keys = {each.id: each.enrolled.member.keys.seal for each in devices}
-        return keys | sealed.operator_encryption_keys(
-            self._opened.trusted_keys, scope, self._opened.now()
-        )
+        opened = self._opened
+        return keys | sealed.operator_keys(opened.trusted_keys, scope, opened.now())
+
+    def _versions(self, name: str, scope: str) -> dict[str, int]:
+        return sealed.secret_versions_by_recipient(self._opened.ledger, name, scope)
+
+    def _newest_version(self, name: str, scope: str) -> int:
+        return sealed.newest_secret_version(self._versions(name, scope))
 
     @property
     def _opened(self) -> Fleet:
         return self.holders.opened
 
     def _existing(self, changes: SecretChanges, deployment: Deployment) -> tuple[str, ...]:
-        """Return the short names of existing secrets; record the missing ones."""
+        """Return the deployment's secrets that have a value; note the others in ``changes``."""
         existing, ledger = [], self._opened.ledger
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
-            copies = sealed.secret_versions_by_recipient(ledger, full, deployment.scope)
-            if sealed.newest_secret_version(copies) or name in self.given:
+            if self._newest_version(full, deployment.scope) or name in self.given:
                 existing.append(name)
                 continue
             changes.missing.append(full)
             if sealed.newest_secret_version(ledger.secrets.get(full, {})):
-                changes.notes.append(sealed.secret_in_other_scope_message(full, deployment.scope))
+                changes.notes.append(sealed.wrong_scope_message(full, deployment.scope))
         return tuple(existing)
 
     def _recipients(
@@ -181,9 +181,7 @@ class SecretDistributor(Struct, kw_only=True):
     ) -> None:
         signer, now = self._opened.operator_key.signer, self._opened.now()
         changes.documents += sealed.seal_secret(value, keys, signer, now)
-        count = sum(
-            not recipient.startswith(sealed.OPERATOR_RECIPIENT_PREFIX) for recipient in keys
-        )
+        count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
     def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
@@ -192,37 +190,25 @@ class SecretDistributor(Struct, kw_only=True):
         if content is None:
             return None
         opened = self._opened
-        if sealed.newest_secret_version(
-            sealed.secret_versions_by_recipient(opened.ledger, name, scope)
-        ):
+        if self._newest_version(name, scope):
             with suppress(TrustError):  # if it cannot be decrypted, set it again
                 if self._value(name, scope).content == content:
                     return None
         streams = (f"secret/{name}/{recipient}" for recipient in keys)
         version = max(opened.store.next_document_version(stream) for stream in streams)
-        return PlainSecret(
-            fleet=opened.context.fleet,
-            name=name,
-            version=version,
-            content=sealed.check_secret_size(content),
-            scope=scope,
-        )
+        fleet, content = opened.context.fleet, sealed.check_secret_size(content)
+        return PlainSecret(fleet=fleet, name=name, version=version, content=content, scope=scope)
 
     def _value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, by decrypting this operator's own copy."""
-        opened = self._opened
-        version = sealed.newest_secret_version(
-            sealed.secret_versions_by_recipient(opened.ledger, name, scope)
-        )
+        opened, version = self._opened, self._newest_version(name, scope)
         box = opened.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
-            problem = f"cannot open secret {name}: its newest version was not sealed"
+            problem = f"cannot decrypt secret {name}: its newest version was not encrypted for you"
             advice = "ask the operator who set it to run `edgectl secret sync`"
-            raise TrustError("not-sealed-to-us", f"{problem} to you; {advice}")
-        content = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
-        return PlainSecret(
-            fleet=box.fleet, name=name, version=version, content=content, scope=scope
-        )
+            raise TrustError("not-sealed-to-us", f"{problem}; {advice}")
+        value = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
+        return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
 
 
 def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
@@ -230,7 +216,7 @@ def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
 
 
-def devices_after_secret_changes(
+def devices_after_changes(
     views: Iterable[NodeView], changes: SecretChanges
 ) -> tuple[NodeView, ...]:
     """Return the devices as the hub will see them once the secret changes are submitted.
@@ -239,16 +225,9 @@ def devices_after_secret_changes(
     """
     approved = {each.name for each in changes.documents if isinstance(each, Node)}
     approved |= changes.to_approve
-    return tuple(
-        msgspec.structs.replace(
-            view,
-            sealed=view.sealed | _sealed_to(view.name, changes),
-            ready=view.ready or view.name in approved,
-        )
-        for view in views
-    )
-
-
-def _sealed_to(node: str, changes: SecretChanges) -> frozenset[str]:
-    held = (name for name, holders in changes.sealed.items() if node in holders)
-    return frozenset((*held, *changes.missing))
+    result = []
+    for view in views:
+        held = {name for name, holders in changes.sealed.items() if view.name in holders}
+        secrets = view.sealed.union(held, changes.missing)
+        result.append(replace(view, sealed=secrets, ready=view.ready or view.name in approved))
+    return tuple(result)

@@ -22,12 +22,12 @@ from edge.documents import Deployment
 from edge.trust import authority
 
 REASON_UNAPPROVED = "it is not approved"
-REASON_UNTRUSTED_JOIN_TOKEN = (
+REASON_UNTRUSTED_TOKEN = (
     "its join token is no longer trusted: revoke the device, and let it join again"  # noqa: S105 - not a secret
 )
 
 ApprovalPrompt = Callable[[Sequence[EnrolledDevice]], bool]
-"""Shows new devices to the user; returns whether the user approves them."""
+"""A function that shows new devices to the user and returns whether the user approves them."""
 
 
 class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -39,9 +39,9 @@ class FleetStatus(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeRow, ...]
     replicas: tuple[ReplicaRow, ...]
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Device → labels that it will get before placement."""
+    """Device name → labels that this command adds before replicas are scheduled."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Site → names of the voters that it will get with the same change."""
+    """Site → names of the quorum members (voters) that this command sets."""
 
 
 class SecretEligibility(Struct, kw_only=True):
@@ -51,17 +51,17 @@ class SecretEligibility(Struct, kw_only=True):
     rows: FleetStatus
     prompt: ApprovalPrompt
     placement: RecipientCandidates
-    """All devices that the hub reports, allowed or not, and the current placement."""
+    """All devices that the hub reports, even ineligible ones, and where replicas run now."""
     members: dict[str, EnrolledDevice] = field(default_factory=dict)
     """The devices that are not revoked, by name."""
     untrusted: dict[str, str] = field(default_factory=dict)
-    """Device name → why it gets no secrets, whether approved or not."""
+    """Device name → why the device is not trusted with secrets, even if it was approved."""
     admitted: set[str] = field(default_factory=set)
     """Ids of the new devices that the user approved during this command."""
     is_declined: bool = False
-    """Whether the user declined; then no new device gets any secret."""
+    """Whether the user declined the approval prompt, so that no new device gets a secret."""
     allowed: dict[str, dict[str, EnrolledDevice]] = field(default_factory=dict)
-    """Cache of scope → eligible devices by name; cleared after each prompt."""
+    """Cache: permission scope → devices that may get its secrets. Each prompt clears it."""
 
     def prompt_for_recipients(self, deployment: Deployment, names: Iterable[str]) -> None:
         """Ask the user to approve new devices that would get these secrets."""
@@ -76,7 +76,7 @@ class SecretEligibility(Struct, kw_only=True):
         self.prompt_for_approval(unapproved.values())
 
     def prompt_for_approval(self, devices: Iterable[EnrolledDevice]) -> None:
-        """Ask the user to approve those devices that are not admitted yet."""
+        """Ask the user to approve these devices, except those already approved in this command."""
         unknown = [each for each in devices if each.id not in self.admitted]
         if not unknown:
             return
@@ -99,11 +99,8 @@ class SecretEligibility(Struct, kw_only=True):
 
     def unapproved_devices(self) -> tuple[EnrolledDevice, ...]:
         """Return the devices that no current operator has approved, in any permission scope."""
-        return tuple(
-            device
-            for device in self.members.values()
-            if not trust.approvers(self.opened.ledger, device.id) and self._problem(device) is None
-        )
+        new = (d for d in self.members.values() if not trust.approvers(self.opened.ledger, d.id))
+        return tuple(device for device in new if self._problem(device) is None)
 
     def devices_receiving_secret(
         self, deployment: Deployment, name: str
@@ -133,31 +130,23 @@ class SecretEligibility(Struct, kw_only=True):
         needing = self._consumers(deployment, name)
         needing |= recipients.per_device_workload_recipients(deployment, name, devices)
         needing |= self._denied_without_substitute(deployment, name, holding)
-        denied = needing - holding
-        known = {
-            node: self.denial_reason(self.members[node], deployment.scope)
-            or "the device was not selected"
-            for node in sorted(denied)
-        }
-        return known | dict.fromkeys(
-            self._non_members(deployment, name), REASON_UNTRUSTED_JOIN_TOKEN
-        )
+        reasons = {}
+        for node in sorted(needing - holding):
+            why = self.denial_reason(self.members[node], deployment.scope)
+            reasons[node] = why or "the device was not selected to receive the secret"
+        return reasons | dict.fromkeys(self._non_members(deployment, name), REASON_UNTRUSTED_TOKEN)
 
     def _denied_without_substitute(
         self, deployment: Deployment, name: str, holding: set[str]
     ) -> set[str]:
-        """Return the devices that are denied a needed secret and that no other device replaces.
+        """Return the ineligible devices that would receive a secret if they were eligible.
 
-        They run nothing yet, because replicas wait for a device that holds their secrets. While
-        some device holds the secret, only missing approvals count; other devices may never become
-        eligible.
+        The result is empty if enough eligible devices get the secret instead. If any device already
+        has the secret, only devices that merely lack an approval are considered.
         """
         eligible = self._allowed(deployment.scope)
-        refused = {
-            node: self.denial_reason(device, deployment.scope)
-            for node, device in self.members.items()
-            if node not in eligible
-        }
+        others = (device for node, device in self.members.items() if node not in eligible)
+        refused = {each.name: self.denial_reason(each, deployment.scope) for each in others}
         names = (node for node, why in refused.items() if not holding or why == REASON_UNAPPROVED)
         waiting = [self.members[node] for node in names]
         if not waiting:
@@ -190,13 +179,13 @@ class SecretEligibility(Struct, kw_only=True):
             return problem
         if (token_scope := self.permission_scope_to_approve(device)) not in {"", scope}:
             advice = _approve_advice(device)
-            return f"its join token is for scope {token_scope!r} alone; {advice}"
+            return f"its join token is limited to permission scope {token_scope!r}; {advice}"
         if self.is_declined and device.id not in self.admitted:
             return REASON_UNAPPROVED
         return None
 
     def permission_scope_to_approve(self, device: EnrolledDevice) -> str:
-        """Return the permission scope in which to approve a device when approving all at once.
+        """Return the permission scope that an automatic or bulk approval of a device is limited to.
 
         It is never wider than the scope of the device's join token. Otherwise a restricted token
         would give access to the secrets of the whole fleet.
@@ -212,14 +201,12 @@ class SecretEligibility(Struct, kw_only=True):
         return self.allowed[scope]
 
     def _problem(self, device: EnrolledDevice) -> str | None:
-        """Return why a new device is not even offered for approval."""
+        """Return why a new device is left out of the approval prompt, or None if it is included."""
         if device.name in self.untrusted:
             return self.untrusted[device.name]
-        opened = self.opened
-        if not authority.scope_covers_device(
-            opened.local_operator_entry.scope, device.site, device.labels
-        ):
-            return "the device is outside your scope, and no other operator approved it"
+        opened, scope = self.opened, self.opened.local_operator_entry.scope
+        if not authority.scope_covers_device(scope, device.site, device.labels):
+            return "the device is outside your permission scope, and no other operator approved it"
         seen = opened.store.first_seen
         why = approval.bulk_approval_blocker(device, opened.ledger, seen, opened.now())
         return f"{why}; {_approve_advice(device)}" if why else None
@@ -252,12 +239,10 @@ def load_secret_eligibility(
 ) -> SecretEligibility:
     """Return the rules for which devices may get secrets, from the newest signed approvals."""
     ledger = opened.ledger
-    candidates = RecipientCandidates(
-        nodes=device_rows.add_labels_to_node_views(
-            device_rows.scheduler_node_views(rows.nodes, ledger), rows.labels
-        ),
-        current=device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values()),
-    )
+    views = device_rows.scheduler_node_views(rows.nodes, ledger)
+    views = device_rows.with_extra_labels(views, rows.labels)
+    current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
+    candidates = RecipientCandidates(nodes=views, current=current)
     result = SecretEligibility(opened=opened, rows=rows, prompt=prompt, placement=candidates)
     for device in approval.list_enrolled_devices(ledger):
         labels = {**device.labels, **rows.labels.get(device.name, {})}

@@ -1,9 +1,8 @@
 """Determines which devices may pull from a registry, and so need its login.
 
-As for secrets (`edge.ctl.secrets.recipients`), only signed documents decide. Every
-device on which operators allow such a workload gets the login, including standbys, so
-that failover never waits for one. Facts that a device reports about itself are ignored;
-the workload's other conditions apply.
+Every device whose operator-signed site and labels match a workload gets the login, including
+standbys, so that failover never waits for one. The ``fact.*`` labels that a device reports about
+itself are ignored.
 """
 
 from collections.abc import Iterable
@@ -22,26 +21,21 @@ def registry_login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...
     """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
     names = (image.reference for workload in workloads for image in workload.images)
-    return tuple(
-        sorted({prefix for name in names for prefix in access.credential_lookup_prefixes(name)})
-    )
+    prefixes = {prefix for name in names for prefix in access.credential_lookup_prefixes(name)}
+    return tuple(sorted(prefixes))
 
 
 def devices_needing_login(
     deployments: Iterable[Deployment], name: str, devices: Iterable[EnrolledDevice]
 ) -> tuple[EnrolledDevice, ...]:
-    """Return the devices that may run an image covered by the login for ``name``."""
+    """Return the devices that may run an image from the registry or repository prefix ``name``."""
     workloads = [
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
-        if any(
-            name in access.credential_lookup_prefixes(image.reference) for image in workload.images
-        )
+        if any(name in access.credential_lookup_prefixes(i.reference) for i in workload.images)
     ]
-    return tuple(
-        device for device in devices if any(may_run_workload(each, device) for each in workloads)
-    )
+    return tuple(d for d in devices if any(may_run_workload(each, d) for each in workloads))
 
 
 def _without_facts(workload: Workload) -> Workload:

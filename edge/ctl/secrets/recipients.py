@@ -24,7 +24,7 @@ from edge.placement import Held, NodeView, colocation, replica_counts, slot_kind
 
 
 class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
-    """The devices that may hold secrets, and the current placement."""
+    """The devices that may hold secrets, and the device that each replica runs on now."""
 
     nodes: tuple[NodeView, ...]
     """Verified devices only, with the labels that operators signed."""
@@ -34,11 +34,10 @@ class RecipientCandidates(msgspec.Struct, frozen=True, kw_only=True):
 def choose_recipients(
     deployment: Deployment, name: str, candidates: RecipientCandidates
 ) -> tuple[NodeName, ...]:
-    """Return the sorted devices that get a copy of a secret; ``name`` is its short name."""
+    """Return the sorted names of the devices that get a copy of a deployment's secret ``name``."""
     names: set[NodeName] = set()
-    deployment = replica_counts.with_max_replica_count(
-        deployment
-    )  # autoscaling cannot seal secrets later
+    # The autoscaler cannot encrypt secrets later, so plan for the most replicas.
+    deployment = replica_counts.with_max_replica_count(deployment)
     for workload in _consumers(deployment, name):
         names |= _workload_recipients(deployment, workload, name, candidates)
     return tuple(sorted(names))
@@ -55,13 +54,8 @@ def devices_using_secret(
     ``devices`` is keyed by name; ``running`` has (workload, device) pairs.
     """
     consumers = {each.name: each for each in _consumers(deployment, name)}
-    return {
-        node
-        for workload, node in running
-        if workload in consumers
-        and node in devices
-        and may_run_workload(consumers[workload], devices[node])
-    }
+    known = ((consumers[w], node) for w, node in running if w in consumers and node in devices)
+    return {node for workload, node in known if may_run_workload(workload, devices[node])}
 
 
 def per_device_workload_recipients(
@@ -85,7 +79,7 @@ def self_reported_label_errors(deployment: Deployment) -> tuple[str, ...]:
     """Return an error for each workload with secrets that requires a device-reported label."""
     return tuple(
         f"{workload.name}: cannot hold secrets, because it requires {key}; "
-        "devices report facts themselves, so select them by a label instead"
+        "any device could claim a `fact.` label, so use a label that you set instead"
         for workload in deployment.workloads
         if workload.secrets
         for key in sorted(_facts(workload))
@@ -104,12 +98,9 @@ def _workload_recipients(
     group = colocation.colocated_workloads(deployment, workload)
     if slot_kinds.is_per_device(workload):
         return {
-            node.name
-            for node in candidates.nodes
-            if not any(
-                placement.eligible(each, site=node.site, labels=_signed_labels(node))
-                for each in group
-            )
+            n.name
+            for n in candidates.nodes
+            if not any(placement.eligible(w, site=n.site, labels=_signed_labels(n)) for w in group)
         }
     secret = f"{deployment.name}/{name}"
     holders = {node.name for node in candidates.nodes if secret in node.sealed}
@@ -140,7 +131,7 @@ def _places(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
 ) -> Iterable[NodeName]:
-    """Return the devices that the workload is scheduled on, or will be once its data is there."""
+    """Return the devices that a workload is scheduled on, or waits for because of its data."""
     placed = placement.assign([deployment], nodes, current)
     awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}
     places = {**placed.places, **awaited}
@@ -150,7 +141,7 @@ def _places(
 def _first_placed(
     deployment: Deployment, workload: Workload, nodes: list[NodeView], count: int
 ) -> set[NodeName]:
-    """Return up to ``count`` distinct devices in placement order.
+    """Return up to ``count`` standby devices for a workload, in the scheduler's preferred order.
 
     Ports and memory in use are ignored, because a standby is needed only later.
     """

@@ -1,15 +1,15 @@
 """The fleet's registry logins, encrypted like secrets for the devices that may pull images.
 
-Each is a secret under a name that no deployment can have (`edge.registry.access`), so hub and
-broker forward it but cannot read it. Nothing waits for a login: a device that lacks one reports
-that when it pulls.
+Each login is stored as a secret under a reserved name (`edge.registry.access`), so the hub and the
+broker forward it but cannot read it. Scheduling does not wait for a login: a device that lacks one
+reports an error when it pulls.
 """
 
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import partial
 
-import msgspec
+from msgspec.structs import replace
 
 from edge import trust
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -53,23 +53,18 @@ def logins_for_scope(opened: Fleet, scope: str) -> dict[str, RegistryAccess]:
         box = opened.boxes.get(access.login_secret_name(prefix))
         return box.scope if box else ""
 
-    chosen = (
-        access.select_access_for_scopes(each, [scope], logins.get, scope_of) for each in logins
-    )
+    chosen = (access.select_access_for_scopes(key, [scope], logins.get, scope_of) for key in logins)
     return {each.registry: logins[each.registry] for each in chosen if each}
 
 
 def logins_rejected_by_registry(opened: Fleet) -> dict[str, str]:
-    """Return the registries that reject the fleet's login, with their reason.
+    """Return registry → error, for each registry that rejects the fleet's login.
 
-    A registry that is unreachable from here is skipped, as devices may still reach it.
-    So is one that has only a mirror and no login of its own.
+    Registries without a login of their own are skipped. So are those that this machine cannot
+    reach, because devices may still reach them.
     """
-    logins = {
-        name: own
-        for name, each in decrypt_logins(opened).items()
-        if not (own := msgspec.structs.replace(each, mirror=None)).is_logged_out
-    }
+    direct = {name: replace(each, mirror=None) for name, each in decrypt_logins(opened).items()}
+    logins = {name: each for name, each in direct.items() if not each.is_logged_out}
     checks = {name: BackgroundTask(partial(_check_login, each)) for name, each in logins.items()}
     reasons: dict[str, str] = {}
     for name, task in checks.items():
@@ -96,9 +91,7 @@ def registries_in_secrets(opened: Fleet, secrets: Iterable[str]) -> tuple[str, .
     wanted = {name for name in secrets if access.is_login_secret_name(name)}
     if not wanted:
         return ()
-    return tuple(
-        each for each in decrypt_logins(opened) if access.login_secret_name(each) in wanted
-    )
+    return tuple(key for key in decrypt_logins(opened) if access.login_secret_name(key) in wanted)
 
 
 def logins_for_deployment(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
@@ -117,20 +110,14 @@ def share_registry_login(
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
     heads = sealed.secret_versions_by_recipient(opened.ledger, name, box.scope)
-    if not sealed.recipients_missing_version(
-        heads, box.version, distributor.recipient_keys(devices, box.scope)
-    ):
+    keys = distributor.recipient_keys(devices, box.scope)
+    if not sealed.recipients_missing_version(heads, box.version, keys):
         return SecretChanges()
     login = _decrypt(opened, name)
     if login is None or login.is_logged_out:
         return SecretChanges()
-    value = PlainSecret(
-        fleet=box.fleet,
-        name=name,
-        version=box.version,
-        content=access.encode_registry_access(login),
-        scope=box.scope,
-    )
+    data, scope = access.encode_registry_access(login), box.scope
+    value = PlainSecret(fleet=box.fleet, name=name, version=box.version, content=data, scope=scope)
     eligible = distributor.holders.devices_eligible_for_secrets(devices, box.scope)
     return distributor.share_with_missing_recipients(value, eligible, _title(login))
 
@@ -148,19 +135,14 @@ def replace_registry_login(
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
     if login.is_logged_out:
         wanted.clear()
-    candidates = (
-        d for d in distributor.holders.members.values() if d.id in wanted or d.id in holding
-    )
+    wanted.update(holding)
+    candidates = (each for each in distributor.holders.members.values() if each.id in wanted)
     devices = distributor.holders.devices_eligible_for_secrets(candidates, scope)
     keys = distributor.recipient_keys(devices, scope)
     versions = [opened.store.next_document_version(f"secret/{name}/{each}") for each in keys]
-    value = PlainSecret(
-        fleet=opened.context.fleet,
-        name=name,
-        version=max(versions),
-        content=sealed.check_secret_size(access.encode_registry_access(login)),
-        scope=scope,
-    )
+    fleet = opened.context.fleet
+    data = sealed.check_secret_size(access.encode_registry_access(login))
+    value = PlainSecret(fleet=fleet, name=name, version=max(versions), content=data, scope=scope)
     return distributor.share_with_missing_recipients(value, devices, _title(login))
 
 

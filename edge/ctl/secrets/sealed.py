@@ -19,19 +19,19 @@ from edge.trust import Ledger, readers
 from edge.units import KIB
 
 MAX_SECRET_VALUE_BYTES = 64 * KIB
-OPERATOR_RECIPIENT_PREFIX = "operator:"
+OPERATOR_PREFIX = "operator:"
 
 
 class PlainSecret(Struct, frozen=True, kw_only=True):
-    """A secret's decrypted value; it never leaves this machine in this form."""
+    """A secret's plain-text value, which is always encrypted before it leaves this machine."""
 
     fleet: str
     name: str
-    """``deployment/short-name``."""
+    """The secret's full name, ``deployment/name``."""
     version: int
     content: bytes
     scope: str = ""
-    """The scope its deployment belongs to."""
+    """The permission scope of the secret's deployment; "" for the whole fleet."""
 
     def __repr__(self) -> str:
         """Omit the content, so that it never appears in a traceback."""
@@ -48,22 +48,19 @@ def split_secret_name(name: str) -> tuple[str, str]:
 
 
 def check_secret_size(content: bytes) -> bytes:
-    """Return the value; raise `ConfigError` when it is empty or too large."""
+    """Return a secret's value unchanged; raise `ConfigError` if it is empty or too large."""
     if not content:
-        raise ConfigError(
-            "cannot set an empty secret; to stop using a secret, run `edgectl delete`"
-        )
+        raise ConfigError("cannot set an empty secret; to remove a secret, run `edgectl delete`")
     if len(content) > MAX_SECRET_VALUE_BYTES:
-        problem = f"cannot set a secret of {len(content)} bytes"
-        raise ConfigError(f"{problem}: at most {MAX_SECRET_VALUE_BYTES}")
+        raise ConfigError(
+            f"cannot set a secret of {len(content)} bytes: at most {MAX_SECRET_VALUE_BYTES}"
+        )
     return content
 
 
-def operator_encryption_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
+def operator_keys(trust: Trust, scope: str, now: float) -> dict[str, str]:
     """Return the public encryption keys of the operators with access to a permission scope."""
-    return {
-        f"{OPERATOR_RECIPIENT_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)
-    }
+    return {f"{OPERATOR_PREFIX}{each.key}": each.seal for each in readers(trust, scope, now)}
 
 
 def seal_secret(
@@ -77,22 +74,18 @@ def seal_secret(
 
 
 def secret_versions_by_recipient(ledger: Ledger, name: str, scope: str) -> dict[str, int]:
-    """Return the version of a secret that each recipient has, within one permission scope.
+    """Return recipient → version of a secret, counting only copies set in this permission scope.
 
-    A secret may be set before its deployment exists. An operator who later takes that deployment
-    name must not get values that were set for others, so a copy belongs to the scope in which it
-    was set.
+    A secret may be set before its deployment exists. The scope check stops another team from
+    getting the value by creating a deployment of that name.
     """
-    return {
-        recipient: version
-        for recipient, version in ledger.secrets.get(name, {}).items()
-        if ledger.owner(f"secret/{name}/{recipient}") == scope
-    }
+    copies = ledger.secrets.get(name, {})
+    return {key: copies[key] for key in copies if ledger.owner(f"secret/{name}/{key}") == scope}
 
 
-def secret_in_other_scope_message(name: str, scope: str) -> str:
+def wrong_scope_message(name: str, scope: str) -> str:
     """Return the message for a secret that was set in a different permission scope."""
-    whose = f"scope {scope!r}" if scope else "the whole fleet"
+    whose = f"permission scope {scope!r}" if scope else "the whole fleet"
     problem = f"{name} was set before its deployment belonged to {whose}"
     return f"{problem}; set it again if this deployment should have it"
 
@@ -109,9 +102,7 @@ def recipients_missing_version(
 
 def newest_secret_version(heads: Mapping[str, int]) -> int:
     """Return the newest version of a secret that any operator has, 0 if it was never set."""
-    return max(
-        (n for key, n in heads.items() if key.startswith(OPERATOR_RECIPIENT_PREFIX)), default=0
-    )
+    return max((n for key, n in heads.items() if key.startswith(OPERATOR_PREFIX)), default=0)
 
 
 def _seal(value: PlainSecret, recipient: str, key: str, signer: Signer, now: float) -> Secret:

@@ -20,7 +20,7 @@ SQUASHFS_BLOCK_BYTES = "262144"
 BOOT_FILES_DIR = "tutti-out"
 """Directory in which the last mmdebstrap hook leaves the kernel and other build outputs."""
 ZSTD_LEVEL = "level=9"
-"""Compression level of the root file system. 15 is 7 % smaller but six times slower."""
+"""The zstd level of the root file system. Level 15 is 7 % smaller but six times slower."""
 TAR2SQFS_COMMAND = (
     *("tar2sqfs", "--quiet", "--force", "--no-skip", "--compressor=zstd"),
     *(f"--comp-extra={ZSTD_LEVEL}", f"--block-size={SQUASHFS_BLOCK_BYTES}"),
@@ -28,7 +28,7 @@ TAR2SQFS_COMMAND = (
 PROGRESS_AFTER_DOWNLOAD, PROGRESS_AFTER_INSTALL = 0.15, 0.75
 """Overall progress before and after the packages are installed."""
 PROGRESS_PER_OUTPUT_LINE = 0.0013
-"""Progress per line of dpkg output. There are two lines for each of 230 packages."""
+"""How far the progress bar (0 to 1) advances per dpkg line; 230 packages print two each."""
 
 
 def build_image_parts(

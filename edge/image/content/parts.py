@@ -10,10 +10,10 @@ Architecture = Literal["amd64", "arm64"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BuildOptions:
-    """The operator's options for a build, in addition to the recipe.
+    """The command-line options of an image build.
 
-    ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the
-    recipe's non-free firmware.
+    ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the recipe's
+    non-free firmware.
     """
 
     ssh_key: str = ""

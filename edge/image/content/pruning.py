@@ -1,8 +1,8 @@
-"""Remove the Tutti modules that a program never imports from a package or image.
+"""Shrink a package or image by deleting the Tutti modules that its program never imports.
 
-A program keeps all of its own top-level package (`node` or `hub`), which covers the
-modules that units and hooks start, migrations and templates. From the other packages
-it keeps what that code imports, directly or indirectly.
+The program's own top-level package (`node` or `hub`) is kept whole, because it has migrations,
+templates and the modules that systemd units and hooks start. From the other packages, only modules
+that it imports, directly or indirectly, are kept.
 """
 
 import ast
@@ -14,7 +14,7 @@ from pathlib import Path
 from edge.install.extras import TUTTI_PACKAGES
 
 MODULE_NAME_PATTERN = re.compile(rf"({'|'.join(TUTTI_PACKAGES)})(\.\w+)+")
-"""A dotted name in a string, as passed to ``python -m`` or `import_module`."""
+"""Matches a Tutti module name in a string, as passed to ``python -m`` or `import_module`."""
 PUBLIC_MODULES = ("joinfile.py", "staging/*.py")
 """Public modules in `edge` (docs/compatibility.md) that are kept even if unused.
 `edge.manifest` is not among them: it needs tomli, which only edgectl's package has."""
@@ -49,7 +49,7 @@ def _used_modules(site: Path, package: str) -> set[Path]:
 
 
 def _referenced_names(site: Path, path: Path) -> Iterator[str]:
-    """Yield the modules that a file imports, also inside functions, or names in strings."""
+    """Yield the modules that a Python file imports anywhere, or mentions in a string literal."""
     for node in ast.walk(ast.parse(path.read_bytes())):
         match node:
             case ast.Import(names=names):

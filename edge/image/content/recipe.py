@@ -15,7 +15,7 @@ from edge.image.content.parts import Architecture, BuildOptions
 from edge.units import KIB
 
 MAX_RECIPE_FILE_BYTES = 64 * KIB
-"""Size limit of a recipe's files in bytes. Real ones are under 3,000."""
+"""Size limit for each file of an image recipe. The existing ones are under 3,000 bytes."""
 RECIPE_FIELD_TYPES = {
     "title": str,
     "suite": str,

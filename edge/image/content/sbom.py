@@ -12,8 +12,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 SPDX_NAMESPACE = "https://spdx.org/spdxdocs"
-"""The namespace that SPDX offers to documents without a URL of their own."""
+"""The URL prefix that the SPDX standard provides for SBOMs that are not hosted anywhere."""
 IMAGE_SPDX_ID = "SPDXRef-Image"
+PURL_REFERENCE = {"referenceCategory": "PACKAGE-MANAGER", "referenceType": "purl"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, order=True)
@@ -39,11 +40,8 @@ def parse_debian_packages(listing: str, distribution: str = "debian-12") -> list
 
 def parse_requirements(lock: str) -> list[SbomEntry]:
     """Parse the ``name==version`` lines of a requirements file."""
-    pins = (
-        line.split()[0].split("==")
-        for line in lock.splitlines()
-        if "==" in line and line[:1].isalnum()
-    )
+    lines = (line for line in lock.splitlines() if "==" in line and line[:1].isalnum())
+    pins = (line.split()[0].split("==") for line in lines)
     return sorted(
         SbomEntry(name=name, version=version, url=f"pkg:pypi/{name}@{version}")
         for name, version in pins
@@ -92,13 +90,7 @@ def _package(entry: SbomEntry) -> dict[str, Any]:
         "versionInfo": entry.version,
         "downloadLocation": "NOASSERTION",
         "filesAnalyzed": False,
-        "externalRefs": [
-            {
-                "referenceCategory": "PACKAGE-MANAGER",
-                "referenceType": "purl",
-                "referenceLocator": entry.url,
-            }
-        ],
+        "externalRefs": [{**PURL_REFERENCE, "referenceLocator": entry.url}],
     }
     source = {"sourceInfo": f"built from {entry.origin}"} if entry.origin else {}
     return fields | source

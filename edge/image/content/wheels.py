@@ -27,8 +27,8 @@ PYTHON_VERSION = "3.11"
 SITE_PACKAGES = f"lib/python{PYTHON_VERSION}/site-packages"
 VENV_DIR = "opt/tutti"
 WHEEL_DATA_DIR = ".data/"
-"""The part of a wheel that goes outside site-packages: here, the documentation."""
-ENTRY_POINT_SCRIPT_TEMPLATE = """\
+"""The wheel directory whose files are installed outside site-packages: Tutti's manual."""
+LAUNCHER_TEMPLATE = """\
 #!{home}/bin/python
 import sys
 
@@ -42,7 +42,7 @@ include-system-site-packages = false
 version = {PYTHON_VERSION}
 """
 MAX_UNPACKED_WHEEL_BYTES = 32 * MIB
-"""Size limit in bytes of Tutti's unpacked wheel, which has about three million."""
+"""Size limit of Tutti's unpacked wheel, which is about 3 MB today."""
 
 
 def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path) -> None:
@@ -60,10 +60,10 @@ def create_venv(source: Path, lock: Path, architecture: Architecture, root: Path
     (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to(f"/usr/bin/python{PYTHON_VERSION}")
-    write_entry_point_script(home / "bin" / "edge-node", f"/{VENV_DIR}", target)
+    write_launcher(home / "bin" / "edge-node", f"/{VENV_DIR}", target)
 
 
-def write_entry_point_script(script: Path, home: str, site: Path) -> None:
+def write_launcher(script: Path, home: str, site: Path) -> None:
     """Write the launcher script for an entry point of pyproject.toml, as pip would.
 
     ``site`` is the site-packages directory with Tutti's wheel. ``home`` is the path of the virtual
@@ -74,9 +74,7 @@ def write_entry_point_script(script: Path, home: str, site: Path) -> None:
     """
     for distribution in metadata.distributions(name="tutti-edge", path=[str(site)]):
         for entry in distribution.entry_points.select(group="console_scripts", name=script.name):
-            text = ENTRY_POINT_SCRIPT_TEMPLATE.format(
-                home=home, module=entry.module, function=entry.attr
-            )
+            text = LAUNCHER_TEMPLATE.format(home=home, module=entry.module, function=entry.attr)
             script.write_text(text)
             script.chmod(0o755)
             return

@@ -31,9 +31,7 @@ def assemble_image(
     report("writing the partition table", 0.0)
     with parts.root.open("rb") as root:
         if root.read(len(SQUASHFS_MAGIC)) != SQUASHFS_MAGIC:
-            raise ImageError(
-                f"cannot make an image of {parts.root}: it is not a squashfs file system"
-            )
+            raise ImageError(f"cannot use {parts.root}: it is not a squashfs file system")
     digest, size = tools.sha256_file(parts.root), parts.root.stat().st_size
     table = gpt.build_partition_table(parts.architecture, size, digest)
     with image.open("xb") as file:
@@ -64,12 +62,11 @@ def _write_esp(parts: ImageParts, image: Path, table: PartitionTable) -> None:
     partition = table[gpt.ESP_NAME]
     volume = fat.fat_volume_in_partition(image, partition, parts.epoch)
     fat.format_volume(volume, 32, gpt.fat_volume_id(partition.guid))
+    entry = systemd_boot.render_boot_entry(parts.title, parts.options)
     files: dict[str, bytes | Path] = {
         systemd_boot.LOADER_PATHS[parts.architecture]: parts.loader,
         systemd_boot.LOADER_CONFIG_PATH: systemd_boot.LOADER_CONFIG.encode(),
-        systemd_boot.BOOT_ENTRY_PATH: systemd_boot.render_boot_entry(
-            parts.title, parts.options
-        ).encode(),
+        systemd_boot.BOOT_ENTRY_PATH: entry.encode(),
         systemd_boot.KERNEL_PATH: parts.kernel,
         systemd_boot.INITRD_PATH: parts.initrd,
         **dict(parts.extra),

@@ -57,7 +57,7 @@ class ConfigPartitionFiles:
 
     @property
     def read_join_token(self) -> Voucher | None:
-        """The join token (voucher) in the join file, or None without a join file."""
+        """The join token in the partition's join file, or None if there is no join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 
 

@@ -17,7 +17,7 @@ from edge.image.layout.assemble import ProgressCallback
 
 ZSTD_SUFFIX = ".zst"
 ZSTD_LEVEL = "-9"
-"""The highest level that takes seconds per gigabyte. 19 saves 4 % but takes minutes."""
+"""The zstd level for images: seconds per gigabyte. Level 19 saves 4 % but takes minutes."""
 PROGRESS_POLL_INTERVAL = 0.1
 """Seconds between checks of how far zstd has read."""
 ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"

@@ -14,15 +14,15 @@ from edge.image.layout.gpt import SECTOR_BYTES, Partition
 from edge.units import MIB
 
 MKFS_BLOCK_BYTES = 1024
-"""The unit of the size argument of mkfs.vfat."""
+"""mkfs.vfat takes the file system size in blocks of this many bytes."""
 SECTORS_PER_CLUSTER = 4
-"""FAT cluster size in sectors. With four, 64 MiB make a FAT16 and 160 MiB a FAT32.
+"""FAT cluster size in sectors; with 4, a 64 MiB FAT16 and a 160 MiB FAT32 are both valid.
 
 By default mkfs.vfat derives it from the size of the whole image, which gives a FAT32 too few
 clusters.
 """
 MAX_READ_FILE_BYTES = MIB
-"""Size limit in bytes for reading. Only settings files are read."""
+"""The largest file that is read from a FAT volume. Only small settings files are read."""
 DISK_FULL_MESSAGES = ("disk full", "no free cluster")
 
 
@@ -49,9 +49,8 @@ class FatVolume:
 
 def fat_volume_in_partition(image: Path, partition: Partition, epoch: int) -> FatVolume:
     """Return the FAT file system in a partition of a disk image."""
-    return FatVolume(
-        image=image, start=partition.start, size=partition.size, label=partition.name, epoch=epoch
-    )
+    start, size = partition.start, partition.size
+    return FatVolume(image=image, start=start, size=size, label=partition.name, epoch=epoch)
 
 
 def format_volume(volume: FatVolume, bits: int, volume_id: str) -> None:

@@ -32,8 +32,8 @@ ESP_NAME, CONFIG_PARTITION_NAME = "TUTTI-ESP", "TUTTI"
 ROOT_A_PARTITION_NAME, ROOT_B_PARTITION_NAME = "tutti-root-a", "tutti-root-b"
 ESP_TYPE_GUID = "C12A7328-F81F-11D2-BA4B-00A0C93EC93B"
 BASIC_DATA_TYPE_GUID = "EBD0A0A2-B9E5-4433-87C0-68B6B72699C7"
-"""The "basic data" type, which any computer shows as a drive."""
-ROOT_TYPES: Mapping[str, str] = {
+"""The GPT partition type "basic data", which every operating system shows as a drive."""
+ROOT_TYPE_GUIDS: Mapping[str, str] = {
     "amd64": "4F68BCE3-E8CD-4DB1-96E7-FBCAF984B709",
     "arm64": "B921B045-1DF0-41C3-AF44-4C6F280D3FAE",
 }
@@ -42,7 +42,7 @@ GUID_NAMESPACE = hashlib.sha256(b"tutti image").digest()[:16]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Partition:
-    """One partition; ``start`` and ``size`` in bytes."""
+    """One GPT partition. ``start`` and ``size`` are in bytes, and ``kind`` is its type GUID."""
 
     name: str
     kind: str
@@ -65,7 +65,7 @@ class PartitionTable:
 
 def build_partition_table(architecture: str, root_bytes: int, digest: str) -> PartitionTable:
     """Return the partition table for a root file system of this size and SHA-256."""
-    kind, slot = ROOT_TYPES[architecture], root_partition_size(root_bytes)
+    kind, slot = ROOT_TYPE_GUIDS[architecture], root_partition_size(root_bytes)
     layout = (
         (ESP_NAME, ESP_TYPE_GUID, ESP_SIZE),
         (CONFIG_PARTITION_NAME, BASIC_DATA_TYPE_GUID, CONFIG_PARTITION_SIZE),
@@ -77,11 +77,8 @@ def build_partition_table(architecture: str, root_bytes: int, digest: str) -> Pa
         guid = derive_guid(digest, name)
         partitions.append(Partition(name=name, kind=type_guid, start=start, size=size, guid=guid))
         start += size
-    return PartitionTable(
-        guid=derive_guid(digest, "disk"),
-        size=start + BACKUP_GPT_BYTES,
-        partitions=tuple(partitions),
-    )
+    guid = derive_guid(digest, "disk")
+    return PartitionTable(guid=guid, size=start + BACKUP_GPT_BYTES, partitions=tuple(partitions))
 
 
 def root_partition_size(root_bytes: int) -> int:
@@ -143,5 +140,5 @@ def parse_sfdisk_json(output: bytes) -> PartitionTable:
 
 def detect_architecture(table: PartitionTable) -> str:
     """Return an image's architecture from its root partition type, or ""."""
-    kinds = {kind: name for name, kind in ROOT_TYPES.items()}
+    kinds = {kind: name for name, kind in ROOT_TYPE_GUIDS.items()}
     return kinds.get(table[ROOT_A_PARTITION_NAME].kind.upper(), "")

@@ -5,12 +5,7 @@ boot loader counts them down, and the device removes the counter after a success
 (docs/firmware.md).
 """
 
-from collections.abc import Mapping
-
-LOADER_PATHS: Mapping[str, str] = {
-    "amd64": "EFI/BOOT/BOOTX64.EFI",
-    "arm64": "EFI/BOOT/BOOTAA64.EFI",
-}
+LOADER_PATHS = {"amd64": "EFI/BOOT/BOOTX64.EFI", "arm64": "EFI/BOOT/BOOTAA64.EFI"}
 """The fallback paths at which UEFI firmware looks for a boot loader."""
 LOADER_CONFIG_PATH = "loader/loader.conf"
 BOOT_ENTRY_PATH = "loader/entries/tutti-a+3.conf"
@@ -22,11 +17,5 @@ LOADER_CONFIG = "timeout 0\neditor no\ndefault tutti-*\n"
 
 def render_boot_entry(title: str, options: str) -> str:
     """Render the systemd-boot entry for the first of the two A/B root partitions."""
-    lines = (
-        f"title {title}",
-        "version 1",
-        f"linux /{KERNEL_PATH}",
-        f"initrd /{INITRD_PATH}",
-        f"options {options}",
-    )
-    return "\n".join(lines) + "\n"
+    files = f"linux /{KERNEL_PATH}\ninitrd /{INITRD_PATH}"
+    return f"title {title}\nversion 1\n{files}\noptions {options}\n"

@@ -50,19 +50,16 @@ class OciLayer(Struct, frozen=True, kw_only=True):
 def pack_layer(files: Mapping[str, Path], path: Path) -> OciLayer:
     """Write a layer to ``path``; ``files`` maps archive names to source files."""
     try:
-        with (
-            open_layer_for_writing(path) as packed,
-            tarfile.open(fileobj=packed, mode="w") as archive,
-        ):
+        with open_layer_for_writing(path) as file, tarfile.open(fileobj=file, mode="w") as tar:
             for folder in sorted({up for e in files for up in Path(e).parents[:-1]}):
                 entry = tarfile.TarInfo(str(folder))
                 entry.type, entry.mode = tarfile.DIRTYPE, LAYER_FILE_MODE
-                archive.addfile(entry)
+                tar.addfile(entry)
             for name, source in sorted(files.items()):
                 entry = tarfile.TarInfo(name)
                 entry.size, entry.mode = source.stat().st_size, LAYER_FILE_MODE
                 with source.open("rb") as read:
-                    archive.addfile(entry, read)
+                    tar.addfile(entry, read)
         return read_layer(path)
     except OSError as error:
         raise ImageError(f"cannot create an image in {path.parent}: {error}") from error

@@ -28,11 +28,11 @@ SOURCE_ROOT = Path(__file__).parents[3]
 SITE_PACKAGES = "lib/python3/site-packages"
 PYVENV_CFG = "home = /usr/bin\ninclude-system-site-packages = false\n"
 DEVICE_PACKAGES_DIR = "share/packages"
-"""Where the hub finds the device packages, and edgectl their digests."""
+"""The venv folder with the device .deb files (hub package) or their checksums (edgectl)."""
 CHECKSUMS_FILE = "SHA256SUMS"
 
 AddFilesCallback = Callable[[Path], None]
-"""Adds further files to a package's Python environment."""
+"""A function that adds extra files to a Debian package, given the path of its venv."""
 
 
 def main() -> None:
@@ -97,9 +97,7 @@ def build_deb(
         add_system_files(package, root)
         payload.normalise_modes_and_mtimes(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
-        add_control_files(
-            package, root, debian.render_control_file(package, __version__, arch, size)
-        )
+        add_control_files(package, root, debian.render_control(package, __version__, arch, size))
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
         tools.run_command("dpkg-deb", *pack, root, deb)
@@ -113,9 +111,8 @@ def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: 
         "tutti-edge", package.extra, lambda each: metadata.requires(each) or ()
     )
     lock = home.parent / "lock"
-    lock.write_text(
-        locks.filter_lock_file_entries((SOURCE_ROOT / "requirements.lock").read_text(), names)
-    )
+    requirements = (SOURCE_ROOT / "requirements.lock").read_text()
+    lock.write_text(locks.filter_lock_file_entries(requirements, names))
     for python in debian.PYTHON_VERSIONS:
         fetched = home.parent / python
         wheels.install_dependencies(lock, arch, python, fetched)
@@ -135,9 +132,7 @@ def add_modules_and_launcher(package: DebianPackage, wheel: Path, home: Path) ->
     (home / "pyvenv.cfg").write_text(PYVENV_CFG)
     (home / "bin").mkdir()
     (home / "bin" / "python").symlink_to("/usr/bin/python3")
-    wheels.write_entry_point_script(
-        home / "bin" / package.program, package.venv, home / SITE_PACKAGES
-    )
+    wheels.write_launcher(home / "bin" / package.program, package.venv, home / SITE_PACKAGES)
 
 
 def add_system_files(package: DebianPackage, root: Path) -> None:

@@ -17,7 +17,7 @@ They share one site-packages directory, because compiled modules have different 
 names for each version.
 """
 FIRST_UNSUPPORTED_PYTHON = "3.14"
-"""The packages contain no compiled modules for this version or later."""
+"""The first Python version for which the Debian packages contain no compiled modules."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,9 +82,7 @@ EDGECTL_PACKAGE = DebianPackage(
 )
 
 
-def render_control_file(
-    package: DebianPackage, version: str, architecture: str, kibibytes: int
-) -> str:
+def render_control(package: DebianPackage, version: str, architecture: str, kibibytes: int) -> str:
     """Render the control file; ``kibibytes`` is the installed size."""
     python = (f"python3 (>= {PYTHON_VERSIONS[0]})", f"python3 (<< {FIRST_UNSUPPORTED_PYTHON})")
     fields = {

@@ -8,7 +8,7 @@ from packaging.utils import canonicalize_name
 from edge.image.package.debian import PYTHON_VERSIONS
 
 RequirementsLookup = Callable[[str], Iterable[str]]
-"""Returns the requirement strings in a distribution's metadata."""
+"""A function that returns the requirements of a Python distribution, given its name."""
 
 
 def transitive_dependencies(name: str, extra: str, requires: RequirementsLookup) -> frozenset[str]:

@@ -14,6 +14,7 @@ from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, Unset
 from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
 
+Variables = Mapping[str, str]
 MAX_VARIABLE_NESTING = 20
 VARIABLE_NAME_PATTERN = r"[A-Za-z_][A-Za-z0-9_]*"
 _MARK = re.compile(rf"\$(?:\$|(?P<name>{VARIABLE_NAME_PATTERN})|(?P<brace>\{{)|)", re.ASCII)
@@ -33,15 +34,15 @@ _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "\n": ""}
 
 
 class _VariableError(ValueError):
-    """A dollar sign that starts no valid variable reference."""
+    """A ``$`` is not followed by a valid variable reference, or a ``.env`` line is invalid."""
 
 
-def interpolate_tree(node: YamlNode, values: Mapping[str, str]) -> YamlNode:
+def interpolate_tree(node: YamlNode, values: Variables) -> YamlNode:
     """Return the tree with variables substituted; aliased nodes stay shared."""
     return _interpolate(node, values, {})
 
 
-def _interpolate(node: YamlNode, values: Mapping[str, str], done: dict[int, YamlNode]) -> YamlNode:
+def _interpolate(node: YamlNode, values: Variables, done: dict[int, YamlNode]) -> YamlNode:
     if id(node) not in done:
         if isinstance(node, ScalarNode):
             result: YamlNode = _scalar(node, values) if "$" in node.text else node
@@ -57,7 +58,7 @@ def _interpolate(node: YamlNode, values: Mapping[str, str], done: dict[int, Yaml
     return done[id(node)]
 
 
-def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
+def _scalar(node: ScalarNode, values: Variables) -> ScalarNode:
     unset: list[UnsetVariable] = []
     try:
         text = interpolate_text(node.text, values, unset)
@@ -68,7 +69,7 @@ def _scalar(node: ScalarNode, values: Mapping[str, str]) -> ScalarNode:
 
 
 def interpolate_text(
-    text: str, values: Mapping[str, str], unset: list[UnsetVariable], depth: int = 0
+    text: str, values: Variables, unset: list[UnsetVariable], depth: int = 0
 ) -> str:
     """Return ``text`` with variables substituted; append unset ones to ``unset``.
 
@@ -101,13 +102,11 @@ def _closing_brace(text: str, at: int) -> int:
         depth += 1 if brace[0] == "${" else -1
         if not depth:
             return brace.start()
-    problem = f"cannot find the end of {quote_value('${' + text[at:][:20])}"
-    raise _VariableError(f"{problem}: write }}, or $$ for a dollar sign")
+    problem = f"cannot find the end of variable {quote_value('${' + text[at:][:20])}"
+    raise _VariableError(f"{problem}: close it with }}, or write $$ for a dollar sign")
 
 
-def _evaluate(
-    expression: str, values: Mapping[str, str], unset: list[UnsetVariable], depth: int
-) -> str:
+def _evaluate(expression: str, values: Variables, unset: list[UnsetVariable], depth: int) -> str:
     """Evaluate ``NAME:-default``, ``NAME?message`` and similar expressions."""
     match = _EXPRESSION.fullmatch(expression)
     if match is None or (match["word"] and not match["rule"]):
@@ -126,14 +125,14 @@ def _evaluate(
     return _value(name, values, unset)
 
 
-def _value(name: str, values: Mapping[str, str], unset: list[UnsetVariable]) -> str:
+def _value(name: str, values: Variables, unset: list[UnsetVariable]) -> str:
     if name not in values:
         unset.append(UnsetVariable(name))
     return values.get(name, "")
 
 
 def parse_env_file(
-    text: str, file: str, values: Mapping[str, str], *, is_raw: bool = False
+    text: str, file: str, values: Variables, *, is_raw: bool = False
 ) -> dict[str, str | None]:
     """Return the variables of a ``.env`` file; a name without ``=`` maps to None.
 
@@ -151,11 +150,10 @@ def parse_env_file(
         match = _LINE.match(text, at)
         try:
             if match is None:
-                raise _VariableError("cannot read this as a variable: write NAME=value")
+                raise _VariableError("cannot parse this line: write NAME=value")
             name, raw = match["name"], match["value"]
             if raw is None and match["rest"].strip():
-                problem = f"cannot read {quote_value(name)} as a variable"
-                raise _VariableError(f"{problem}: write NAME=value")
+                raise _VariableError(f"cannot parse {quote_value(name)}: write NAME=value")
             variables[name] = raw if is_raw or raw is None else _unquoted(raw, known)
         except ValueError as error:
             raise ManifestError(str(error), file=file, line=text.count("\n", 0, at) + 1) from error
@@ -164,7 +162,7 @@ def parse_env_file(
     return variables
 
 
-def _unquoted(raw: str, values: Mapping[str, str]) -> str:
+def _unquoted(raw: str, values: Variables) -> str:
     """Return a value with quotes and comment removed and variables substituted."""
     if raw.startswith("'") and len(raw) > 1 and raw.endswith("'"):
         return raw[1:-1].replace("\\'", "'")
@@ -174,11 +172,11 @@ def _unquoted(raw: str, values: Mapping[str, str]) -> str:
     return _interpolate_strictly(_COMMENT.sub("", raw).strip(), values)
 
 
-def _interpolate_strictly(text: str, values: Mapping[str, str]) -> str:
-    """Substitute variables; an unset one is an error, often a ``$`` in a password."""
+def _interpolate_strictly(text: str, values: Variables) -> str:
+    """Substitute variables, and raise for an unset one, which is often a ``$`` in a password."""
     unset: list[UnsetVariable] = []
     result = interpolate_text(text, values, unset)
     if unset:
         problem = f"cannot substitute {unset[0].name}, which is not set"
-        raise _VariableError(f"{problem}; quote a value with dollar signs as '…'")
+        raise _VariableError(f"{problem}; to keep a literal $, put the value in single quotes")
     return result

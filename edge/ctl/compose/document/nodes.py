@@ -16,7 +16,7 @@ from edge.manifest.line_numbers import KeyPath
 from edge.manifest.scalars import quote_value
 
 MAX_COLLECTION_ENTRIES = 256  # as in a manifest
-MAX_UNTRANSLATED_YAML_NODES = 10_000  # in a value that is copied without translation
+MAX_COPIED_YAML_NODES = 10_000  # in a value that is copied without translation
 YAML_NULL_LITERALS = frozenset({"", "~", "null", "Null", "NULL"})
 YAML_TRUE_LITERALS = frozenset({"true", "True", "TRUE"})
 YAML_FALSE_LITERALS = frozenset({"false", "False", "FALSE"})
@@ -44,7 +44,7 @@ class YamlNode(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     file: str = ""
     line: int = 0
     tag: str = ""
-    """``!reset`` or ``!override``."""
+    """The Compose merge tag ``!reset`` or ``!override``, or "" for none."""
 
 
 class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
@@ -52,12 +52,12 @@ class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
 
     text: str
     is_plain: bool = False
-    """Whether it is unquoted, and so may be a number, a boolean or null."""
+    """Whether the scalar is unquoted, and so may be a number, a boolean or null."""
     variables: tuple[str, ...] = ()
-    """Names of the variables that were interpolated into it."""
+    """The names of the ``${VARIABLES}`` that were substituted into the text."""
     unset_variables: tuple[UnsetVariable, ...] = ()
     interpolation_error: str = ""
-    """Why interpolation failed, or ""."""
+    """Why substituting ``${VARIABLES}`` into the text failed, or "" if it did not."""
 
     @property
     def is_empty(self) -> bool:
@@ -83,21 +83,21 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     node: YamlNode
     path: KeyPath = ()
 
-    def cursor_for_child(self, node: YamlNode, step: str | int) -> "YamlCursor":
+    def child(self, node: YamlNode, step: str | int) -> "YamlCursor":
         """Return the cursor for a child node."""
         return YamlCursor(node=node, path=(*self.path, step))
 
-    def error_at_node(self, problem: str) -> ManifestError:
+    def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this node."""
         path = format_path(self.path)
         return ManifestError(problem, path=path, file=self.node.file, line=self.node.line)
 
     def invalid_value_error(self, advice: str) -> ManifestError:
         """Return the error for an invalid value, with advice on how to fix it."""
-        return self.error_at_node(f"cannot use {self.format_value_for_error}: {advice}")
+        return self.error(f"cannot use {self.quoted_value}: {advice}")
 
     @property
-    def format_value_for_error(self) -> str:
+    def quoted_value(self) -> str:
         """Return the value formatted for an error message."""
         if isinstance(self.node, ScalarNode):
             return quote_value(self.node.text)
@@ -125,9 +125,9 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         if self.is_empty:
             return {}
         if not isinstance(self.node, MapNode):
-            raise self.invalid_value_error("write keys and values, `key: value`")
+            raise self.invalid_value_error("write a mapping of `key: value` entries")
         self._check_length(len(self.node.entries), max_entries)
-        return {key: self.cursor_for_child(node, key) for key, node in self.node.entries.items()}
+        return {key: self.child(node, key) for key, node in self.node.entries.items()}
 
     def items(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list; an empty node has none."""
@@ -136,7 +136,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         if not isinstance(self.node, ListNode):
             raise self.invalid_value_error("write a list, `[…]` or lines that begin with `- `")
         self._check_length(len(self.node.items), MAX_COLLECTION_ENTRIES)
-        return tuple(self.cursor_for_child(node, at) for at, node in enumerate(self.node.items))
+        return tuple(self.child(node, at) for at, node in enumerate(self.node.items))
 
     def as_list(self) -> tuple["YamlCursor", ...]:
         """Return the items of a list, or a single scalar as a list of one."""
@@ -155,7 +155,7 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
         if not isinstance(self.node, ScalarNode):
             raise self.invalid_value_error("write a single value")
         if self.node.interpolation_error:
-            raise self.error_at_node(self.node.interpolation_error)
+            raise self.error(self.node.interpolation_error)
         return "" if self.node.is_empty else self.node.text
 
     def as_bool(self) -> bool:
@@ -181,11 +181,9 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
 
     def to_python(self) -> object:
         """Return the subtree as Python values, by the YAML 1.2 core schema."""
-        count = sum(1 for _ in self.walk_descendants(MAX_UNTRANSLATED_YAML_NODES))
-        if count >= MAX_UNTRANSLATED_YAML_NODES:
-            raise self.error_at_node(
-                f"cannot use more than {MAX_UNTRANSLATED_YAML_NODES} values here"
-            )
+        count = sum(1 for _ in self.walk_descendants(MAX_COPIED_YAML_NODES))
+        if count >= MAX_COPIED_YAML_NODES:
+            raise self.error(f"cannot use more than {MAX_COPIED_YAML_NODES} values here")
         return _to_python(self)
 
     def walk_descendants(self, limit: int) -> Iterator["YamlCursor"]:
@@ -197,32 +195,27 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
             yield cursor
             if isinstance(cursor.node, MapNode):
                 entries = reversed([*cursor.node.entries.items()])
-                stack += [cursor.cursor_for_child(node, key) for key, node in entries]
+                stack += [cursor.child(node, key) for key, node in entries]
             elif isinstance(cursor.node, ListNode):
-                items = [
-                    cursor.cursor_for_child(node, at) for at, node in enumerate(cursor.node.items)
-                ]
-                stack += reversed(items)
+                items = reversed([*enumerate(cursor.node.items)])
+                stack += [cursor.child(node, index) for index, node in items]
 
     def _check_length(self, count: int, limit: int) -> None:
         if count > limit:
-            raise self.error_at_node(f"cannot have {count} entries here: at most {limit}")
+            raise self.error(f"too many entries: {count}, but at most {limit} are allowed")
 
 
 def _to_python(cursor: YamlCursor) -> object:
     if isinstance(cursor.node, MapNode):
         entries = cursor.node.entries.items()
-        return {key: _to_python(cursor.cursor_for_child(node, key)) for key, node in entries}
+        return {key: _to_python(cursor.child(node, key)) for key, node in entries}
     if isinstance(cursor.node, ListNode):
-        return [
-            _to_python(cursor.cursor_for_child(node, at))
-            for at, node in enumerate(cursor.node.items)
-        ]
+        return [_to_python(cursor.child(node, at)) for at, node in enumerate(cursor.node.items)]
     text = cursor.text()
     if not isinstance(cursor.node, ScalarNode) or not cursor.node.is_plain:
         return text
     if cursor.node.is_empty:
-        raise cursor.error_at_node("cannot use a key without a value")
+        raise cursor.error("cannot use a key without a value")
     if text in YAML_TRUE_LITERALS | YAML_FALSE_LITERALS:
         return text in YAML_TRUE_LITERALS
     if _WHOLE.fullmatch(text):

@@ -22,9 +22,9 @@ MAX_MERGED_ENTRIES = 100_000  # total entries that the `<<` merge keys of a file
 YAML_MERGE_KEY = "<<"
 COMPOSE_YAML_TAGS = frozenset({"!reset", "!override"})
 UNICODE_SPACES = "\xa0\u2002\u2003\u2009\u202f\u3000"
-"""Spaces pasted from web pages and e-mails; YAML treats them as part of a word."""
+"""Unicode spaces, often pasted from web pages, that YAML does not treat as whitespace."""
 YAML_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-"""libyaml's parser is 20 times faster, and accepts tabs wherever YAML allows them."""
+"""libyaml's loader if available: it is 20 times faster, and accepts all valid tabs."""
 _BLANK_TAB = re.compile(r"^[ \t]*\t[ \t]*$", re.MULTILINE)
 _HAS_CONTENT = re.compile(r"[ \t]*[^ \t\r#]")
 _BAD_TOKEN_START = re.compile(r"cannot start any token|violates indentation")
@@ -34,8 +34,8 @@ def parse_yaml(text: str, file: str) -> YamlNode:
     """Return the root node; raise `ManifestError` if ``text`` is not valid YAML."""
     size = len(text.encode(errors="replace"))
     if size > MAX_COMPOSE_BYTES:
-        problem = f"cannot read {size} bytes: the limit for a Compose file"
-        raise ManifestError(f"{problem} is {MAX_COMPOSE_BYTES}", file=file)
+        problem = f"cannot read {size} bytes: the limit for a Compose file is {MAX_COMPOSE_BYTES}"
+        raise ManifestError(problem, file=file)
     text = _BLANK_TAB.sub("", text.removeprefix("\ufeff"))
     try:
         return _Builder(file).document(yaml.parse(text, Loader=YAML_LOADER))
@@ -60,7 +60,7 @@ def _syntax_error(error: yaml.YAMLError, text: str, file: str) -> ManifestError:
 
 
 def _lookalike_hint(text: str, lines: list[str], line: int, column: int) -> str:
-    """Return a hint about a look-alike character in this or the previous line."""
+    """Return a hint if a Unicode character near a syntax error only looks like ASCII, else ""."""
     nonblank = (at for at, each in enumerate(lines[:line]) if _HAS_CONTENT.match(each))
     for at in (line, max(nonblank, default=-1)):
         for index, char in enumerate(lines[at] if 0 <= at < len(lines) else ""):
@@ -86,11 +86,10 @@ class _Builder:
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent):
                 if documents:
-                    problem = "cannot read a second document in one file"
-                    raise self._error(event, f"{problem}; remove `---`")
+                    raise self._error(event, "cannot read a second YAML document; remove `---`")
                 documents.append(self._node(next(events), events))
         if not documents:
-            raise ManifestError("cannot run an empty file", file=self._file)
+            raise ManifestError("cannot deploy an empty file", file=self._file)
         return documents[0]
 
     def _node(self, event: yaml.Event, events: Iterator[yaml.Event]) -> YamlNode:
@@ -147,9 +146,9 @@ class _Builder:
             if not isinstance(key, ScalarNode):
                 raise self._error(event, "cannot use a list or table as a key")
             if key.text in own:
-                first = f"cannot have {quote_value(key.text)} twice, it is in line"
+                problem = f"duplicate key {quote_value(key.text)}, also in line {lines[key.text]}"
                 advice = "; write `<<: [*a, *b]`" if key.text == YAML_MERGE_KEY else ""
-                raise self._error(event, f"{first} {lines[key.text]} already{advice}")
+                raise self._error(event, problem + advice)
             own[key.text] = self._node(next(events), events)
             lines[key.text] = _line(event)
         return self._with_merged(own)

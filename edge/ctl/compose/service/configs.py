@@ -5,12 +5,12 @@ from collections.abc import Iterator, Mapping
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    ComposeNotice,
     ComposeService,
     InlineConfig,
     ManifestField,
+    Notice,
     SecretSource,
-    TranslationOutcome,
+    Translation,
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
@@ -18,7 +18,7 @@ from edge.ctl.compose.service.environment import resolve_path
 SECRETS_DIR = "/run/secrets"
 
 
-def translate_configs_and_secrets(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translation]:
     """Translate a Compose service's configs into files, and its secrets into encrypted ones."""
     project = service.project
     for name, target, at in _references(service, "configs"):
@@ -30,7 +30,7 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         elif (file := source.get("file")) is not None:
             yield ManifestField(("files", path), project.relative_path(resolve_path(file)), at)
         else:
-            raise source.error_at_node("cannot find this config: write `file: …`")
+            raise source.error("this config has no source: write `file: …` or `content: …`")
     for name, target, at in _references(service, "secrets"):
         source = _definition(project.secrets, name, at)
         path = posixpath.join(SECRETS_DIR, target)
@@ -41,11 +41,11 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         elif (variable := source.get("environment")) is not None:
             text = project.variables.get(variable.text())
             if text is None:
-                raise variable.error_at_node(f"cannot read {variable.text()}: it is not set")
+                raise variable.error(f"cannot read {variable.text()}: it is not set")
             yield SecretSource(name=secret, text=text, at=at)
         else:
             full_name = f"{project.name}/{secret}"
-            yield ComposeNotice(f"set its value: edgectl secret set {full_name}", at)
+            yield Notice(f"set this secret's value with: edgectl secret set {full_name}", at)
 
 
 def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, YamlCursor]]:
@@ -56,7 +56,7 @@ def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, Y
             continue
         source, target = entry.get("source"), entry.get("target")
         if source is None:
-            raise entry.error_at_node("cannot mount a config or secret without a name in `source`")
+            raise entry.error("cannot mount a config or secret without a name in `source`")
         name = source.text()
         yield name, name if target is None else target.text(), entry
 
@@ -64,5 +64,5 @@ def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, Y
 def _definition(known: Mapping[str, YamlCursor], name: str, at: YamlCursor) -> YamlCursor:
     if name not in known:
         names = ", ".join(sorted(known)) or "none"
-        raise at.error_at_node(f"cannot find {name!r} at the top level; known: {names}")
+        raise at.error(f"{name!r} is not a top-level config or secret; known: {names}")
     return known[name]

@@ -12,17 +12,11 @@ from edge.ctl.compose.document.nodes import (
     ScalarNode,
     YamlCursor,
 )
-from edge.ctl.compose.models import (
-    ComposeNotice,
-    ComposeService,
-    ManifestField,
-    SecretSource,
-    TranslationOutcome,
-)
+from edge.ctl.compose.models import ComposeService, ManifestField, Notice, SecretSource, Translation
 from edge.ctl.compose.service import passwords, syntax
 
 
-def translate_environment(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_environment(service: ComposeService) -> Iterator[Translation]:
     """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
     env: dict[str, tuple[str, YamlCursor]] = {}
     for at in _files(service):
@@ -41,7 +35,7 @@ def translate_environment(service: ComposeService) -> Iterator[TranslationOutcom
     if unset:  # one notice for all: hundreds of them would bury the other notices
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
-        yield ComposeNotice(f"{text_utils.join_truncated(unset)} {verb} not set", first)
+        yield Notice(f"{text_utils.join_truncated(unset)} {verb} not set", first)
     for name, (text, at) in env.items():
         if passwords.is_secret_env_variable(name, text):
             secret = syntax.to_manifest_name(name)
@@ -61,7 +55,7 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
         node = ScalarNode(
             text=text,
             is_plain=not equals,
-            variables=interpolated_variable_names(item) if equals else (),
+            variables=interpolated_names(item) if equals else (),
             file=item.node.file,
             line=item.node.line,
         )
@@ -69,16 +63,16 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
     return entries
 
 
-def interpolated_variable_names(at: YamlCursor) -> tuple[str, ...]:
+def interpolated_names(at: YamlCursor) -> tuple[str, ...]:
     """Return the names of the variables that were interpolated into a value."""
     return at.node.variables if isinstance(at.node, ScalarNode) else ()
 
 
 def _value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | None:
-    """Return a variable's value; an unquoted True is ``true``, as in Docker.
+    """Return the value of an ``environment`` entry, or None if the variable is unset.
 
-    Only a name written without a value takes one from ``values``. The result of an
-    interpolation is always text, even if it is empty or reads ``null``.
+    An entry without a value takes it from ``values``. An unquoted True becomes ``true``, as in
+    Docker. An interpolated value is always text, even if it is empty or reads ``null``.
     """
     if isinstance(at.node, ScalarNode) and at.node.variables:
         return at.node.text
@@ -99,7 +93,7 @@ def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
 def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]:
     fields = at.mapping_entries() if at.is_map else {"path": at}
     if "path" not in fields:
-        raise at.error_at_node("cannot read a file without its name: write `path: …`")
+        raise at.error("this env_file entry names no file: write `path: …`")
     is_raw = "format" in fields and fields["format"].text() == "raw"
     name = resolve_path(fields["path"])
     try:
@@ -109,11 +103,11 @@ def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]
         if is_optional and error.errno != EFBIG:
             return {}
         why = error.strerror or error
-        raise fields["path"].error_at_node(f"cannot read {name}: {why}") from error
+        raise fields["path"].error(f"cannot read {name}: {why}") from error
     try:
         text = text_utils.decode_text(content)
     except ValueError as error:
-        raise fields["path"].error_at_node(f"cannot read {name}: {error}") from error
+        raise fields["path"].error(f"cannot read {name}: {error}") from error
     entries = interpolation.parse_env_file(text, name, service.project.variables, is_raw=is_raw)
     return {key: value for key, value in entries.items() if value is not None}
 

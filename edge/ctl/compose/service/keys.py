@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, TranslationOutcome
+from edge.ctl.compose.models import ComposeService, IgnoredKey, Translation
 from edge.manifest.scalars import quote_value
 from edge.text_utils import closest_match
 
@@ -23,29 +23,29 @@ pid platform profiles pull_policy pull_refresh_after runtime stdin_open storage_
 tty userns_mode uts
 """
 TRANSLATED_KEYS = frozenset(_TRANSLATED.split())
-"""Keys that the other modules of this package translate."""
+"""Compose service keys that are translated into manifest settings."""
 IGNORED_KEYS = frozenset(_IGNORED.split())
-"""Keys that are ignored with a notice, because programs run without them."""
+"""Compose service keys that are ignored with a notice, because programs run without them."""
 UNSUPPORTED_KEYS = {
     "credential_spec": "this key is only for Windows containers",
     "isolation": "this key is only for Windows containers",
-    "external_links": "write x-edge: { calls: [deployment/workload] }",
+    "external_links": "to reach another deployment, write x-edge: { calls: [deployment/workload] }",
     "models": "run the model as a service of its own",
     "post_start": "run the hook in `command`, before the main program",
     "pre_start": "run the hook in `command`, before the main program",
     "pre_stop": "let the program run the hook when it receives `stop_signal`",
-    "provider": "only services with an image can run",
-    "use_api_socket": "there is no Docker on a device",
+    "provider": "provider services are not supported; use a service with an `image`",
+    "use_api_socket": "devices run Podman and have no Docker socket",
     "volumes_from": "list the volumes under `volumes`",
 }
 TRANSLATED_DEPLOY_KEYS = frozenset({"mode", "replicas", "resources", "restart_policy"})
 """The keys under ``deploy`` that are translated."""
 IGNORED_KEY_REASONS = {"dns": "containers use the device's DNS, which resolves service names"}
 PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
-"""Keys that are handled before a service is translated."""
+"""Compose service keys that are resolved earlier, when services are selected and merged."""
 
 
-def check_and_list_ignored_keys(service: ComposeService) -> Iterator[TranslationOutcome]:
+def check_and_list_ignored_keys(service: ComposeService) -> Iterator[Translation]:
     """Yield the ignored keys; raise for unknown keys and those unsafe to ignore."""
     for key, at in service.fields.items():
         if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or key.startswith("x-"):
@@ -73,4 +73,4 @@ def unsupported_key_error(
     """Return the error for an unsupported or unknown key, with a hint."""
     near = closest_match(key, sorted(valid_keys))
     advice = hints.get(key) or (f"did you mean {near}?" if near else "remove it")
-    return at.error_at_node(f"cannot use the key {quote_value(key)}: {advice}")
+    return at.error(f"cannot use the key {quote_value(key)}: {advice}")

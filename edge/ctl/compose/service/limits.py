@@ -7,30 +7,23 @@ without them.
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import (
-    APPEND_TO_LIST_MARKER,
-    ComposeNotice,
-    ComposeService,
-    IgnoredKey,
-    ManifestField,
-    TranslationOutcome,
-)
+from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import read_key_value_pairs
 
 DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
-"""Granted to every service: most images start as root, chown their data folder and then
-switch to another user."""
+"""The Linux capabilities that every Compose service gets.
+
+Most images need them to start as root, chown their data folder and switch to another user.
+"""
 ALL_CAPABILITIES = "ALL"
-PRIVILEGED_MODE_HINT = (
-    "list the devices and capabilities the service needs under x-edge (devices, security)"
-)
+PRIVILEGED_MODE_HINT = "list what the service needs under x-edge `devices` and `security`"
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
-NO_NEW_PRIVILEGES_OPTIONS = "no-new-privileges"
-"""A security option that is already the default for every container."""
+NO_NEW_PRIVILEGES = "no-new-privileges"
+"""The ``security_opt`` value that needs no translation, because every container has it."""
 
 
-def translate_limits_and_devices(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_limits_and_devices(service: ComposeService) -> Iterator[Translation]:
     """Translate a Compose service's resource limits, Linux capabilities and device files."""
     yield from _resources(service)
     yield from _replicas(service)
@@ -38,29 +31,27 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
     yield from _sysctls(service)
     fields = service.fields
     for entry in fields["devices"].items() if "devices" in fields else ():
-        yield ManifestField(("devices", APPEND_TO_LIST_MARKER), _device(entry), entry)
+        yield ManifestField.list_item("devices", _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
-        yield ManifestField(
-            ("groups", APPEND_TO_LIST_MARKER), int(text) if text.isdecimal() else text, entry
-        )
+        yield ManifestField.list_item("groups", int(text) if text.isdecimal() else text, entry)
     for name, at in fields["ulimits"].mapping_entries().items() if "ulimits" in fields else ():
         yield ManifestField(("ulimits", name), _ulimit(at), at)
 
 
-def _sysctls(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _sysctls(service: ComposeService) -> Iterator[Translation]:
     at = service.fields.get("sysctls")
     mode = service.fields.get("network_mode")
     if at is None:
         return
     if mode is not None and mode.text() == "host":
-        yield ComposeNotice("sysctls are ignored with host network: set them on the device", at)
+        yield Notice("sysctls are ignored with host network: set them on the device", at)
         return
     for name, each in read_key_value_pairs(at).items():
         yield ManifestField(("sysctls", name), each.text(), each)
 
 
-def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _resources(service: ComposeService) -> Iterator[Translation]:
     """Yield resource limits, from `deploy` or the equivalent legacy keys."""
     limits = service.get("deploy", "resources", "limits")
     values = limits.mapping_entries() if limits is not None else {}
@@ -75,38 +66,38 @@ def _resources(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("resources", "pids"), max_pids, pids)
     reserved = service.get("deploy", "resources", "reservations")
     if reserved is not None and reserved.get("devices") is not None:
-        yield ComposeNotice(f"GPU reservations are ignored: {PRIVILEGED_MODE_HINT}", reserved)
+        yield Notice(f"GPU reservations are ignored: {PRIVILEGED_MODE_HINT}", reserved)
 
 
-def _replicas(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _replicas(service: ComposeService) -> Iterator[Translation]:
     at = service.get("deploy", "replicas") or service.get("scale")
     yield ManifestField(("replicas",), 1 if at is None else at.as_int(), at or service.at)
     mode = service.get("deploy", "mode")
     if mode is not None and mode.text() == "global":
-        advice = 'for one on each device write x-edge: { every: "*" }'
-        yield ComposeNotice(f"mode global is ignored, so it runs once: {advice}", mode)
+        advice = 'for one replica per device, write x-edge: { every: "*" }'
+        yield Notice(f"mode global is ignored, so the service runs once; {advice}", mode)
 
 
-def _security(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _security(service: ComposeService) -> Iterator[Translation]:
     fields = service.fields
-    added = {_capability(each): each for each in service.list_items_of_key("cap_add")}
-    dropped = {_capability(each) for each in service.list_items_of_key("cap_drop")}
+    added = {_capability(each): each for each in service.get_list("cap_add")}
+    dropped = {_capability(each) for each in service.get_list("cap_drop")}
     granted = {} if ALL_CAPABILITIES in dropped else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
     granted = {name: at for name, at in granted.items() if name not in dropped} | added
     if ALL_CAPABILITIES in granted:
         notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGED_MODE_HINT}"
-        yield ComposeNotice(notice, granted.pop(ALL_CAPABILITIES))
+        yield Notice(notice, granted.pop(ALL_CAPABILITIES))
         granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
     for name, at in sorted(granted.items()):
-        yield ManifestField(("security", "capabilities", APPEND_TO_LIST_MARKER), name, at)
+        yield ManifestField.list_item("security.capabilities", name, at)
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
-        yield ComposeNotice(f"privileged is ignored: {PRIVILEGED_MODE_HINT}", fields["privileged"])
-    for each in service.list_items_of_key("security_opt"):
+        yield Notice(f"privileged is ignored: {PRIVILEGED_MODE_HINT}", fields["privileged"])
+    for each in service.get_list("security_opt"):
         if each.text() in SECCOMP_UNCONFINED_OPTIONS:
             yield ManifestField(("security", "seccomp"), "unconfined", each)
-        elif not each.text().startswith(NO_NEW_PRIVILEGES_OPTIONS):
+        elif not each.text().startswith(NO_NEW_PRIVILEGES):
             yield IgnoredKey(f"security_opt {each.text()}", each)
 
 

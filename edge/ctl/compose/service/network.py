@@ -4,55 +4,47 @@ import re
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import (
-    APPEND_TO_LIST_MARKER,
-    ComposeService,
-    IgnoredKey,
-    ManifestField,
-    TranslationOutcome,
-)
+from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Translation
 
 _RANGE = re.compile(r"\d{1,5}(?:-\d{1,5})?", re.ASCII)
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
 _ADVICE = 'write "8080:80", with the host port first'
 EXPOSED_PORTS_KEYWORD = "exposed"
-"""Lets other services reach every port that the image exposes, as in Compose."""
+"""The `serves` entry that lets other services reach all of an image's `EXPOSE` ports."""
 HOST_GATEWAY = "host-gateway"
 DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
-"""The names under which every container can reach its device."""
+"""The host names under which a container can reach the device that it runs on."""
 SHARED_NETWORK_PREFIXES = ("service:", "container:")
 WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - only compared, never bound
 
 
-def translate_ports_and_network(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_ports_and_network(service: ComposeService) -> Iterator[Translation]:
     """Yield the published ports, and the ports that other services can reach."""
     yield from _hosts(service)
     mode = service.fields.get("network_mode")
     network = "bridge" if mode is None else mode.text()
     if mode is not None and network.startswith(SHARED_NETWORK_PREFIXES):
         problem = "cannot share the network of another container"
-        advice = "write `network_mode: host` for both, or exclude one with --without"
-        raise mode.error_at_node(f"{problem}; {advice}")
+        advice = "write `network_mode: host` for both services, or exclude one with --without"
+        raise mode.error(f"{problem}; {advice}")
     if mode is not None and network in {"host", "none"}:
         yield ManifestField(("network",), network, mode)
         for key in {"ports", "expose"} & service.fields.keys():
-            why = "all ports are open" if network == "host" else "it has no network"
+            why = "all ports are open" if network == "host" else "the service has no network"
             yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
-    for entry in service.list_items_of_key("ports"):
-        yield ManifestField(("ports", APPEND_TO_LIST_MARKER), _published(entry), entry)
+    for entry in service.get_list("ports"):
+        yield ManifestField.list_item("ports", _published(entry), entry)
     for text, entry in _served(service).items():
-        yield ManifestField(
-            ("serves", APPEND_TO_LIST_MARKER), int(text) if text.isdecimal() else text, entry
-        )
+        yield ManifestField.list_item("serves", int(text) if text.isdecimal() else text, entry)
     if len(service.project.workloads) > 1:
-        yield ManifestField(("serves", APPEND_TO_LIST_MARKER), EXPOSED_PORTS_KEYWORD, service.at)
+        yield ManifestField.list_item("serves", EXPOSED_PORTS_KEYWORD, service.at)
         for name, entry in _aliases(service).items():
-            yield ManifestField(("aliases", APPEND_TO_LIST_MARKER), name, entry)
+            yield ManifestField.list_item("aliases", name, entry)
 
 
-def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _hosts(service: ComposeService) -> Iterator[Translation]:
     """Yield the /etc/hosts entries of ``extra_hosts``; the host device has two built-in names."""
     at = service.fields.get("extra_hosts")
     if at is None:
@@ -70,11 +62,11 @@ def _hosts(service: ComposeService) -> Iterator[TranslationOutcome]:
 
 
 def _served(service: ComposeService) -> dict[str, YamlCursor]:
-    """Return the container ports that the file mentions, in `serves` syntax."""
+    """Return every container port that the Compose file mentions, in the manifest's syntax."""
     served: dict[str, YamlCursor] = {}
-    for entry in service.list_items_of_key("ports"):
+    for entry in service.get_list("ports"):
         served |= dict.fromkeys(_container_ports(_published(entry)), entry)
-    for entry in service.list_items_of_key("expose"):
+    for entry in service.get_list("expose"):
         text = entry.text()
         if not _EXPOSED.fullmatch(text):
             raise entry.invalid_value_error('write the port inside the container, "80" or "53/udp"')
@@ -116,10 +108,10 @@ def _published(at: YamlCursor) -> str:
 def _long_syntax_port(at: YamlCursor) -> str:
     fields = {key: each.text() for key, each in at.mapping_entries().items() if each.is_scalar}
     if not fields.get("target"):
-        raise at.error_at_node("cannot publish a port without `target`, the container port")
+        raise at.error("cannot publish a port without `target`, the container port")
     inside, host = fields["target"], fields.get("published", "")
     if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
-        raise at.error_at_node("cannot read these ports: write numbers")
+        raise at.error("cannot parse `target` or `published`: write port numbers")
     address, protocol = fields.get("host_ip", ""), fields.get("protocol", "")
     return _format_port(at, (address, host, inside), protocol)
 
@@ -128,10 +120,10 @@ def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> 
     address, host, container = parts
     if not host:
         problem = f"cannot publish port {container} on a random host port"
-        raise at.error_at_node(f'{problem}: write "{container}:{container}", host port first')
+        raise at.error(f'{problem}: write "{container}:{container}", host port first')
     if ("-" in host) != ("-" in container):
-        problem = f"cannot choose one of the ports in the host range {host}"
-        raise at.error_at_node(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
+        problem = f"cannot map the host range {host} to a single container port"
+        raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
     address = address.strip("[]")
     address = "" if address in WILDCARD_ADDRESSES else address
     address = f"[{address}]" if ":" in address else address

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.models import ManifestField, SecretSource, TranslationOutcome
+from edge.ctl.compose.models import ManifestField, SecretSource, Translation
 from edge.ctl.compose.service import syntax
 
 _SECRET_NAME = re.compile(r"(?i)PASS|PWD|TOKEN|SECRET|(?:^|_|API|ACCESS|PRIVATE)KEYS?(?:_|$)")
@@ -37,8 +37,8 @@ def is_shell_variable_name(name: str) -> bool:
 
 
 def disambiguate_secret_names(
-    by_workload: Mapping[str, Sequence[TranslationOutcome]],
-) -> dict[str, list[TranslationOutcome]]:
+    by_workload: Mapping[str, Sequence[Translation]],
+) -> dict[str, list[Translation]]:
     """Rename secrets that have the same name but different values.
 
     Two services may each have their own PASSWORD.
@@ -54,7 +54,7 @@ def disambiguate_secret_names(
     }
 
 
-def _renamed(outcome: TranslationOutcome, workload: str, ambiguous: set[str]) -> TranslationOutcome:
+def _renamed(outcome: Translation, workload: str, ambiguous: set[str]) -> Translation:
     """Prefix a secret's name with its workload's, if another workload uses the same name."""
     if isinstance(outcome, SecretSource) and outcome.name in ambiguous:
         return replace(outcome, name=syntax.to_manifest_name(f"{workload}-{outcome.name}"))

@@ -3,36 +3,24 @@
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import (
-    APPEND_TO_LIST_MARKER,
-    ComposeNotice,
-    ComposeService,
-    IgnoredKey,
-    ManifestField,
-    TranslationOutcome,
-)
+from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import syntax
 
 DOCKER_HUB_REGISTRY = "docker.io"
 JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
-"""Values of ``restart`` that allow a program to exit."""
+"""Values of Compose's ``restart`` that allow a service to be run as a one-off job."""
 LONG_RUNNING_SERVICE_KEYS = ("ports", "expose", "healthcheck")
 """Keys that mark a service as a long-running server."""
 DEFAULT_JOB_RETRIES, MAX_JOB_RETRIES = 10, 100
 """Retries of a failed job. Compose retries for ever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
-"""The time limit of a job; Compose has none."""
+"""The time limit for a Compose service that runs as a one-off job. Compose itself has none."""
 DEFAULT_PROBE_TIMEOUT = "30s"
 """Compose's default health check timeout; the manifest's default is shorter."""
-STRING_KEY_TRANSLATIONS = {
-    "user": "user",
-    "working_dir": "working_folder",
-    "hostname": "hostname",
-    "stop_signal": "stop_signal",
-}
+STRING_KEYS = ("user", "working_dir", "hostname", "stop_signal")
 
 
-def translate_process_settings(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_process_settings(service: ComposeService) -> Iterator[Translation]:
     """Yield the image, command, health check and other process settings."""
     fields = service.fields
     yield from _image(service)
@@ -40,12 +28,11 @@ def translate_process_settings(service: ComposeService) -> Iterator[TranslationO
         if key in fields:
             arguments = syntax.to_argument_list(fields[key])
             if not arguments:
-                yield IgnoredKey(key, fields[key], "empty; the image's default is used")
-            yield from (
-                ManifestField((key, APPEND_TO_LIST_MARKER), arg, fields[key]) for arg in arguments
-            )
-    for key, field in STRING_KEY_TRANSLATIONS.items():
+                yield IgnoredKey(key, fields[key], "it is empty, so the image's default is used")
+            yield from (ManifestField.list_item(key, arg, fields[key]) for arg in arguments)
+    for key in STRING_KEYS:
         if key in fields:
+            field = "working_folder" if key == "working_dir" else key
             text = fields[key].text()
             text = text.replace("_", "-") if key == "hostname" else text
             yield ManifestField((field,), text, fields[key])
@@ -60,17 +47,17 @@ def translate_process_settings(service: ComposeService) -> Iterator[TranslationO
     yield from _restart_policy(service)
 
 
-def _image(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _image(service: ComposeService) -> Iterator[Translation]:
     build, image = service.fields.get("build"), service.fields.get("image")
     if image is None:
         if build is not None:
-            problem = "cannot build an image: build it, push it to a registry"
-            raise build.error_at_node(f"{problem}, and name it under `image`")
-        raise service.at.error_at_node("cannot run the service without an image: write `image: …`")
+            advice = "build it yourself, push it to a registry and name it under `image`"
+            raise build.error(f"cannot build an image: {advice}")
+        raise service.at.error("cannot run the service without an image: write `image: …`")
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
         advice = f"build and push {image.text()} before you deploy it"
-        yield ComposeNotice(f"`build` is ignored: {advice}", build)
+        yield Notice(f"`build` is ignored: {advice}", build)
 
 
 def _reference(text: str) -> str:
@@ -82,7 +69,7 @@ def _reference(text: str) -> str:
     return text if is_registry else f"{DOCKER_HUB_REGISTRY}/{text}"
 
 
-def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
+def _health(at: YamlCursor | None) -> Iterator[Translation]:
     """Yield the health check fields."""
     if at is None:
         return
@@ -95,13 +82,11 @@ def _health(at: YamlCursor | None) -> Iterator[TranslationOutcome]:
             yield IgnoredKey("healthcheck", at, "the health check has no `test`")
         return
     for word in command:
-        yield ManifestField(("health", "command", APPEND_TO_LIST_MARKER), word, test)
+        yield ManifestField.list_item("health.command", word, test)
     yield ManifestField(("health", "timeout"), DEFAULT_PROBE_TIMEOUT, at)
     for key, field in (("interval", "every"), ("timeout",) * 2, ("start_period",) * 2):
-        if key in fields:
-            yield ManifestField(
-                ("health", field), syntax.to_manifest_duration(fields[key]), fields[key]
-            )
+        if (value := fields.get(key)) is not None:
+            yield ManifestField(("health", field), syntax.to_manifest_duration(value), value)
     if "retries" in fields and (count := fields["retries"].as_int()):
         yield ManifestField(("health", "fail_after"), count, fields["retries"])
 
@@ -118,13 +103,11 @@ def _test(at: YamlCursor) -> list[str]:
             return rest
         case "CMD-SHELL" if len(rest) == 1:
             return ["sh", "-c", *rest]
-    raise at.error_at_node(
-        'cannot read this health check test: write ["CMD", "program", "argument"]'
-    )
+    raise at.error('cannot read this health check test: write ["CMD", "program", "argument"]')
 
 
-def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
-    """Yield job settings if the service may exit, and its dependencies."""
+def _restart_policy(service: ComposeService) -> Iterator[Translation]:
+    """Translate ``restart`` and ``depends_on``. A service that may exit becomes a one-off job."""
     at = service.fields.get("restart") or _deploy_no_restart(service)
     policy, _, count = at.text().partition(":") if at is not None else ("", "", "")
     is_job = policy in JOB_RESTART_POLICIES or service.name in service.project.awaited_jobs
@@ -137,7 +120,7 @@ def _restart_policy(service: ComposeService) -> Iterator[TranslationOutcome]:
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
             notice = f"the service runs as a job that others wait for, limited to {JOB_TIMEOUT}"
-            yield ComposeNotice(f"{notice}; for a server write `restart: always`", place)
+            yield Notice(f"{notice}; for a server write `restart: always`", place)
     yield from _needs(service)
 
 
@@ -150,7 +133,7 @@ def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:
     return at if at is not None and at.text() == "none" else None
 
 
-def _needs(service: ComposeService) -> Iterator[TranslationOutcome]:
+def _needs(service: ComposeService) -> Iterator[Translation]:
     """Yield the dependencies on services that are part of the deployment."""
     at = service.fields.get("depends_on")
     if at is None:
@@ -158,6 +141,4 @@ def _needs(service: ComposeService) -> Iterator[TranslationOutcome]:
     names = at.mapping_entries() if at.is_map else {entry.text(): entry for entry in at.items()}
     for name, entry in names.items():
         if name in service.project.workloads:
-            yield ManifestField(
-                ("needs", APPEND_TO_LIST_MARKER), service.project.workloads[name], entry
-            )
+            yield ManifestField.list_item("needs", service.project.workloads[name], entry)

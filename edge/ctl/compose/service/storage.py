@@ -11,15 +11,15 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 import msgspec
+from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import (
-    APPEND_TO_LIST_MARKER,
-    ComposeNotice,
     ComposeService,
     IgnoredKey,
     ManifestField,
-    TranslationOutcome,
+    Notice,
+    Translation,
     VolumeMapping,
 )
 from edge.ctl.compose.service import syntax
@@ -28,7 +28,7 @@ from edge.manifest.mounts import KERNEL_FOLDERS
 from edge.model import FILE_MAX, FILES_MAX
 
 MAX_MOUNTED_FOLDER_FILES = 32
-"""A folder with more files than this is not treated as configuration."""
+"""A bind-mounted folder with more files becomes a volume instead of embedded config files."""
 DOCKER_DAEMON_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
@@ -49,7 +49,7 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
         return self.source.startswith(("/", ".", "~"))
 
 
-def translate_mounts(service: ComposeService) -> Iterator[TranslationOutcome]:
+def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     """Yield the volumes, tmpfs mounts and shared memory size."""
     fields = service.fields
     for entry in fields["volumes"].items() if "volumes" in fields else ():
@@ -57,8 +57,8 @@ def translate_mounts(service: ComposeService) -> Iterator[TranslationOutcome]:
             yield _tmpfs_volume(entry)
         else:
             yield from _mount(service, _parse_mount(service.name, entry))
-    for entry in service.list_items_of_key("tmpfs"):
-        yield ManifestField(("tmpfs", APPEND_TO_LIST_MARKER), _tmpfs(entry), entry)
+    for entry in service.get_list("tmpfs"):
+        yield ManifestField.list_item("tmpfs", _tmpfs(entry), entry)
     if "shm_size" in fields:
         at = fields["shm_size"]
         yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
@@ -72,7 +72,7 @@ def writable_bind_mount_folders(services: Mapping[str, YamlCursor]) -> frozenset
     return frozenset(_local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only)
 
 
-def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeNotice]]:
+def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, Notice]]:
     """Yield (service, notice) for each mounted folder inside another mounted folder.
 
     They become separate volumes. That is harmless if nothing writes to them, or if
@@ -94,9 +94,9 @@ def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[s
         )
         if parent := next(outer, None):
             service, mount = inner[0]
-            problem = f"{mount.source} is separate from {parent.source} on the device"
+            problem = f"{mount.source} and {parent.source} become separate volumes on the device"
             advice = f"to share the data, mount only {parent.source}"
-            yield service, ComposeNotice(f"{problem}; {advice}", mount.at)
+            yield service, Notice(f"{problem}; {advice}", mount.at)
 
 
 def _parents(folder: str) -> Iterator[tuple[str, str]]:
@@ -147,13 +147,12 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
 def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     kind = _kind(at)
     if kind not in {"bind", "volume"}:
-        raise at.error_at_node(f'cannot mount a {kind}: write "bind" or "volume"')
+        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
     source, target = at.get("source"), at.get("target")
     if target is None or source is None:
-        raise at.error_at_node("cannot mount a volume without `source` and `target`")
+        raise at.error("cannot mount a volume without `source` and `target`")
     if (part := at.get("volume", "subpath")) is not None:
-        problem = "cannot mount a part of a volume"
-        raise part.error_at_node(f"{problem}: mount all of it, or use a separate volume")
+        raise part.error("cannot mount a part of a volume: use a separate volume")
     is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
     name = source.text()
     if kind == "bind" and not name.startswith(("/", ".", "~")):
@@ -162,19 +161,19 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     return ComposeMount(source=name, target=target_path, is_read_only=is_read_only, at=at)
 
 
-def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
+def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate one mount according to the kind of its source."""
     source, at = mount.source, mount.at
     if source.startswith(DOCKER_DAEMON_PATHS):
         problem = "cannot mount Docker's files: devices do not run Docker"
-        raise at.error_at_node(f"{problem}; exclude the service with --without {service.name}")
+        raise at.error(f"{problem}; exclude the service with --without {service.name}")
     if source in TIME_ZONE_FILES or mount.target in TIME_ZONE_FILES:
         yield IgnoredKey(source, at, "set the time zone with the TZ variable")
     elif mount.target in KERNEL_FOLDERS or mount.target.startswith("/sys/"):
-        yield IgnoredKey(source, at, f"a container has its own {mount.target}")
+        yield IgnoredKey(source, at, f"every container has its own {mount.target}")
     elif source.startswith("/dev/"):
         name = source if source == mount.target else f"{source}:{mount.target}"
-        yield ManifestField(("devices", APPEND_TO_LIST_MARKER), name, at)
+        yield ManifestField.list_item("devices", name, at)
     elif source.startswith("/"):
         yield from _host_path(mount, source)
     elif mount.has_host_path_source:
@@ -183,29 +182,27 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
         yield from _volume(service, mount)
 
 
-def _host_path(mount: ComposeMount, path: str) -> Iterator[TranslationOutcome]:
+def _host_path(mount: ComposeMount, path: str) -> Iterator[Translation]:
     path = posixpath.normpath(path)
     yield _volume_field(mount, path)
     notice = f"{path} is a host path and must exist on the device"
-    yield ComposeNotice(f"{notice}; for a volume write name:{mount.target}", mount.at)
+    yield Notice(f"{notice}; for a named volume, write NAME:{mount.target}", mount.at)
 
 
 def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
     suffix = ":ro" if mount.is_read_only else ""
-    return ManifestField(
-        ("volumes", APPEND_TO_LIST_MARKER), f"{source}:{mount.target}{suffix}", mount.at
-    )
+    return ManifestField.list_item("volumes", f"{source}:{mount.target}{suffix}", mount.at)
 
 
-def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
-    """Yield a named volume; one that is bound to a folder becomes a host path."""
+def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
+    """Translate a named volume. One that ``driver_opts`` binds to a folder becomes a host path."""
     declared = service.project.volumes.get(mount.source)
     if declared is not None and declared.is_map:
         options = declared.get("driver_opts")
         driver = declared.get("driver")
         if driver is not None and driver.text() not in DEFAULT_VOLUME_DRIVERS:
-            problem = f"cannot use the driver {driver.format_value_for_error}"
-            raise driver.error_at_node(f"{problem}: remove this option to use a local volume")
+            problem = f"cannot use the driver {driver.quoted_value}"
+            raise driver.error(f"{problem}: remove this option to use a local volume")
         if options is not None:
             yield from _driver_opts_volume(mount, options)
             return
@@ -217,27 +214,27 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
 
 def _external_volume_notice(
     service: ComposeService, mount: ComposeMount, declared: YamlCursor
-) -> Iterator[ComposeNotice]:
+) -> Iterator[Notice]:
     """Yield a notice for an external or explicitly named volume: it starts empty."""
     external = declared.get("external")
     if declared.get("name") or (external and (external.is_map or external.as_bool())):
         notice = f"{mount.source} is private to this deployment and starts empty"
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
         command = f"edgectl cp FOLDER/. {shlex.quote(dest)}"
-        yield ComposeNotice(f"{notice}; fill it with: {command}", mount.at)
+        yield Notice(f"{notice}; fill it with: {command}", mount.at)
 
 
-def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[TranslationOutcome]:
+def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Translation]:
     """Yield a volume whose ``driver_opts`` describe what to mount."""
     device, kind = options.get("device"), options.get("type")
     fs_type = kind.text() if kind is not None else "none"
     if device is None or fs_type not in {"none", "bind"}:
-        problem = f"cannot mount {fs_type} on a device: mount it on the device yourself"
-        raise options.error_at_node(f"{problem}, and use that path: /mnt/x:{mount.target}")
+        problem = f"cannot mount {fs_type} volumes: mount the file system on the device yourself"
+        raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
     yield from _host_path(mount, device.text())
 
 
-def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[TranslationOutcome]:
+def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate a bind mount of a file or folder next to the Compose file."""
     source = mount.source
     name = _local_path(mount)
@@ -254,7 +251,7 @@ def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Trans
     if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
         yield from _file(service, name, mount.target, mount.at)
         if not mount.is_read_only:
-            yield ComposeNotice(f"{source} is mounted read-only", mount.at)
+            yield Notice(f"{source} is mounted read-only", mount.at)
     elif sizes and mount.is_read_only and _is_signable(service, name, sizes):
         for file in sorted(sizes):
             target = posixpath.join(mount.target, file)
@@ -263,26 +260,24 @@ def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Trans
         yield from _as_volume(service, mount, name, has_content=is_outside or bool(sizes))
 
 
-def _file(
-    service: ComposeService, name: str, target: str, at: YamlCursor
-) -> Iterator[TranslationOutcome]:
+def _file(service: ComposeService, name: str, target: str, at: YamlCursor) -> Iterator[Translation]:
     """Embed a bind-mounted file in the manifest; warn that a script will not be executable."""
     yield ManifestField(("files", target), service.project.relative_path(name), at)
     with suppress(OSError):  # reported at signing
         if service.project.files.read(name).startswith(b"#!"):
             advice = f"run it through a shell: sh {target}"
-            yield ComposeNotice(f"{target} is not executable; {advice}", at)
+            yield Notice(f"{target} is not executable; {advice}", at)
 
 
 def _as_volume(
     service: ComposeService, mount: ComposeMount, folder: str, *, has_content: bool
-) -> Iterator[TranslationOutcome]:
+) -> Iterator[Translation]:
     """Yield the volume that replaces a local folder."""
     name = syntax.to_manifest_name(service.project.relative_path(folder)) or "folder"
     if any(syntax.to_manifest_name(each) == name for each in service.project.volumes):
         name = syntax.to_manifest_name(f"{name}-folder")
     # The volume must be writable so that the user can copy the content into it.
-    mount = msgspec.structs.replace(mount, is_read_only=False) if has_content else mount
+    mount = replace(mount, is_read_only=False) if has_content else mount
     yield _volume_field(mount, name)
     yield VolumeMapping(name, folder, mount.at)
     notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
@@ -290,11 +285,11 @@ def _as_volume(
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
         command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
         notice += f"; fill it with: {command}"
-    yield ComposeNotice(notice, mount.at)
+    yield Notice(notice, mount.at)
 
 
 def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -> bool:
-    """Return whether a folder holds only small text files that no service writes."""
+    """Return whether a folder can be embedded in the manifest: only small, read-only text files."""
     if name in service.project.writable_folders:
         return False
     if len(sizes) > MAX_MOUNTED_FOLDER_FILES or sum(sizes.values()) > FILES_MAX:
@@ -311,12 +306,10 @@ def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:
     target = at.get("target")
     if target is None:
-        raise at.error_at_node("cannot mount a tmpfs without `target`")
+        raise at.error("cannot mount a tmpfs without `target`")
     size = at.get("tmpfs", "size")
     suffix = f":size={syntax.to_manifest_size(size)}" if size is not None else ""
-    return ManifestField(
-        ("tmpfs", APPEND_TO_LIST_MARKER), f"{posixpath.normpath(target.text())}{suffix}", at
-    )
+    return ManifestField.list_item("tmpfs", posixpath.normpath(target.text()) + suffix, at)
 
 
 def _tmpfs(at: YamlCursor) -> str:
@@ -325,7 +318,7 @@ def _tmpfs(at: YamlCursor) -> str:
     settings = dict(each.partition("=")[::2] for each in options.split(",") if each)
     result = []
     if "size" in settings and not settings["size"].endswith("%"):
-        node = msgspec.structs.replace(at.node, text=settings["size"])
+        node = replace(at.node, text=settings["size"])
         result.append(f"size={syntax.to_manifest_size(YamlCursor(node=node, path=at.path))}")
     if "mode" in settings and "uid" not in settings:  # else it locks that uid out
         result.append(f"mode={settings['mode'][-4:]}")

@@ -24,7 +24,7 @@ def running(digest, tag="latest"):
 
 
 def test_pins_a_tag_to_the_running_digest():
-    result = pins.pinned_images_of_deployments(
+    result = pins.staging_digests(
         [manifest_with("docker.io/web")], [running(ONE), running(TWO, "2")]
     )
     built = pins.apply_pinned_digests(
@@ -36,13 +36,13 @@ def test_pins_a_tag_to_the_running_digest():
 def test_digest_in_a_manifest_needs_no_pin():
     """This is how to run an image that staging does not have."""
     own = manifest_with(f"{WEB}@{TWO}")
-    assert pins.apply_pinned_digests(own, pins.pinned_images_of_deployments([own], [])) == own
+    assert pins.apply_pinned_digests(own, pins.staging_digests([own], [])) == own
 
 
 @pytest.mark.parametrize("tried", [[running(ONE, "2")], [running(ONE), running(TWO)]])
 def test_rejects_a_missing_or_ambiguous_digest(tried):
     with pytest.raises(ManifestError, match=r"a\.toml:3.*cannot pin"):
-        pins.pinned_images_of_deployments([manifest_with(WEB)], tried)
+        pins.staging_digests([manifest_with(WEB)], tried)
 
 
 @pytest.mark.parametrize("line", ["<<<<<<< HEAD", f'"{WEB}:1" = "2"', "a = 1"])
@@ -56,5 +56,5 @@ def test_pins_disk_and_qemu_of_a_virtual_machine():
     own = manifest.parse(f'name = "a"\n[workload.a]\n{text}')
     qemu, disk = (e.workloads[0].image for e in (running(ONE), running(TWO, "2")))
     tried = replace(a.deployment(), workloads=(a.workload(image=qemu, disk=disk),))
-    result = pins.apply_pinned_digests(own, pins.pinned_images_of_deployments([own], [tried]))
+    result = pins.apply_pinned_digests(own, pins.staging_digests([own], [tried]))
     assert manifest.images(result) == (f"{WEB}:2@{TWO}", f"{WEB}:latest@{ONE}")

@@ -39,7 +39,7 @@ def test_a_writable_volume_needs_an_explicit_failover(line, count):
     text = 'name = "notes"\n[workload.db]\nimage = "r.example/db"\n'
     written = manifest.parse(f'{text}volumes = ["data:/d"]\n{line}')
     workloads = manifest.resolve(written, {"r.example/db": builders.image()})
-    implicit = manifests.build_deploy_request(written, workloads, {}).default_failover
+    implicit = manifests.build_request(written, workloads, {}).default_failover
     assert len(warnings(*workloads, default_failover=implicit)) == count
 
 

@@ -54,7 +54,7 @@ def test_layers_of_the_old_image_are_not_downloaded_again():
 
 
 def test_measures_each_manifest_once_regardless_of_device_count():
-    requested = image_pulls.images_needing_layer_sizes(plan_in_place(INPUTS, 3), INPUTS)
+    requested = image_pulls.images_to_measure(plan_in_place(INPUTS, 3), INPUTS)
     assert {digest for _, digest in requested} == set(SIZES)
     assert {reference for reference, _ in requested} == {OLD.image.reference}
 
@@ -74,7 +74,7 @@ def test_unchanged_image_needs_no_download_or_registry_query():
     after = next_version(a.workload("web", image=OLD.image, env={"A": "1"}))
     inputs = impact_input(version(1, OLD), after, *NODES)
     plan = plan_in_place(inputs, 1)
-    assert image_pulls.images_needing_layer_sizes(plan, inputs) == ()
+    assert image_pulls.images_to_measure(plan, inputs) == ()
     assert pull_mib(image_pulls.add_pull_sizes(plan, inputs, {})) == {"n1": 0}
     assert image_pulls.add_pull_sizes(plan, inputs, {}).pulls == ()
 
@@ -82,7 +82,7 @@ def test_unchanged_image_needs_no_download_or_registry_query():
 def test_unchanged_and_removed_replicas_download_nothing():
     inputs = impact_input(version(1, OLD), version(2, OLD), *NODES)
     plan = planned(inputs, {"web/web.1": "n1"}, {"web/web.1": "n1", "web/web.2": "n2"})
-    assert image_pulls.images_needing_layer_sizes(plan, inputs) == ()
+    assert image_pulls.images_to_measure(plan, inputs) == ()
     assert set(pull_mib(image_pulls.add_pull_sizes(plan, inputs, {})).values()) == {None}
 
 
@@ -111,7 +111,7 @@ def test_size_is_unknown_if_the_registry_reports_none():
 def test_size_is_unknown_for_a_device_of_unknown_architecture():
     inputs = impact_input(version(1, OLD), next_version(NEW), view("n1", architecture=""))
     plan = plan_in_place(inputs, 1)
-    assert image_pulls.images_needing_layer_sizes(plan, inputs) == ()
+    assert image_pulls.images_to_measure(plan, inputs) == ()
     assert pull_mib(image_pulls.add_pull_sizes(plan, inputs, SIZES)) == {"n1": None}
 
 
@@ -140,7 +140,7 @@ def test_thousand_devices_need_as_few_queries_as_one():
     many = tuple(view(f"n{number}") for number in range(1, 1001))
     inputs = impact_input(version(1, OLD), next_version(NEW), *many)
     plan = plan_in_place(inputs, 1000)
-    assert len(image_pulls.images_needing_layer_sizes(plan, inputs)) == 2
+    assert len(image_pulls.images_to_measure(plan, inputs)) == 2
     assert image_pulls.add_pull_sizes(plan, inputs, SIZES).pulls[0].startswith("6000 MiB on 1000")
 
 

@@ -22,7 +22,7 @@ add accepts = ["reports/daily"] to [workload.db] of shop"""
 def planned(before, after, name):
     """Return the plan for deploying ``after[name]``."""
     plan = make_deploy_plan(before.get(name), after[name], Placement(places={}), {})
-    return network_policy.add_network_policy_changes(plan, before, after[name])
+    return network_policy.add_policy_changes(plan, before, after[name])
 
 
 def call_lines(before, after, name):

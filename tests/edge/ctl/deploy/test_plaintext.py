@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.ctl.deploy import manifests, plaintext
-from edge.ctl.deploy.plaintext import DeviceSecretSupport
+from edge.ctl.deploy.plaintext import SecretSupport
 from edge.names import NodeName, Slot
 from edge.placement import Held
 from tests.support import builders as a
@@ -32,7 +32,7 @@ def read(tmp_path):
         written = manifests.load_manifest(tmp_path / "compose.yaml")
         image = a.workload("web").image
         workloads = (replace(each.template, image=image) for each in written.workloads)
-        return manifests.build_deploy_request(written, tuple(workloads), {})
+        return manifests.build_request(written, tuple(workloads), {})
 
     return content
 
@@ -40,15 +40,13 @@ def read(tmp_path):
 def running_on(node, content, **obstacles):
     """Return a fleet in which the workload runs on one device."""
     held = Held(node=NodeName(node), workload=content.workloads[0])
-    return DeviceSecretSupport(nodes=NODES, current={Slot("web/web.1"): held}, **obstacles)
+    return SecretSupport(nodes=NODES, current={Slot("web/web.1"): held}, **obstacles)
 
 
 def test_credentials_stay_sealed_where_devices_can_take_them(read):
     content = read()
     assert set(content.workloads[0].secrets.values()) == {"$ADMIN_PW", "/app/.env"}
-    assert plaintext.fall_back_to_plaintext_secrets(
-        content, None, DeviceSecretSupport(nodes=NODES)
-    ) == (
+    assert plaintext.fall_back_to_plaintext_secrets(content, None, SecretSupport(nodes=NODES)) == (
         content,
         (),
     )
@@ -74,7 +72,7 @@ def test_credentials_fall_back_to_what_earlier_releases_signed(read, obstacle):
 def test_a_password_that_earlier_releases_sealed_never_falls_back(read):
     """It works on an outdated device as it always did."""
     content = read(COMPOSE.replace("TZ:", "DB_PASSWORD:"))
-    targets = DeviceSecretSupport(nodes=NODES, outdated=frozenset({"n1", "n2"}))
+    targets = SecretSupport(nodes=NODES, outdated=frozenset({"n1", "n2"}))
     (workload,) = plaintext.fall_back_to_plaintext_secrets(content, None, targets)[0].workloads
     assert workload.secrets == {"db-password": "$DB_PASSWORD"}
 
@@ -104,7 +102,7 @@ def test_sealing_a_value_that_was_signed_before_warns_to_change_it(read):
     """The revision history and the backups still have it."""
     before = version(1, a.workload("web", env={"ADMIN_PW": "old"}))
     _, (warning,) = plaintext.fall_back_to_plaintext_secrets(
-        read(), before, DeviceSecretSupport(nodes=NODES)
+        read(), before, SecretSupport(nodes=NODES)
     )
     assert "ADMIN_PW" in warning
     assert "/app/.env" not in warning

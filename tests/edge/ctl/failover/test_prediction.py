@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.failover import prediction
-from edge.ctl.failover.prediction import FailoverPredictionInput, SiteSnapshot, predict_takeovers
+from edge.ctl.failover.prediction import FailoverInput, SiteSnapshot, predict_takeovers
 from edge.ctl.failover.voters import quorum_size
 from edge.model import MIB, Port, Resources
 from edge.names import NodeName, Slot
@@ -26,7 +26,7 @@ def node(name, site="home", **changes):
 def failover_input(*names, places=("n1",), voters=(), others=None, **workload):
     """Return a deployment ``web`` whose replicas are on ``places``."""
     requested = a.workload("web", replicas=len(places), **workload)
-    return FailoverPredictionInput(
+    return FailoverInput(
         deployment=a.deployment("web", workloads=(requested,)),
         nodes=tuple(each if isinstance(each, NodeView) else node(each) for each in names),
         places={Slot(f"web/web.{at}"): NodeName(name) for at, name in enumerate(places, 1)},
@@ -49,7 +49,7 @@ def test_per_device_workload_does_not_fail_over():
     requested = a.deployment("web", workloads=(a.workload("web", every="*"),))
     places = {Slot("web/web@n1"): NodeName("n1")}
     result = prediction.describe_failover(
-        FailoverPredictionInput(deployment=requested, nodes=(node("n1"),), places=places)
+        FailoverInput(deployment=requested, nodes=(node("n1"),), places=places)
     )
     assert result == ("web: runs on every matching device, so it does not fail over",)
 
@@ -280,7 +280,7 @@ def test_failover_none_has_no_takeover():
 def test_per_site_workload_fails_over_within_its_site():
     requested = a.workload("web", every="site", failover="available")
     result = prediction.describe_failover(
-        FailoverPredictionInput(
+        FailoverInput(
             deployment=a.deployment("web", workloads=(requested,)),
             nodes=(node("n1"), node("n2"), node("s1", site="shop")),
             places={Slot("web/web~home"): NodeName("n1"), Slot("web/web~shop"): NodeName("s1")},

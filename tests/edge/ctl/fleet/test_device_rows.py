@@ -82,9 +82,7 @@ def test_assignments_omit_replicas_that_are_being_removed():
     going = replica(slot="web/web.2", wanted=0)
     current = device_rows.current_replica_assignments([replica(), going], [a.deployment()])
     assert list(current) == ["web/web.1"]
-    assignments = device_rows.deployment_replica_assignments(
-        [replica(), going, replica(deployment="x")], "web"
-    )
+    assignments = device_rows.devices_by_replica([replica(), going, replica(deployment="x")], "web")
     assert assignments == {Slot("web/web.1"): NodeName("n1")}
 
 

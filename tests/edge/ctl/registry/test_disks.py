@@ -22,15 +22,15 @@ def layer(name: str) -> io.BytesIO:
 def test_finds_a_disk_without_reading_it(name):
     """It may be gigabytes in size."""
     result = layer(name)
-    assert lookup.layer_may_contain_vm_disk(result.read)
+    assert lookup.may_contain_vm_disk(result.read)
     assert result.tell() < 100_000
 
 
 @pytest.mark.parametrize("name", ["disk", "bin/sh", "disk/.wh.a.img", "disk/a/b.img"])
 def test_other_files_are_not_disks(name):
-    assert not lookup.layer_may_contain_vm_disk(layer(name).read)
+    assert not lookup.may_contain_vm_disk(layer(name).read)
 
 
 def test_inconclusive_layer_may_contain_a_disk():
-    assert lookup.layer_may_contain_vm_disk(layer("bin/sh").read, at_most=1000)
-    assert lookup.layer_may_contain_vm_disk(io.BytesIO(b"\x28\xb5\x2f\xfd" * 500).read)
+    assert lookup.may_contain_vm_disk(layer("bin/sh").read, at_most=1000)
+    assert lookup.may_contain_vm_disk(io.BytesIO(b"\x28\xb5\x2f\xfd" * 500).read)

@@ -23,8 +23,7 @@ def chosen(names, *wanted):
     """Return the selected digest for each architecture."""
     available = indexes.entries_by_architecture(entries(*names))
     return {
-        name: available[name].digest
-        for name in indexes.required_cpu_architectures(available, wanted)
+        name: available[name].digest for name in indexes.needed_architectures(available, wanted)
     }
 
 
@@ -75,18 +74,15 @@ def image(digest, *architectures):
 
 def test_keeps_the_signed_platforms_of_the_same_digest():
     before = image("1", "amd64", "s390x")
-    assert (
-        indexes.merge_with_deployed_image(image("1", "amd64"), [image("2", "386"), before])
-        == before
-    )
-    assert indexes.merge_with_deployed_image(image("2", "amd64"), [before]) == image("2", "amd64")
+    assert indexes.merge_with_deployed(image("1", "amd64"), [image("2", "386"), before]) == before
+    assert indexes.merge_with_deployed(image("2", "amd64"), [before]) == image("2", "amd64")
 
 
 def test_unresolved_platform_suffices_unless_the_device_is_old():
     before = pinned(image("1", "amd64"), "arm64", "s390x")
     now = pinned(image("1", "arm64"), "amd64", "s390x")
-    assert indexes.merge_with_deployed_image(now, [before]) == before
-    result = indexes.merge_with_deployed_image(now, [before], old={"arm64"})
+    assert indexes.merge_with_deployed(now, [before]) == before
+    result = indexes.merge_with_deployed(now, [before], old={"arm64"})
     assert result == pinned(image("1", "amd64", "arm64"), "s390x")
 
 

@@ -49,28 +49,28 @@ def test_per_device_replica_stops():
 def test_ignores_replicas_on_other_devices():
     other = row(node="n2")
     assert drain_notes(other) == ()
-    assert drain_status.replicas_left_on_device([other], N1) == ()
+    assert drain_status.remaining_replicas([other], N1) == ()
 
 
 def test_stopping_replica_still_remains():
     stopping = row(wanted=0, state="stopping", healthy=False)
-    assert drain_status.replicas_left_on_device([stopping], N1) == (stopping,)
+    assert drain_status.remaining_replicas([stopping], N1) == (stopping,)
 
 
 def test_offline_device_is_awaited_only_while_it_has_assignments():
-    assert drain_status.replicas_left_on_device([row(wanted=0, state="unknown")], N1) == ()
-    assert drain_status.replicas_left_on_device([row(state="unknown")], N1) != ()
+    assert drain_status.remaining_replicas([row(wanted=0, state="unknown")], N1) == ()
+    assert drain_status.remaining_replicas([row(state="unknown")], N1) != ()
 
 
 def test_progress_includes_the_replacements():
     rows = [row(), row(node="n2", state="pulling"), row("web/web.2", node="n2")]
-    assert drain_status.status_rows_for_replicas(rows, ["web/web.1"]) == tuple(rows[:2])
+    assert drain_status.rows_for_replicas(rows, ["web/web.1"]) == tuple(rows[:2])
 
 
 def test_deletion_is_complete_when_no_online_device_runs_it():
-    assert drain_status.is_deployment_fully_deleted([])
-    assert drain_status.is_deployment_fully_deleted([row(state="unknown")])
-    assert not drain_status.is_deployment_fully_deleted([row(state="stopping")])
+    assert drain_status.is_fully_deleted([])
+    assert drain_status.is_fully_deleted([row(state="unknown")])
+    assert not drain_status.is_fully_deleted([row(state="stopping")])
 
 
 def test_formats_replicas_with_device_state_and_reason():

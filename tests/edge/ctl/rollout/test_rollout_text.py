@@ -20,7 +20,7 @@ HALF = rollout_view(
 
 def test_summary_has_revision_strategy_phase_and_wave():
     assert (
-        rollout_text.format_rollout_summary(HALF)
+        rollout_text.format_summary(HALF)
         == "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
 
@@ -55,11 +55,8 @@ def test_operator_pause_omits_the_reason():
     held = rollout_view(
         phase="paused", control=control_row("pause"), reason="the operator paused it"
     )
-    assert rollout_text.rollout_phase_reason(held) == ""
-    assert (
-        rollout_text.rollout_phase_reason(rollout_view(phase="paused", reason="no proof"))
-        == "no proof"
-    )
+    assert rollout_text.phase_reason(held) == ""
+    assert rollout_text.phase_reason(rollout_view(phase="paused", reason="no proof")) == "no proof"
 
 
 @pytest.mark.parametrize(
@@ -79,7 +76,7 @@ def test_operator_pause_omits_the_reason():
 )
 def test_every_phase_has_a_label(changes, fragment):
     """An unknown phase from a newer hub is shown unchanged."""
-    assert fragment in rollout_text.format_rollout_summary(rollout_view(**changes))
+    assert fragment in rollout_text.format_summary(rollout_view(**changes))
 
 
 def test_wave_line_counts_replicas_by_state():
@@ -137,7 +134,7 @@ def test_log_has_no_countdown():
 
 def test_live_view_has_summary_countdown_waves_and_replicas():
     lines = rollout_text.live_view_lines(HALF, a.NOW)
-    assert lines[0] == rollout_text.format_rollout_summary(HALF)
+    assert lines[0] == rollout_text.format_summary(HALF)
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6

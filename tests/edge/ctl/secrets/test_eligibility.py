@@ -161,7 +161,7 @@ def test_names_a_consumer_that_is_no_longer_a_member(fleet):
     left = holders.devices_denied_secret(
         everywhere(), "token", holders.devices_receiving_secret(everywhere(), "token")
     )
-    assert left == {"n4": eligibility.REASON_UNTRUSTED_JOIN_TOKEN}
+    assert left == {"n4": eligibility.REASON_UNTRUSTED_TOKEN}
     assert holders.devices_denied_secret(a.deployment(workloads=()), "token", ()) == {}
 
 

@@ -18,7 +18,7 @@ ME = f"operator:{a.OPERATOR.public}"
 def copies(value=VALUE, *devices):
     """Return the documents for devices and operators."""
     keys = {each.id: each.seal.public for each in devices}
-    keys |= sealed.operator_encryption_keys(a.trusted(), "", a.NOW)
+    keys |= sealed.operator_keys(a.trusted(), "", a.NOW)
     return sealed.seal_secret(value, keys, a.OPERATOR, a.NOW)
 
 
@@ -108,9 +108,9 @@ def test_scoped_operator_gets_only_the_secrets_of_its_scope():
     )
     seven = f"operator:{a.signing_key('seven').public}"
     fleets = f"operator:{a.OPERATOR.public}"
-    assert set(sealed.operator_encryption_keys(trusted, "", a.NOW)) == {fleets}
-    assert set(sealed.operator_encryption_keys(trusted, "seven", a.NOW)) == {fleets, seven}
-    assert set(sealed.operator_encryption_keys(trusted, "eight", a.NOW)) == {fleets}
+    assert set(sealed.operator_keys(trusted, "", a.NOW)) == {fleets}
+    assert set(sealed.operator_keys(trusted, "seven", a.NOW)) == {fleets, seven}
+    assert set(sealed.operator_keys(trusted, "eight", a.NOW)) == {fleets}
 
 
 def test_copy_belongs_to_the_scope_it_was_set_in():

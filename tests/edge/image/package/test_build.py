@@ -24,7 +24,7 @@ def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
     package, root, deb = request.param, tmp_path / "root", tmp_path / "made.deb"
     (root / package.venv[1:]).mkdir(parents=True)
     build.add_system_files(package, root)
-    build.add_control_files(package, root, debian.render_control_file(package, "1.0", "amd64", 1))
+    build.add_control_files(package, root, debian.render_control(package, "1.0", "amd64", 1))
     unpacked = tmp_path / "unpacked"
     for args in (("--build", root, deb), ("--raw-extract", deb, unpacked)):
         subprocess.run(["dpkg-deb", *args], check=True, capture_output=True)

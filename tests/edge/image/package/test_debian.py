@@ -9,7 +9,7 @@ from node.settings import DEFAULT_SETTINGS_FILE
 
 
 def test_control_file_lists_the_dependencies():
-    text = debian.render_control_file(NODE_PACKAGE, "1.2.3", "arm64", 17000)
+    text = debian.render_control(NODE_PACKAGE, "1.2.3", "arm64", 17000)
     fields = dict(line.split(": ", 1) for line in text.splitlines())
     assert (fields["Package"], fields["Architecture"]) == ("tutti-node", "arm64")
     assert {"python3 (>= 3.11)", "python3 (<< 3.14)", "podman", "iptables"} <= set(
