@@ -94,9 +94,9 @@ def test_failed_build_removes_its_work_directory(tmp_path, work_dir):
 
 
 def test_rejects_an_unwritable_output_path(tmp_path):
-    with pytest.raises(ImageError, match="name a file in a folder that exists"):
+    with pytest.raises(ImageError, match="a file in an existing folder"):
         build.check_output_path(tmp_path / "nowhere" / "x.img")
-    with pytest.raises(ImageError, match="name a file"):
+    with pytest.raises(ImageError, match="must be a file"):
         build.check_output_path(tmp_path)
 
 

@@ -23,9 +23,9 @@ labels = { table = "12" }
     ("text", "fragment"),
     [
         ("flet = 1", "did you mean fleet?"),
-        ("[node.n1]\nsite = 'a'", "set by its join token"),
+        ("[node.n1]\nsite = 'a'", "comes from its join token"),
         ("[node.n1]\nlabels = { a = 1 }", "node.n1.labels.a"),
-        ("[node.n1]\nlabels = { 'fact.arch' = 'x' }", "facts are reported by the device"),
+        ("[node.n1]\nlabels = { 'fact.arch' = 'x' }", "labels are reported by the device"),
         ("[site.a]\nvoters = []", "list 1 to 15"),
         ("[site.a]\nvoters = ['n1', 'n1']", "twice"),
         ("[site.a]\nvoter = ['n1']", "did you mean voters?"),

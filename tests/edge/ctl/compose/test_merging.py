@@ -50,7 +50,7 @@ def test_extends_a_service_from_another_file():
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("services: {a: {extends: b}, b: {extends: a}}", "it extends this one"),
+        ("services: {a: {extends: b}, b: {extends: a}}", "extend each other"),
         ("services: {a: {extends: x}}", "cannot find service 'x'; known: a"),
         ("services: {a: {extends: {file: x.yaml, service: x}}}", "cannot read x.yaml"),
         ("include: [compose.yaml]\nservices: {}", "cannot read compose.yaml"),

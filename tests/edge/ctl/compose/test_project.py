@@ -62,7 +62,7 @@ services:
     assert list(converted(text).content["workload"]) == ["web"]
     both = converted(text, profiles=frozenset({"manual"}))
     assert list(both.content["workload"]) == ["web", "tool"]
-    with pytest.raises(ManifestError, match="cannot deploy without a service"):
+    with pytest.raises(ManifestError, match="no service is enabled"):
         converted(text, without=frozenset({"web"}))
     with pytest.raises(ManifestError, match=r"cannot exclude 'x': .* tool, web"):
         converted(text, without=frozenset({"x"}))
@@ -124,8 +124,8 @@ def test_services_are_colocated_unless_their_placement_differs(more, is_together
         ("version: '3'", "cannot find a service"),
         (f"{ONE}\nservcies: {{}}", "did you mean services"),
         ("services: {a_b: {image: a.b/c}, a-b: {image: a.b/c}}", "rename this service"),
-        ("services: {web: text}", "write keys and values"),
-        ("services: [web]", "write keys and values"),
+        ("services: {web: text}", "write a mapping"),
+        ("services: [web]", "write a mapping"),
     ],
 )
 def test_rejects_an_invalid_top_level_with_advice(text, problem):
@@ -142,7 +142,7 @@ def test_x_edge_replica_range_replaces_the_count():
 def test_reports_ignored_compose_variables():
     files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
     (notices,) = converted(ONE, files).notices
-    assert notices == "ignored: COMPOSE_FILE: list further files under `include`"
+    assert notices == "ignored: COMPOSE_FILE: list additional Compose files under `include`"
 
 
 def test_non_latin_name_error_names_the_allowed_letters():

@@ -49,7 +49,7 @@ def test_layers_of_the_old_image_are_not_downloaded_again():
     assert pull_mib(plan) == {"n1": 6, "n2": 32, "n3": 6}
     (text,) = plan.pulls
     assert text == (
-        "44 MiB on 3 devices, at most 32 MiB on one; revision 1's images are kept for rollback"
+        "44 MiB on 3 devices, up to 32 MiB per device; revision 1's images are kept for rollback"
     )
 
 
@@ -105,7 +105,7 @@ def test_unknown_old_image_counts_as_absent():
 def test_size_is_unknown_if_the_registry_reports_none():
     plan = image_pulls.add_pull_sizes(plan_in_place(INPUTS, 1), INPUTS, {NEW_AMD: None})
     assert pull_mib(plan) == {"n1": None}
-    assert plan.pulls == ("unknown for web: the registry reported no size",)
+    assert plan.pulls == ("size unknown for web: the registry reported none",)
 
 
 def test_size_is_unknown_for_a_device_of_unknown_architecture():
@@ -157,4 +157,4 @@ def test_plan_names_the_devices_without_kvm():
     till = a.workload("web", disk=OLD.image, replicas=2)
     both = impact_input(version(1, OLD), next_version(till), *nodes)
     notes = impact.add_rollout_impact(plan_in_place(both, 2), both).notes
-    assert "web: no /dev/kvm on n2: it is emulated, and much slower" in notes
+    assert "web: no /dev/kvm on n2: the VM is emulated and slow" in notes

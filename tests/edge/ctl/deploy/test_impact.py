@@ -49,8 +49,8 @@ def test_percentage_waves_match_what_devices_compute():
 def test_describes_the_default_rollout_settings():
     plan = plan_in_place(impact_input(OLD, next_version(web()), *THREE), 3)
     assert plan.course[0] == (
-        "canary, at most 1 unavailable; each must stay healthy for 10s;"
-        " rolls back to revision 1 when one fails"
+        "canary, at most 1 unavailable; replicas must stay healthy for 10s;"
+        " rolls back to revision 1 if a replica fails"
     )
 
 
@@ -64,9 +64,9 @@ def test_describes_every_explicit_rollout_setting():
     }
     plan = plan_in_place(impact_input(OLD, next_version(web(), **rollout), *THREE), 3)
     assert plan.course[0] == (
-        "canary, at most 25% unavailable, never two of one site at once; each must stay"
-        " healthy for 10s; starts only while its window is open (0 2 * * *,"
-        " Europe/Berlin, for 2h); pauses when one fails"
+        "canary, at most 25% unavailable, one at a time per site; replicas must stay"
+        " healthy for 10s; starts only in its maintenance window (0 2 * * *,"
+        " Europe/Berlin, for 2h); pauses if a replica fails"
     )
 
 
@@ -105,7 +105,7 @@ def test_unset_secret_stops_the_workload_unless_it_has_a_rollout():
     new = web(secrets={"token": "/run/secrets/token"})
     missing = frozenset({"web/token"})
     plan = plan_in_place(impact_input(OLD, version(2, new), *THREE, missing_secrets=missing), 3)
-    assert plan.losses == ("web: stops now, and starts when web/token is set",)
+    assert plan.losses == ("web: stops now, and starts when secret web/token is set",)
     plan = plan_in_place(impact_input(OLD, next_version(new), *THREE, missing_secrets=missing), 3)
     assert plan.losses[0].startswith("web: no downtime")
 
@@ -127,7 +127,7 @@ def test_start_first_has_no_downtime():
 def test_start_first_reports_the_extra_memory():
     after = next_version(web(resources=Resources(memory=32 * MIB)))
     (message,) = plan_in_place(impact_input(OLD, after, *THREE), 3).losses
-    assert message.endswith("32MiB more memory on its device during the update")
+    assert message.endswith("32MiB more memory during the update")
 
 
 def test_stop_first_estimates_downtime_and_remaining_replicas():
@@ -136,21 +136,20 @@ def test_stop_first_estimates_downtime_and_remaining_replicas():
     plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     (message,) = plan.losses
     assert message == (
-        "web: stop-first, because host port 80 is held by the one that runs: each is"
+        "web: stop-first, because host port 80 is held by the one that runs: each replica is"
         " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
-        " 2 of 3 serve meanwhile"
+        " 2 of 3 replicas keep serving"
     )
 
 
 def test_all_replicas_stop_at_once_without_a_rollout():
     (message,) = plan_in_place(impact_input(OLD, version(2, web()), *THREE), 3).losses
-    assert "because the manifest has no [rollout]" in message
+    assert "because the manifest has no [rollout] table" in message
     assert message.endswith("no other replica serves meanwhile")
 
 
 @pytest.mark.parametrize(
-    ("every", "slot", "noun"),
-    [("*", "web/web@n{}", "devices"), ("site", "web/web~s{}", "sites")],
+    ("every", "slot", "noun"), [("*", "web/web@n{}", "devices"), ("site", "web/web~s{}", "sites")]
 )
 def test_per_device_and_per_site_workloads_report_how_many_stop_at_a_time(every, slot, noun):
     before = version(1, a.workload("web", every=every))
@@ -183,7 +182,7 @@ def test_warns_of_too_little_memory_for_old_and_new_replica():
     after = next_version(web(resources=Resources(memory=300 * MIB)))
     inputs = impact_input(OLD, after, *THREE, others={Slot("other/other.1"): other})
     assert plan_in_place(inputs, 3).shortages == (
-        "n1 has 160 MiB of unreserved memory, a second web.1 needs 300 MiB",
+        "n1 has 160 MiB of unreserved memory, but a second copy of web.1 needs 300 MiB",
     )
 
 
@@ -223,13 +222,13 @@ def test_describes_blue_green_retention_and_peak_memory():
     after = next_version(new, waves=(Wave(share=10_000),), **rollout)
     plan = plan_in_place(impact_input(old, after, view("n1")), 1)
     assert plan.course[0] == (
-        "blue-green, old replicas run until promotion and 10m after it; each"
-        " must stay healthy for 10s; rolls back to revision 1 when one fails"
+        "blue-green, old replicas run until 10m after promotion; replicas"
+        " must stay healthy for 10s; rolls back to revision 1 if a replica fails"
     )
     (message,) = plan.losses
     assert message == (
         "web: no downtime (start-first: old and new replicas both run until promotion);"
-        " needs 64MiB more memory on its device during the update"
+        " needs 64MiB more memory during the update"
     )
 
 
@@ -239,7 +238,7 @@ def test_warns_of_too_little_memory_for_blue_green():
     after = next_version(new, strategy="blue-green")
     (message,) = plan_in_place(impact_input(old, after, view("n1")), 1).shortages
     assert message.startswith("n1 has ")
-    assert message.endswith("a second web.1 needs 900 MiB")
+    assert message.endswith("a second copy of web.1 needs 900 MiB")
 
 
 def order(rollout=None, **changes):
@@ -274,7 +273,7 @@ def test_manifest_can_choose_the_order_unless_ports_conflict():
     written = (Volume(source="data", target="/x"),)
     assert order({"order": "start-first"}, volumes=written) == (
         "start-first",
-        "the manifest sets it",
+        "set in the manifest",
     )
     clash = order({"order": "start-first"}, ports=(Port(host=1, container=1),))
     assert clash[0] == "stop-first"
@@ -289,7 +288,7 @@ def test_blue_green_starts_first_despite_published_ports():
 
 def test_stops_first_without_a_rollout():
     inputs = impact.update_order(a.workload("web"), None)
-    assert (inputs.order, inputs.why) == ("stop-first", "the manifest has no [rollout]")
+    assert (inputs.order, inputs.why) == ("stop-first", "the manifest has no [rollout] table")
 
 
 def test_downtime_is_stop_timeout_plus_startup():
@@ -304,7 +303,7 @@ def test_names_devices_too_old_for_the_revision():
     serving = a.workload("db", replicas=0, serves=(Serve(port=5432),))
     after = version(2, OLD.workloads[0], serving)
     assert plan_in_place(impact_input(OLD, after, *old), 3).notes[-1] == (
-        "n1 will stay on the previous revision: their edge-node is too old for `serves`: upgrade it"
+        "n1 will stay on the previous revision: edge-node there is too old for `serves`; upgrade it"
     )
     expected = plan_in_place(impact_input(OLD, version(2, web()), *old), 3).notes
     assert not any("too old" in each for each in expected)

@@ -32,8 +32,8 @@ def test_conflict_names_the_port_and_the_remedy():
     assert result.workload == "web"
     assert result.problem == (
         "cannot run beside revision 1 on host port 8080/tcp: web of revision 1 also"
-        " publishes 8080/tcp, and serves until promotion; publish another host port and"
-        ' let clients follow it, or write strategy = "canary"'
+        " publishes 8080/tcp, and serves until promotion; use another host port,"
+        ' or strategy = "canary"'
     )
 
 

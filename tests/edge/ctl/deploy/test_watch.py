@@ -70,7 +70,7 @@ def watch_error(*answers, **options):
 
 def test_returns_when_done_and_names_offline_devices(capsys):
     assert watched(ROLLING, None, DONE) == DONE
-    assert "  offline, will update on reconnecting: n3\n" in capsys.readouterr().err
+    assert "  offline devices will update on reconnecting: n3\n" in capsys.readouterr().err
 
 
 def test_prints_the_remark_of_a_finished_rollout(capsys):
@@ -195,7 +195,7 @@ def test_returns_when_blue_green_is_ready_to_promote(capsys):
     away = unit(3, online=False, wanted=2)
     ready = rollout_view(proved(1), proved(2), away, phase="promotable")
     assert watched(ROLLING, ready) == ready
-    assert "offline, will update on reconnecting: n3" in capsys.readouterr().err
+    assert "offline devices will update on reconnecting: n3" in capsys.readouterr().err
 
 
 def test_staged_rollout_needs_a_rollback_target():

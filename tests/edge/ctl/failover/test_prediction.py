@@ -42,7 +42,7 @@ def predicted(*names, **changes):
 
 
 def test_failover_none_waits_for_its_device():
-    assert "waits for that device" in predicted("n1", "n2", "n3", failover="none")
+    assert "waits for it to return" in predicted("n1", "n2", "n3", failover="none")
 
 
 def test_per_device_workload_does_not_fail_over():
@@ -80,7 +80,7 @@ def test_strict_with_two_voters_does_not_fail_over():
 
 def test_strict_with_one_voter_names_it():
     text = predicted("n1", "n2", failover="strict", voters=("n2",))
-    assert "stops if n2, the only voter, goes down" in text
+    assert "stops if n2, the only quorum voter, goes down" in text
 
 
 def test_strict_with_three_voters_fails_over_and_never_runs_twice():
@@ -184,7 +184,7 @@ def test_many_sites_are_summarised_in_a_few_lines():
     result = prediction.describe_failover(requested)
     assert len(result) == 4
     assert result[0].startswith("web: at s0, cannot fail over")
-    assert result[-1] == "web: likewise at 6 more sites"
+    assert result[-1] == "web: failover is not shown for 6 more sites"
 
 
 def test_only_sites_with_strict_replicas_need_voters():

@@ -30,12 +30,12 @@ def status(*named, held=()):
 def test_site_without_voters_has_version_zero():
     result = status()
     assert (result.version, result.voters) == (0, ())
-    assert "no strict replica can run" in voter_status.describe_quorum(result)
+    assert "replicas cannot run there" in voter_status.describe_quorum(result)
 
 
 def test_two_voters_get_advice_on_a_witness():
     text = voter_status.describe_quorum(status(N1, N2))
-    assert text.startswith("a majority of 2 is 2: while n1 or n2 is down")
+    assert text.startswith("both voters are needed: while n1 or n2 is down")
     assert "witness" in text
 
 
@@ -51,7 +51,7 @@ def test_single_voter_is_named():
 def test_next_version_waits_for_a_majority():
     """Otherwise the previous version could still form a majority."""
     early = status(N1, N2, N3, held=(N1,))
-    assert "1 of 3 voters and 2 must hold it" in voter_status.voter_change_wait_reason(early)
+    assert "1 of 3 voters, but 2 are needed" in voter_status.voter_change_wait_reason(early)
     assert voter_status.voter_change_wait_reason(status(N1, N2, N3, held=(N1, N3))) == ""
 
 
@@ -73,8 +73,11 @@ def test_voter_that_left_the_site_is_shown_by_id():
 
 def test_describes_a_voter_change_by_name():
     one, two = status(N1, N2), status(N2, N3)
-    assert voter_status.describe_voter_change(status(), one) == "site home: n1, n2 vote"
-    assert voter_status.describe_voter_change(one, two) == "site home: n3 votes, n1 no longer votes"
+    assert voter_status.describe_voter_change(status(), one) == "site home: the voters are n1, n2"
+    assert (
+        voter_status.describe_voter_change(one, two)
+        == "site home: added voter n3, removed voter n1"
+    )
 
 
 def initial_voters(known, *sites, **scope):

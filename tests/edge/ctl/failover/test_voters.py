@@ -89,7 +89,7 @@ def test_rejects_two_changes_at_once():
 
 
 def test_rejects_an_unknown_device():
-    with pytest.raises(ConfigError, match="'n9' a voter: not an approved device of home"):
+    with pytest.raises(ConfigError, match="'n9' a voter: it is not an approved device of home"):
         chosen(None, named=("n1", "n9"))
 
 
@@ -100,7 +100,7 @@ def test_rejects_a_duplicate_voter():
 
 def test_rejects_removing_the_last_voter():
     """All strict replicas of the site would silently stop."""
-    with pytest.raises(ConfigError, match="the last one of home"):
+    with pytest.raises(ConfigError, match="home would have no voter left"):
         chosen(a.voters(N1), removed="n1")
 
 

@@ -52,7 +52,7 @@ def test_replaces_an_operator_with_the_same_name():
 def test_rejects_a_second_name_for_a_key():
     """A second name would hide who signed."""
     twin = a.operator("anna", key=a.OPERATOR.public)
-    with pytest.raises(ConfigError, match="'operator' has that key"):
+    with pytest.raises(ConfigError, match="'operator' has the same key"):
         trust_chain.with_trusted_operator(a.trusted(), twin, 2, a.NOW)
 
 
@@ -62,7 +62,8 @@ def test_removes_an_operator():
 
 
 @pytest.mark.parametrize(
-    ("name", "message"), [("nobody", "no such operator"), ("operator", "add that first")]
+    ("name", "message"),
+    [("nobody", "no such operator"), ("operator", "add another operator first")],
 )
 def test_cannot_remove_the_last_or_an_unknown_operator(name, message):
     with pytest.raises(ConfigError, match=message):

@@ -205,7 +205,10 @@ def test_rejects_a_config_with_the_wrong_digest(registry, resolve):
 )
 def test_invalid_response_raises_wire_error(registry, resolve, body):
     registry.add(body, tag="1")
-    with serve_scripted(registry.rule) as server, pytest.raises(WireError, match="cannot read"):
+    with (
+        serve_scripted(registry.rule) as server,
+        pytest.raises(WireError, match="cannot (read|parse)"),
+    ):
         resolve(server)
 
 

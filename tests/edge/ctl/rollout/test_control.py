@@ -29,16 +29,16 @@ def test_accepts_a_command_that_has_an_effect(phase, action):
 @pytest.mark.parametrize(
     ("phase", "action", "problem"),
     [
-        ("idle", "pause", "no rollout is in progress; that needs a [rollout]"),
+        ("idle", "pause", "no rollout is in progress; rollouts need [rollout]"),
         ("idle", "promote", "no rollout is in progress"),
-        ("done", "pause", "its rollout is done; `edgectl rollout undo web` rolls it"),
+        ("done", "pause", "its rollout is done; to roll it back, run `edgectl rollout undo"),
         ("done", "abort", "its rollout is done"),
-        ("failed", "resume", "failed and was rolled back; `edgectl deploy` a fixed"),
+        ("failed", "resume", "failed and was rolled back; fix the manifest"),
         ("aborted", "abort", "its rollout was aborted"),
         ("going-back", "pause", "it is already rolling back"),
         ("paused", "pause", "it is paused; `edgectl rollout resume web` continues it"),
         ("rolling", "resume", "it is not paused; `edgectl rollout watch web` shows it"),
-        ("waiting", "promote", "its maintenance window is closed; devices start when it opens"),
+        ("waiting", "promote", "its maintenance window is closed; wait until it opens"),
     ],
 )
 def test_rejects_a_command_without_effect(phase, action, problem):
@@ -71,7 +71,8 @@ def test_promote_for_stranded_devices_opens_no_further_wave():
         == "web: revision 2 will reach n2, n3 without waiting for health checks"
     )
     assert (
-        control.describe_action_result(rollout, "promote") == "web: revision 2 released to n2, n3"
+        control.describe_action_result(rollout, "promote")
+        == "web: revision 2 released to the blocked devices n2, n3"
     )
     many = rollout_view(stranded=tuple(f"n{n}" for n in range(9)))
     assert control.format_blocked_devices(many) == "n0, n1, n2 and 6 more"
@@ -92,7 +93,9 @@ def test_later_commands_keep_the_promoted_wave(action):
 
 def test_cannot_promote_after_the_last_wave_except_blue_green():
     last = rollout_view(wave=2)
-    assert "its last wave is open" in control.rollout_action_rejection(last, "promote", 2)
+    assert "its last wave has already started" in control.rollout_action_rejection(
+        last, "promote", 2
+    )
     ready = rollout_view(wave=2, phase="promotable")
     assert control.rollout_action_rejection(ready, "promote", 2) == ""
 
@@ -130,10 +133,7 @@ def test_command_applies_only_to_the_newest_revision():
         ),
         (
             "abort",
-            (
-                "web: revision 2 will be aborted: 2 of 3 replicas have it and will roll"
-                " back to revision 1"
-            ),
+            ("web: revision 2 will be aborted: 2 of 3 replicas will roll back to revision 1"),
             (
                 "web: revision 2 rolls back to revision 1; follow it with `edgectl"
                 " rollout watch web`"
@@ -260,9 +260,8 @@ def test_failure_during_an_operator_pause_needs_an_explicit_promote():
 def test_rollout_that_failed_everywhere_can_only_be_aborted(action, changes):
     rollout = rollout_view(bad(1), bad(2), phase="paused", **changes)
     assert control.rollout_action_rejection(rollout, action, 2) == (
-        f"cannot {action} revision 2 of web: it failed everywhere; `edgectl rollout"
-        " abort web`, "
-        "or `edgectl deploy` a fixed revision"
+        f"cannot {action} revision 2 of web: it failed everywhere;"
+        " run `edgectl rollout abort web`, or deploy a fixed revision"
     )
     assert control.rollout_action_rejection(rollout, "abort", 2) == ""
 

@@ -33,7 +33,7 @@ def drain_notes(found, failover="none"):
 @pytest.mark.parametrize(
     ("failover", "way"),
     [
-        ("available", "stays until its replacement is healthy"),
+        ("available", "keeps running until its replacement is healthy"),
         ("strict", "stops here before it starts elsewhere"),
         ("none", "stops here and is rescheduled by the hub"),
     ],

@@ -46,7 +46,7 @@ def test_chain_authenticates_a_removed_signer():
 
 def test_rejects_a_signed_revision_that_is_not_the_parent():
     forged = a.deployment("web", 1, workloads=(a.workload("evil"),))
-    with pytest.raises(TrustError, match="is not its parent"):
+    with pytest.raises(TrustError, match="wrong digest"):
         old_revisions.verify_ancestor(a.signed(forged), SECOND, ledger())
 
 
@@ -69,7 +69,7 @@ def test_rejects_any_other_document(shown, problem):
 def test_revision_outside_the_chain_needs_current_signers():
     third = a.deployment("web", 3, parent="sha256:" + "7" * 64)
     held = ledger(third)
-    with pytest.raises(TrustError, match="not its parent"):
+    with pytest.raises(TrustError, match="wrong digest"):
         old_revisions.verify_ancestor(a.signed(FIRST), third, held)
     assert old_revisions.verify_ancestor(a.signed(FIRST), third, held, a.NOW) == FIRST
     gone = a.signing_key("bea")

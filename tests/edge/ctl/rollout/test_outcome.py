@@ -84,7 +84,7 @@ def test_automatic_pause_is_stalled():
     assert isinstance(verdict, RolloutStalled)
     assert verdict.problem == (
         "cannot continue revision 2 of web: nothing proved in 10m; it is paused: "
-        "`edgectl rollout resume web` or `edgectl rollout abort web`"
+        "run `edgectl rollout resume web` or `edgectl rollout abort web`"
     )
 
 
@@ -102,8 +102,7 @@ def test_stalled_message_names_the_usable_commands():
     assert outcome.classify_rollout(rollout, 2) == RolloutStalled(
         problem=(
             "cannot continue revision 2 of web: it failed on n1; it is paused:"
-            " `edgectl rollout "
-            "abort web`, or `edgectl deploy` a fixed revision"
+            " run `edgectl rollout abort web`, or deploy a fixed revision"
         )
     )
 

@@ -41,7 +41,7 @@ def test_missing_or_past_deadline_shows_no_time(deadline):
 
 def test_closed_window_shows_when_it_opens():
     shut = rollout_view(phase="waiting", deadline=a.NOW + 9000)
-    assert rollout_text.format_countdown(shut, a.NOW) == "it opens in 2 h 30 min"
+    assert rollout_text.format_countdown(shut, a.NOW) == "the window opens in 2 h 30 min"
     assert rollout_text.format_countdown(rollout_view(phase="waiting"), a.NOW) == ""
 
 
@@ -63,7 +63,7 @@ def test_operator_pause_omits_the_reason():
     ("changes", "fragment"),
     [
         ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
-        ({"phase": "waiting"}, "waiting for its window"),
+        ({"phase": "waiting"}, "waiting for its maintenance window"),
         ({"phase": "paused", "control": control_row("pause")}, "paused by an operator, wave"),
         ({"phase": "paused"}, "paused, wave 1 of 2"),
         ({"phase": "going-back"}, "rolling back to revision 1"),
@@ -108,7 +108,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
         "web.1 on n1: revision 2 failed (exit code 1); now at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
-        "web.4 on n4: offline at revision 1; updates to 2 on reconnecting",
+        "web.4 on n4: offline at revision 1; updates to revision 2 on reconnecting",
         "web.7 on n7: offline at revision 1",
     )
 
@@ -128,7 +128,7 @@ def test_log_has_no_countdown():
     )
     assert rollout_text.progress_log_lines(HALF)[-2:] == (
         "web.2 on n2: updating from revision 1 (12 MB)",
-        "web.3 on n3: offline at revision 1; updates to 2 on reconnecting",
+        "web.3 on n3: offline at revision 1; updates to revision 2 on reconnecting",
     )
 
 
@@ -144,7 +144,7 @@ def test_live_view_has_summary_countdown_waves_and_replicas():
 
 def test_names_stranded_devices_with_the_command_to_run():
     rollout = rollout_view(phase="done", stranded=("n2", "n3"))
-    line = "no healthy device is left to unblock n2, n3: `edgectl rollout promote web`"
+    line = "no healthy device is left to unblock n2, n3: run `edgectl rollout promote web`"
     assert f"  {line}" in rollout_text.live_view_lines(rollout, a.NOW)
     assert line in rollout_text.progress_log_lines(rollout)
     back = rollout_view(phase="failed", stranded=("n2",))

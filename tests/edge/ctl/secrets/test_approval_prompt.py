@@ -18,7 +18,7 @@ def test_describes_a_device_with_its_id():
     """Any device can claim a name and site; the id is derived from its keys."""
     text = approval_prompt.describe_device(device(), a.NOW)
     assert text.startswith(f"n1 at home: {N1.id}, joined 2027-01-15")
-    assert text.endswith("with v1")
+    assert text.endswith("with token v1")
 
 
 def test_without_a_terminal_only_yes_approves(capsys):
@@ -30,4 +30,4 @@ def test_without_a_terminal_only_yes_approves(capsys):
     assert not approval_prompt.make_approval_prompt([row], is_yes=False)([device()])
     text = capsys.readouterr().err
     assert N1.id in text
-    assert "they get no secrets: if the devices are yours, add --yes" in text
+    assert "these devices get no secrets: if the devices are yours, add --yes" in text

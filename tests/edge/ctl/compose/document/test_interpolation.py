@@ -78,7 +78,7 @@ def test_raw_env_file_keeps_quotes_and_dollar_signs():
 
 def test_rejects_an_unquoted_dollar_sign_in_a_password():
     """Compose would truncate the password, with an easily missed warning."""
-    with pytest.raises(ManifestError, match=r"^\.env:2: cannot substitute word, .* '…'"):
+    with pytest.raises(ManifestError, match=r"^\.env:2: cannot substitute word, .* single quotes"):
         interpolation.parse_env_file("A=1\nP=pass$word\n", ".env", {})
 
 

@@ -46,5 +46,5 @@ def test_walk_stops_at_its_limit():
 
 
 def test_rejects_long_lists():
-    with pytest.raises(ManifestError, match="cannot have 300 entries here: at most 256"):
+    with pytest.raises(ManifestError, match="too many entries: 300, but at most 256"):
         cursor(f"[{'1, ' * 300}]").items()

@@ -63,14 +63,14 @@ def test_aliased_node_keeps_its_line():
 @pytest.mark.parametrize(
     ("text", "line", "problem"),
     [
-        ("a: 1\nb: 2\na: 3", 3, '"a" twice, it is in line 1 already'),
+        ("a: 1\nb: 2\na: 3", 3, 'duplicate key "a", also in line 1'),
         ("a:\n\tb: 1", 2, "the line is indented with a tab"),
         ("a: @b", 1, 'quote a value that begins with "@"'),
         ("```yaml\na: b\n```", 1, "remove the backticks of the code block"),
         ("a:\n  b:\xa02\n  c: 3", 3, "(U+00A0) only looks right"),
         ("a: *b", 1, "cannot find anchor &b"),
         ("a: &a [*a]", 1, "inside its own anchor"),
-        ("a: 1\n---\nb: 2", 2, "a second document"),
+        ("a: 1\n---\nb: 2", 2, "a second YAML document"),
         ("", 0, "an empty file"),
         ("a: b: c", 1, "cannot read this as YAML"),
         ("a: 'b", 1, "cannot read this as YAML"),

@@ -31,7 +31,7 @@ def test_configs_become_files_and_secrets_are_sealed():
 
 
 def test_rejects_an_undefined_secret_or_variable():
-    with pytest.raises(ManifestError, match="'a' at the top level"):
+    with pytest.raises(ManifestError, match="'a' is not a top-level"):
         converted("services: {web: {image: a.b/c, secrets: [a]}}")
     with pytest.raises(ManifestError, match="cannot read TOKEN"):
         converted(TEXT)

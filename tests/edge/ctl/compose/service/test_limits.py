@@ -59,7 +59,7 @@ def test_rejects_a_cdi_device_name():
 def test_translates_the_replica_count():
     assert service("deploy: {replicas: 3}")["replicas"] == 3
     assert service("scale: 2")["replicas"] == 2
-    assert "it runs once" in conversion_notices("deploy: {mode: global}")
+    assert "the service runs once" in conversion_notices("deploy: {mode: global}")
 
 
 def test_sysctls_are_ignored_on_the_host_network():

@@ -22,7 +22,7 @@ def test_registry_defaults_to_docker_hub(image, reference):
 
 
 def test_build_needs_an_image():
-    with pytest.raises(ManifestError, match="push it to a registry, and name it"):
+    with pytest.raises(ManifestError, match="push it to a registry and name it"):
         converted("services: {web: {build: .}}")
     assert "build and push example.org/web:1" in conversion_notices("build: .")
     with pytest.raises(ManifestError, match="write `image: …`"):

@@ -78,7 +78,7 @@ volumes:
 """
     result = converted(text).content["workload"]["web"]
     assert result["volumes"] == ["/srv/x:/x"]
-    with pytest.raises(ManifestError, match="cannot mount nfs on a device"):
+    with pytest.raises(ManifestError, match="cannot mount nfs volumes"):
         converted(text.replace("none", "nfs"))
     with pytest.raises(ManifestError, match='cannot use the driver "rclone"'):
         converted(text.replace("local", "rclone"))
@@ -134,7 +134,7 @@ services:
 )
 def test_nested_mount_gets_a_notice(volumes, has_notice):
     """They become separate volumes, so one does not see what the other writes."""
-    assert ("is separate from ." in conversion_notices(f"volumes: [{volumes}]")) == has_notice
+    assert ("become separate volumes" in conversion_notices(f"volumes: [{volumes}]")) == has_notice
 
 
 @pytest.mark.parametrize("fragment", ["external: true", "external: {name: a}", "name: a"])
