@@ -207,7 +207,7 @@ def test_invalid_response_raises_wire_error(registry, resolve, body):
     registry.add(body, tag="1")
     with (
         serve_scripted(registry.rule) as server,
-        pytest.raises(WireError, match="cannot (read|parse)"),
+        pytest.raises(WireError, match=r"cannot (read|parse)"),
     ):
         resolve(server)
 
