@@ -20,7 +20,7 @@ HALF = rollout_view(
 
 def test_summary_has_revision_strategy_phase_and_wave():
     assert (
-        rollout_text.format_rollout_summary(HALF)
+        rollout_text.format_summary(HALF)
         == "web: revision 2 (canary, replacing 1) rolling out, wave 2 of 2"
     )
 
@@ -41,7 +41,7 @@ def test_missing_or_past_deadline_shows_no_time(deadline):
 
 def test_closed_window_shows_when_it_opens():
     shut = rollout_view(phase="waiting", deadline=a.NOW + 9000)
-    assert rollout_text.format_countdown(shut, a.NOW) == "it opens in 2 h 30 min"
+    assert rollout_text.format_countdown(shut, a.NOW) == "the window opens in 2 h 30 min"
     assert rollout_text.format_countdown(rollout_view(phase="waiting"), a.NOW) == ""
 
 
@@ -55,18 +55,15 @@ def test_operator_pause_omits_the_reason():
     held = rollout_view(
         phase="paused", control=control_row("pause"), reason="the operator paused it"
     )
-    assert rollout_text.rollout_phase_reason(held) == ""
-    assert (
-        rollout_text.rollout_phase_reason(rollout_view(phase="paused", reason="no proof"))
-        == "no proof"
-    )
+    assert rollout_text.phase_reason(held) == ""
+    assert rollout_text.phase_reason(rollout_view(phase="paused", reason="no proof")) == "no proof"
 
 
 @pytest.mark.parametrize(
     ("changes", "fragment"),
     [
         ({"phase": "idle", "strategy": "", "fallback": 0}, "revision 2 has no rollout"),
-        ({"phase": "waiting"}, "waiting for its window"),
+        ({"phase": "waiting"}, "waiting for its maintenance window"),
         ({"phase": "paused", "control": control_row("pause")}, "paused by an operator, wave"),
         ({"phase": "paused"}, "paused, wave 1 of 2"),
         ({"phase": "going-back"}, "rolling back to revision 1"),
@@ -79,7 +76,7 @@ def test_operator_pause_omits_the_reason():
 )
 def test_every_phase_has_a_label(changes, fragment):
     """An unknown phase from a newer hub is shown unchanged."""
-    assert fragment in rollout_text.format_rollout_summary(rollout_view(**changes))
+    assert fragment in rollout_text.format_summary(rollout_view(**changes))
 
 
 def test_wave_line_counts_replicas_by_state():
@@ -111,7 +108,7 @@ def test_lists_failures_first_and_omits_verified_and_waiting_replicas():
         "web.1 on n1: revision 2 failed (exit code 1); now at revision 1",
         "web.2 on n2: healthy, in bake time",
         "web.6 on n6: pending",
-        "web.4 on n4: offline at revision 1; updates to 2 on reconnecting",
+        "web.4 on n4: offline at revision 1; updates to revision 2 on reconnecting",
         "web.7 on n7: offline at revision 1",
     )
 
@@ -131,13 +128,13 @@ def test_log_has_no_countdown():
     )
     assert rollout_text.progress_log_lines(HALF)[-2:] == (
         "web.2 on n2: updating from revision 1 (12 MB)",
-        "web.3 on n3: offline at revision 1; updates to 2 on reconnecting",
+        "web.3 on n3: offline at revision 1; updates to revision 2 on reconnecting",
     )
 
 
 def test_live_view_has_summary_countdown_waves_and_replicas():
     lines = rollout_text.live_view_lines(HALF, a.NOW)
-    assert lines[0] == rollout_text.format_rollout_summary(HALF)
+    assert lines[0] == rollout_text.format_summary(HALF)
     assert lines[1] == f"  {rollout_text.format_countdown(HALF, a.NOW)}"
     assert lines[2] == "  wave 1 of 2: 1 of 1 verified"
     assert len(lines) == 6
@@ -147,7 +144,7 @@ def test_live_view_has_summary_countdown_waves_and_replicas():
 
 def test_names_stranded_devices_with_the_command_to_run():
     rollout = rollout_view(phase="done", stranded=("n2", "n3"))
-    line = "no healthy device is left to unblock n2, n3: `edgectl rollout promote web`"
+    line = "no healthy device is left to unblock n2, n3: run `edgectl rollout promote web`"
     assert f"  {line}" in rollout_text.live_view_lines(rollout, a.NOW)
     assert line in rollout_text.progress_log_lines(rollout)
     back = rollout_view(phase="failed", stranded=("n2",))
