@@ -36,9 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     debug_log.configure(options.log_level, may_block=False)
     os.umask(PRIVATE_UMASK)
     try:
-        _check_unknown_variables(
-            settings.SETTINGS_READER.unknown_env_var_messages(os.environ), options
-        )
+        _check_unknown_variables(options)
         flags = {name: getattr(options, name, None) for name in SETTING_FLAGS}
         code = COMMANDS[options.verb](options, settings.load(os.environ, flags))
     except* EdgeError as errors:
@@ -50,11 +48,12 @@ def main(arguments: Sequence[str] | None = None) -> None:
     sys.exit(code)
 
 
-def _check_unknown_variables(problems: Sequence[str], options: argparse.Namespace) -> None:
+def _check_unknown_variables(options: argparse.Namespace) -> None:
     """Reject unknown ``EDGE_HUB_*`` variables; ``run`` only warns about them.
 
     A hub must not stay down after an upgrade because of a variable it used to ignore.
     """
+    problems = settings.SETTINGS_READER.unknown_env_var_messages(os.environ)
     if problems and options.verb != "run":
         raise ConfigError("; ".join(problems))
     for problem in problems:
@@ -77,7 +76,7 @@ def _needs_hub(command: CommandHandler) -> CommandHandler:
 
 
 def _init(options: argparse.Namespace, config: Settings) -> int:
-    """Create a hub in a folder that is empty or holds an unfinished one."""
+    """Create a new hub in an empty state folder, or finish an interrupted ``init``."""
     config, info = _create_hub(config, _parse_root_fingerprint(options.root))
     start = settings.format_edge_hub_command("run", config.state)
     print(f"created a hub in {config.state}; start it with `{start}`", file=sys.stderr)
@@ -105,22 +104,15 @@ def _create_hub(config: Settings, root: str) -> tuple[Settings, dict[str, object
         key = identity.generate_signing_key()
         owner = {connect.OWNER_META_KEY: key.public} if config.database else {}
         files.write(config.state / SETTINGS_FILE, settings.render_toml(config).encode())
-        store.commit(
-            WriteBatch(
-                meta={
-                    adoption.META_ROOT_FINGERPRINT: root,
-                    adoption.META_ADOPTION_CODE: code,
-                    **owner,
-                }
-            )
-        )
+        meta = {adoption.META_ROOT_FINGERPRINT: root, adoption.META_ADOPTION_CODE: code, **owner}
+        store.commit(WriteBatch(meta=meta))
     hub_keys = identity.write_signing_key(config.state, key)
     backup.chown_to_folder_owner(config.state)
     return config, _hub_info(config, identity.server_cert_fingerprint(hub_keys), code)
 
 
 def _install(options: argparse.Namespace, config: Settings) -> int:
-    """Install the hub service, and print how to attach it to a fleet; safe to repeat."""
+    """Install the hub as a systemd service, and print how to attach it to a fleet. Idempotent."""
     from hub import install
 
     install.install(_install_setup(options, config))
@@ -165,11 +157,8 @@ def _status(options: argparse.Namespace, config: Settings) -> int:
     with _open_database(config) as store:
         meta = store.meta()
     hub_keys = identity.load(config.state)
-    info = _hub_info(
-        config,
-        identity.server_cert_fingerprint(hub_keys),
-        meta.get(adoption.META_ADOPTION_CODE, ""),
-    )
+    code = meta.get(adoption.META_ADOPTION_CODE, "")
+    info = _hub_info(config, identity.server_cert_fingerprint(hub_keys), code)
     info["key"], info["fleet"] = hub_keys.key.public, meta.get(FLEET_NAME_META_KEY, "")
     info["database"], info["running"] = store.engine.name, _is_running(config)
     if config.database:
@@ -195,7 +184,7 @@ def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, st
 
 @_needs_hub
 def _broker(options: argparse.Namespace, config: Settings) -> int:
-    """Write the certificate, revocation list and rules for an external broker."""
+    """Write the certificate, revocation list and access rules for an external MQTT broker."""
     from hub.broker import export
     from hub.keys import identity
 
@@ -229,10 +218,8 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     for name, problem in problems.items() if options.o != "json" else ():
         print(f"{name:20} {problem or 'delivered'}")
     if not problems:
-        print(
-            f"no receivers are configured in {config.state / receivers.ALERTS_CONFIG_FILE}",
-            file=sys.stderr,
-        )
+        path = config.state / receivers.ALERTS_CONFIG_FILE
+        print(f"no receivers are configured in {path}", file=sys.stderr)
     return EXIT_FAILURE if any(problems.values()) else 0
 
 
@@ -243,8 +230,7 @@ def _backup(options: argparse.Namespace, config: Settings) -> int:
     from hub.store.connect import SQLITE_FILE
 
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
-    advice = "keep the backup secret: it contains the hub's private keys"
-    print(f"wrote {options.file}; {advice}", file=sys.stderr)
+    print(f"wrote {options.file}; keep it secret: it has the hub's private keys", file=sys.stderr)
     return 0
 
 
@@ -259,12 +245,9 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     config = settings.load(os.environ, overrides, contents.get(SETTINGS_FILE, b""))
     if any(flags.values()):
         contents[SETTINGS_FILE] = settings.render_toml(config).encode()
+    sqlite, revoke_at = config.state / SQLITE_FILE, None if options.keep_access else time.time()
     revoked = backup.restore_backup(
-        options.file,
-        config.state / SQLITE_FILE,
-        contents,
-        config.database,
-        revoke_at=None if options.keep_access else time.time(),
+        options.file, sqlite, contents, config.database, revoke_at=revoke_at
     )
     if revoked:
         why = "the backup cannot show which credentials were revoked after it was made"
@@ -294,9 +277,8 @@ def _move_database(options: argparse.Namespace, config: Settings) -> int:
         raise ConfigError("cannot move the database of a running hub: stop it first")
     with daemon.lock_state_folder(config.state):
         try:
-            old = move_database.move_to_new_database(
-                config, target, identity.load(config.state).key.public
-            )
+            hub_key = identity.load(config.state).key.public
+            old = move_database.move_to_new_database(config, target, hub_key)
         finally:
             backup.chown_to_folder_owner(config.state)
     print(f"{message} now, and {old} is no longer used; start the hub", file=sys.stderr)
@@ -313,11 +295,9 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
     ends_at = certificate.install_certificate(config.state, options.chain, options.key, now)
     backup.chown_to_folder_owner(config.state)
     days = f"valid for {(ends_at - now) / DAY:.0f} days"
-    where = (
-        config.dashboard
-        or f"the dashboard has no URL yet: set `dashboard` in {config.state / SETTINGS_FILE}"
-    )
-    print(f"installed {options.chain}, {days}; used for {where}", file=sys.stderr)
+    hint = f"the dashboard has no URL yet: set `dashboard` in {config.state / SETTINGS_FILE}"
+    where = f"used for {config.dashboard}" if config.dashboard else hint
+    print(f"installed {options.chain}, {days}; {where}", file=sys.stderr)
     return 0
 
 
@@ -354,7 +334,7 @@ def _is_running(config: Settings) -> bool:
 
 
 def _with_url(config: Settings, local: tuple[str, ...]) -> Settings:
-    """Return the settings with a default ``url``, preferring the DNS name."""
+    """Return the settings with ``url`` filled in if unset, from this machine's DNS name or IP."""
     from dataclasses import replace
 
     from hub import hostname

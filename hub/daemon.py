@@ -58,10 +58,10 @@ from netmesh.mdns.discovery import HubAnnouncement
 
 LOCK_FILE = "hub.lock"
 MAX_OPEN_FILES = 65_536
-"""Same limit as in the systemd unit.
+"""The hub's limit on open file descriptors, the same as in its systemd unit.
 
-A shell's default of 1,024 could be used up by the connections of one address
-(`hub.fleet.rate_limits.ConnectionLimits`).
+A single client address could use up a shell's default of 1,024 (see
+`hub.fleet.rate_limits.ConnectionLimits`).
 """
 GC_THRESHOLD = 10_000
 """Allocations between garbage collections.
@@ -73,11 +73,11 @@ REPORT_FLUSH_INTERVAL = 1.0
 SCHEDULING_INTERVAL = 60.0
 """Seconds between scheduling decisions when nothing has changed."""
 MIN_SCHEDULING_DELAY = 0.1
-"""Minimum seconds between a decision and the next one that a rollout requests."""
+"""Minimum seconds between scheduler runs when a rollout asks for an early run."""
 RESTORE_STATUS_POLL_INTERVAL = 1.0
-"""Seconds between checks whether a restored hub may resume signing."""
+"""Seconds between checks whether a hub restored from a backup has recovered its missing data."""
 SCHEDULER_IDLE_TO_BUSY_RATIO = 2.0
-"""The pause after a background decision, as a multiple of the time it took."""
+"""The pause after each scheduler run, as a multiple of that run's duration."""
 RETRY_DELAY = 1.0
 
 
@@ -106,39 +106,32 @@ async def run(settings: Settings) -> None:
 
 
 async def _run_hub(
-    settings: Settings, stop: asyncio.Event, leadership: ElectedLeaderContext | None
+    settings: Settings, stop: asyncio.Event, leader: ElectedLeaderContext | None
 ) -> bool:
-    """Run the hub until it stops; return whether to restart it with restored keys.
+    """Run the hub until it stops; return True if it must restart with a lost hub's keys.
 
-    An operator sends such keys when this hub replaces a lost one.
+    An operator sends those keys when this hub replaces the lost one.
     """
     # Open the database first: if a newer release wrote it, nothing may be written.
-    store = leadership.store if leadership else connect.open_database(settings)
+    store = leader.store if leader else connect.open_database(settings)
     async with DatabaseThread(store) as database:
         install_restored_keys(store, settings.state)
         hub_keys = identity.load(settings.state)
-        if store.meta().get(connect.DB_STATUS_META_KEY):
-            connect.check_database_belongs_to_hub(
-                store.engine.name, store.meta(), hub_keys.key.public
-            )
-        local = addresses.addresses_by_preference(netlink.read_network_state())
-        hub_keys = identity.renew_server_certificate(
-            hub_keys, settings.certificate_names(local), time.time()
-        )
+        if (meta := store.meta()).get(connect.DB_STATUS_META_KEY):
+            connect.check_database_belongs_to_hub(store.engine.name, meta, hub_keys.key.public)
+        hub_keys = identity.renew_server_certificate(hub_keys, _host_names(settings), time.time())
         lifetime = settings.certificate_days * DAY
         writer = StateWriter(hub_keys, database, time.time, lifetime)
-        is_preloaded = leadership and leadership.state.hub == hub_keys.key.public
-        await writer.open(leadership.state if leadership and is_preloaded else None)
-        relay_at = settings.relay_address
-        writer.state.relay = (
-            RelayAddress(host=relay_at.host, port=relay_at.port) if relay_at else None
-        )
+        is_preloaded = leader and leader.state.hub == hub_keys.key.public
+        await writer.open(leader.state if leader and is_preloaded else None)
+        udp = settings.relay_address
+        writer.state.relay = RelayAddress(host=udp.host, port=udp.port) if udp else None
         require_plausible_clock(writer.state, time.time())
         storage.load_metrics_history(writer.history, settings.state, time.time(), log)
         # Exclude long-lived objects from garbage collection, which delays every response.
         gc.freeze()
         gc.set_threshold(GC_THRESHOLD)
-        await _serve(settings, writer, stop, leadership)
+        await _serve(settings, writer, stop, leader)
         await writer.flush()
         return writer.replaced.is_set()
 
@@ -151,15 +144,11 @@ def install_restored_keys(store: Database, folder: Path) -> None:
     meta = store.meta()
     if not meta.get(adoption.META_RESTORED_KEYS):
         return
-    identity.import_keys(
-        folder,
-        hubkeys.parse_hub_keys(meta[adoption.META_RESTORED_KEYS]),
-        meta[adoption.META_RESTORED_CA],
-    )
+    keys = hubkeys.parse_hub_keys(meta[adoption.META_RESTORED_KEYS])
+    identity.import_keys(folder, keys, meta[adoption.META_RESTORED_CA])
     owner = {connect.OWNER_META_KEY: identity.load(folder).key.public}
-    store.commit(
-        WriteBatch(meta={adoption.META_RESTORED_KEYS: "", adoption.META_RESTORED_CA: "", **owner})
-    )
+    erased = {adoption.META_RESTORED_KEYS: "", adoption.META_RESTORED_CA: ""}
+    store.commit(WriteBatch(meta=erased | owner))
 
 
 async def forward_to_moved_hub(settings: Settings, target: str) -> None:
@@ -168,7 +157,7 @@ async def forward_to_moved_hub(settings: Settings, target: str) -> None:
     listeners = [settings.api_address]
     if settings.has_builtin_broker:
         listeners.append(settings.builtin_broker_address)
-    await forwarding.run_port_forwarding(listeners, target, _stop_signal())
+    await forwarding.forward_ports(listeners, target, _stop_signal())
 
 
 @contextmanager
@@ -179,12 +168,10 @@ def lock_state_folder(state: Path) -> Iterator[None]:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
     except BlockingIOError as error:
-        problem = f"cannot run a hub from {state}: one is running already"
-        raise ConfigError(problem) from error
+        raise ConfigError(f"cannot run a hub from {state}: a hub is running already") from error
     except FileNotFoundError as error:
         init_command = format_edge_hub_command("init", state)
-        problem = f"cannot find a hub in {state}; run `{init_command}`"
-        raise ConfigError(problem) from error
+        raise ConfigError(f"cannot find a hub in {state}; run `{init_command}`") from error
 
 
 def require_plausible_clock(state: HubState, now: float) -> None:
@@ -197,14 +184,14 @@ def require_plausible_clock(state: HubState, now: float) -> None:
     if now < floor:
         today, latest = (datetime.fromtimestamp(at, UTC).date() for at in (now, floor))
         problem = f"cannot start: the clock shows {today}, but the fleet has records from {latest}"
-        raise ConfigError(f"{problem}; set the clock (is NTP running?), then start")
+        raise ConfigError(f"{problem}; set the clock (is NTP running?), then start the hub")
 
 
 async def _serve(
     settings: Settings,
     writer: StateWriter,
     stop: asyncio.Event,
-    leadership: ElectedLeaderContext | None,
+    leader: ElectedLeaderContext | None,
 ) -> None:
     hub_info = ApiInfo(
         url=settings.url,
@@ -217,8 +204,8 @@ async def _serve(
     dashboard = DashboardService(writer, api, hub_info)
     context = identity.server_tls_context(writer.identity)
     address, counters = settings.api_address, writer.backlog.counters
-    listener = leadership.listener if leadership else server.bind(address.host, address.port)
-    is_hub = leadership.is_known_hub_address if leadership else None
+    listener = leader.listener if leader else server.bind(address.host, address.port)
+    is_hub = leader.is_known_hub_address if leader else None
     async with server.serve_https(api.app, listener, context, counters, is_hub=is_hub):
         log(f"serving {settings.url} from {settings.state}")
         if not writer.state.is_trusted_by_fleet:
@@ -227,19 +214,19 @@ async def _serve(
             url = shlex.quote(settings.url)
             log(f"adopt it: edgectl hub adopt {url} --fingerprint {fingerprint}")
         link = HubMqttClient(writer=writer, settings=settings, rng=SystemRandom(), log=log)
-        link.check = leadership.heartbeat.confirm_leader_lock_held if leadership else None
+        link.check = leader.heartbeat.confirm_leader_lock_held if leader else None
         async with asyncio.TaskGroup() as group:
             loops = (
                 _flush_loop(writer),
                 _decide_loop(writer),
-                _certificate_loop(writer, settings, context),
+                _renewal_loop(writer, settings, context),
                 _announce_mdns(writer, settings),
                 alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
                 link.run(),
                 dashboard.serve_shared_dashboard(settings, log),
                 relay.run(writer, log),
-                *([leadership.watch_hub_membership(writer)] if leadership else ()),
+                *([leader.watch_hub_membership(writer)] if leader else ()),
             )
             tasks = [group.create_task(loop) for loop in loops]
             await _wait_for_any(stop, writer.replaced)
@@ -293,29 +280,30 @@ def next_scheduling_delay(writer: StateWriter) -> float:
     return min(max(remaining, MIN_SCHEDULING_DELAY), SCHEDULING_INTERVAL)
 
 
-async def _certificate_loop(
-    writer: StateWriter, settings: Settings, context: ssl.SSLContext
-) -> None:
-    """Daily, renew the server certificate if due and delete expired certificates.
+async def _renewal_loop(writer: StateWriter, settings: Settings, context: ssl.SSLContext) -> None:
+    """Once a day, renew the hub's TLS certificate if due, and delete expired certificates.
 
-    A host name signed with the fleet's root key is added to the certificate at once, because
-    devices will connect to it.
+    When an operator signs a new host name for the hub with the fleet's root key, the name is added
+    to the certificate at once, because devices will connect to it.
     """
     due = writer.queue.certificate_due
     while True:
         await wait_for_event(due, DAY)
         due.clear()
-        names = settings.certificate_names(
-            addresses.addresses_by_preference(netlink.read_network_state())
-        )
-        names += root_signed_hub_host_names(writer.state)
+        names = _host_names(settings) + signed_host_names(writer.state)
         writer.identity = identity.renew_server_certificate(writer.identity, names, time.time())
         identity.load_server_certificate(context, writer.identity)
         writer.queue.access_due.set()
         await _try_step(lambda: writer.database.delete_expired_certificates(time.time()))
 
 
-def root_signed_hub_host_names(state: HubState) -> tuple[str, ...]:
+def _host_names(settings: Settings) -> tuple[str, ...]:
+    """Return the host names and current IP addresses for the hub's TLS certificate."""
+    local = addresses.addresses_by_preference(netlink.read_network_state())
+    return settings.certificate_names(local)
+
+
+def signed_host_names(state: HubState) -> tuple[str, ...]:
     """Return this hub's host names and addresses, as signed with the fleet's root key."""
     hubs = state.ledger.trust.hubs if state.ledger.trust else ()
     urls = [url for hub in hubs if hub.key == state.hub for url in (hub.url, hub.broker)]

@@ -1,7 +1,7 @@
-"""Finds this machine's DNS name, which stays the same when its address changes.
+"""Finds this machine's DNS name, which stays the same when its IP address changes.
 
-Only answers from a name server count. ``/etc/hosts`` has names that devices cannot
-resolve, and so has systemd's resolver, which answers for the local machine itself.
+Only answers from a DNS server count. Names from ``/etc/hosts``, and those that systemd-resolved
+makes up for the local machine, cannot be resolved by devices.
 """
 
 import os
@@ -21,14 +21,10 @@ def find_dns_name(addresses: Collection[str]) -> str:
     """Return the DNS name that resolves to this machine's ``addresses``, or ""."""
     host = os.uname().nodename
     with suppress(OSError, subprocess.SubprocessError, ValueError):
-        lookup = subprocess.run(
-            [*LOOKUP_COMMAND, host],
-            capture_output=True,
-            text=True,
-            timeout=LOOKUP_TIMEOUT,
-            check=True,
+        output = subprocess.check_output(
+            [*LOOKUP_COMMAND, host], stderr=subprocess.PIPE, text=True, timeout=LOOKUP_TIMEOUT
         )
-        name = parse_getent(lookup.stdout, addresses)
+        name = parse_getent(output, addresses)
         is_local = name == host.lower() and SYSTEMD_RESOLVER in RESOLV_CONF.read_text()
         return "" if is_local else name
     return ""

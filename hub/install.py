@@ -38,10 +38,8 @@ class InstallOptions(Struct, frozen=True, kw_only=True):
 
 def install(options: InstallOptions) -> None:
     """Set up the machine, initialise and start the hub, and wait until it listens."""
-    if options.settings.state != DEFAULT_STATE_FOLDER:
-        raise ConfigError(
-            f"cannot install a hub in {options.settings.state}: use {DEFAULT_STATE_FOLDER}"
-        )
+    if (folder := options.settings.state) != DEFAULT_STATE_FOLDER:
+        raise ConfigError(f"cannot install a hub in {folder}: use {DEFAULT_STATE_FOLDER}")
     system.require_pip_extra("hub")
     system.require_world_readable(system.python_environment_path(PROGRAM), PROGRAM)
     needs = _requirements()
@@ -98,9 +96,8 @@ def uninstall(options: InstallOptions, *, purge: bool) -> None:
     pending = steps.plan_uninstall(needs, system.inspect_system(needs))
     purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     if options.dry_run:
-        runner.print_install_steps(
-            (*pending, *((purge_step,) if purge else ())), as_json=options.as_json
-        )
+        planned = (*pending, purge_step) if purge else pending
+        runner.print_install_steps(planned, as_json=options.as_json)
         return
     system.require_root("uninstall")
     question = f"Remove the hub's keys in {DEFAULT_STATE_FOLDER}? Without a backup they are lost."

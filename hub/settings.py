@@ -44,7 +44,7 @@ class HostPort:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """The hub's settings. Only the state folder is required."""
+    """The hub's settings. Every setting has a default."""
 
     state: Path = DEFAULT_STATE_FOLDER
     """Folder with the keys, the database and the broker's files. Back it up."""
@@ -61,10 +61,10 @@ class Settings:
     all addresses.
     """
     broker: str = ""
-    """``mqtts://host:port`` at which devices reach the broker.
+    """The ``mqtts://host:port`` URL at which devices reach the MQTT broker.
 
-    Defaults to the built-in broker on this machine. If set without ``mosquitto``, the
-    broker is external.
+    Defaults to the built-in broker on this machine. If this is set and ``mosquitto`` is not, the
+    hub uses an external broker instead of starting one.
     """
     mosquitto: tuple[str, ...] = ()
     """Command that starts the built-in broker, with any leading arguments.
@@ -83,18 +83,22 @@ class Settings:
     announce: bool = True
     """Whether to announce the hub on the LAN by mDNS."""
     dashboard: str = ""
-    """``https://name:port`` of the dashboard for phones and wall displays, served with
-    your own certificate (`edge-hub certificate`). If empty, only `edgectl dashboard`
-    shows it."""
-    relay: str = ""
-    """``host:port`` of the UDP relay between sites: how devices reach this machine, and
-    the first port of the relay's range. Defaults to the host of ``url`` and port 8500.
-    ``off`` disables traffic between sites."""
-    certificate_days: float = 90.0
-    """Lifetime of device certificates.
+    """The ``https://name:port`` URL of the shared dashboard, for phones and wall displays.
 
-    A shorter one limits the use of a stolen certificate. Devices renew after two thirds
-    of it, and can renew long after expiry.
+    It is served with your own certificate (`edge-hub certificate`). If empty, the dashboard is
+    available only through `edgectl dashboard`.
+    """
+    relay: str = ""
+    """The public ``host:port`` of the hub's UDP relay, which carries traffic between sites.
+
+    The port is the first of the relay's port range. Defaults to the host of ``url`` and port 8500.
+    ``off`` disables traffic between sites.
+    """
+    certificate_days: float = 90.0
+    """Lifetime of device certificates, in days.
+
+    A shorter lifetime limits the use of a stolen certificate. Devices renew after two thirds of the
+    lifetime, and can still renew long after expiry.
     """
 
     @property
@@ -147,7 +151,7 @@ class Settings:
         return HostPort(host="", port=address.port) if address.host in WILDCARD_HOSTS else address
 
     def listen_addresses(self, local: tuple[str, ...]) -> tuple[str, ...]:
-        """Return those of this machine's addresses (``local``) on which the API listens."""
+        """Return the IP addresses on which the API listens, given this machine's (``local``)."""
         if self.api_address.host == ANY_IPV4:
             return tuple(each for each in local if ":" not in each)
         return (self.api_address.host,) if self.api_address.host else local
@@ -163,13 +167,13 @@ class Settings:
 
 
 def load(
-    environment: Mapping[str, str], flags: Mapping[str, object], content: bytes | None = None
+    environ: Mapping[str, str], flags: Mapping[str, object], content: bytes | None = None
 ) -> Settings:
     """Load the hub's settings; raise `ConfigError` naming the source of an invalid value.
 
     ``content`` is used in place of the folder's ``hub.toml``; None reads that file.
     """
-    overrides = SETTINGS_READER.read_overrides(environment, flags)
+    overrides = SETTINGS_READER.read_overrides(environ, flags)
     path = overrides.get("state", DEFAULT_STATE_FOLDER) / SETTINGS_FILE
     if content is None:
         content = files.read(path, at_most=FILE_BYTES_MAX) or b""
@@ -305,7 +309,7 @@ def _parse_days(value: object, source: str) -> float:
 
 
 def _to_toml(value: object) -> str:
-    """Format a value as TOML; validated strings contain no control characters."""
+    """Format a setting's value as TOML. Strings must not contain control characters."""
     match value:
         case bool():
             return str(value).lower()

@@ -29,40 +29,30 @@ def parser() -> argparse.ArgumentParser:
     )
     top_level.add_argument("--version", action="version", version=__version__)
     commands = top_level.add_subparsers(dest="verb", required=True, metavar="COMMAND")
-    init = commands.add_parser("init", help="create the keys and database of a new hub")
-    init.add_argument(
-        "--root",
-        metavar="FINGERPRINT",
-        help="accept only the fleet with this root key; replaces the one-time setup code",
-    )
-    run = commands.add_parser("run", help="run the hub in the foreground")
-    status = commands.add_parser("status", help="show the hub's identity and fleet")
+    add = commands.add_parser
+    init = add("init", help="create the keys and database of a new hub")
+    help_text = "accept only the fleet with this root key, instead of using a one-time setup code"
+    init.add_argument("--root", metavar="FINGERPRINT", help=help_text)
+    run = add("run", help="run the hub in the foreground")
+    status = add("status", help="show the hub's identity and fleet")
     broker = _add_broker(commands)
-    test_alert = commands.add_parser(
-        "test-alert", help="send a test alert to every receiver in alerts.toml"
-    )
-    backup = commands.add_parser("backup", help="back up the whole hub to one file")
+    test_alert = add("test-alert", help="send a test alert to every receiver in alerts.toml")
+    backup = add("backup", help="back up the whole hub to one file")
     backup.add_argument("file", type=Path, help="backup file to write; it contains private keys")
-    restore = commands.add_parser("restore", help="restore a hub from a backup")
+    restore = add("restore", help="restore a hub from a backup")
     restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(
         "--keep-access",
         action="store_true",
-        help="do not revoke dashboard links, metrics tokens and MQTT certificates; "
-        "safe only if none was revoked since the backup, as when moving a hub",
+        help="keep dashboard links, metrics tokens and MQTT certificates valid (default: revoke "
+        "them); safe only if you have not revoked any since the backup was made",
     )
-    certificate = commands.add_parser(
-        "certificate", help="install the TLS certificate for the dashboard"
-    )
+    certificate = add("certificate", help="install the TLS certificate for the dashboard")
     certificate.add_argument("chain", type=Path, help="certificate chain (PEM)")
     certificate.add_argument("key", type=Path, help="private key (PEM)")
-    pass_on = commands.add_parser(
-        "pass-on", help="forward connections to the hub's new machine after a move"
-    )
+    pass_on = add("pass-on", help="forward connections to the hub's new machine after a move")
     pass_on.add_argument("address", help="the new machine's address, without a port")
-    move = commands.add_parser(
-        "move-database", help="move the data to another database; stop all hubs first"
-    )
+    move = add("move-database", help="move the data to another database; stop all hubs first")
     move.add_argument("target", help="postgresql://USER@HOST/NAME, or sqlite")
     install, uninstall = _add_install(commands)
     configurable = [init, run, status, broker, test_alert, backup, restore]
@@ -79,15 +69,13 @@ def parser() -> argparse.ArgumentParser:
 
 
 def _add_broker(commands: Any) -> Any:  # noqa: ANN401 - argparse's type is private
-    broker = commands.add_parser(
-        "broker", help="write the certificates and ACL for an external MQTT broker"
-    )
+    broker = commands.add_parser("broker", help="write certificates and ACL for an external broker")
     broker.add_argument("folder", type=Path, help="output folder")
     help_text = "the broker's host names or addresses (default: from --broker)"
     # With nargs="*", argparse would not accept a host that follows a flag.
     broker.add_argument("host", nargs="+", help=help_text).required = False
     products = ("mosquitto", "emqx", "vernemq", "hivemq", "ejabberd")
-    help_text = "also write the configuration for this broker"
+    help_text = "also write a configuration file for this MQTT broker product"
     broker.add_argument("--for", dest="kind", choices=products, default="", help=help_text)
     return broker
 
@@ -96,7 +84,7 @@ def _add_install(commands: Any) -> tuple[argparse.ArgumentParser, ...]:  # noqa:
     install = commands.add_parser("install", help="install the hub as a service")
     uninstall = commands.add_parser("uninstall", help="remove the hub service")
     uninstall.add_argument(
-        "--purge", action="store_true", help="remove the hub's keys and data as well"
+        "--purge", action="store_true", help="also remove the hub's keys and data"
     )
     for command in (install, uninstall):
         command.add_argument("--dry-run", action="store_true", help="only print the steps")

@@ -67,8 +67,8 @@ class LabController:
     def down(self) -> None:
         """Remove the lab with all its processes, namespaces and files, if it exists.
 
-        Create the controller with the layout from `edge.lab.state.layout_of_crashed_lab`, which
-        works even if ``lab.json`` is missing or damaged.
+        To remove a lab whose ``lab.json`` is missing or damaged, create the controller with the
+        layout from `edge.lab.state.layout_of_crashed_lab`.
         """
         state.check_lab_name_available(self.lab)
         with self._locked():

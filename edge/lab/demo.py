@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-DEFAULT_SUBNET_OCTET = 91
+DEFAULT_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
 STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
 POLL_INTERVAL = 0.5  # seconds
@@ -77,16 +77,9 @@ class DemoSession:
         home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
         self.environment = {**os.environ, **home}
 
-    def run_edgectl_silently(self, *args: str) -> str:
+    def query_edgectl(self, *args: str) -> str:
         """Run an edgectl command silently; return its output, or "" if it fails."""
-        result = subprocess.run(
-            [*EDGECTL_COMMAND, *args],
-            env=self.environment,
-            cwd=self.folder,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+        result = self._run(args, stderr=subprocess.DEVNULL)
         return "" if result.returncode else result.stdout
 
     def run_lab_command(self, verb: str, *args: str) -> str:
@@ -102,27 +95,23 @@ class DemoSession:
         """Print and run an edgectl command; return its output, or raise `DemoError`."""
         shown = " ".join(("edgectl", *args)) + (" <<< …" if stdin is not None else "")
         print(f"\n\033[1m$ {shown}\033[0m", flush=True)
-        result = subprocess.run(
-            [*EDGECTL_COMMAND, *args],
-            env=self.environment,
-            cwd=self.folder,
-            input=stdin,
-            stdout=subprocess.PIPE,
-            text=True,
-            check=False,
-        )
+        result = self._run(args, stdin)
         print(result.stdout, end="", flush=True)
         if result.returncode:
             raise DemoError(f"{shown!r} failed with exit code {result.returncode}")
         return result.stdout
 
+    def _run(
+        self, args: tuple[str, ...], stdin: str | None = None, stderr: int | None = None
+    ) -> subprocess.CompletedProcess[str]:
+        run = partial(subprocess.run, env=self.environment, cwd=self.folder, text=True, check=False)
+        return run([*EDGECTL_COMMAND, *args], input=stdin, stdout=subprocess.PIPE, stderr=stderr)
+
 
 def main() -> None:
     """Run the demo; exit with 0 if every step succeeded."""
     parser = argparse.ArgumentParser(prog="demo", description=__doc__)
-    parser.add_argument(
-        "--octet", type=int, default=DEFAULT_SUBNET_OCTET, help="use 10.OCTET.0.0/24"
-    )
+    parser.add_argument("--octet", type=int, default=DEFAULT_OCTET, help="use 10.OCTET.0.0/24")
     octet = parser.parse_args().octet
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     demo = DemoSession(Path(tempfile.mkdtemp(prefix="tutti-demo-")), octet)
@@ -162,9 +151,7 @@ def _pause_for_user(demo: DemoSession) -> None:
     """Wait for Enter before cleaning up, if the demo runs in a terminal."""
     if os.environ.get("CI") or not (sys.stdin.isatty() and sys.stdout.isatty()):
         return
-    status = json.loads(
-        demo.run_edgectl_silently("lab", "status", "--name", demo.name, "-o", "json")
-    )
+    status = json.loads(demo.query_edgectl("lab", "status", "--name", demo.name, "-o", "json"))
     _narrate(f"Open the dashboard: {status['dashboard']}")
     print("Try `edgectl` in another terminal with these variables:")
     for name in ("EDGE_HOME", "EDGE_LAB_HOME"):
@@ -173,7 +160,7 @@ def _pause_for_user(demo: DemoSession) -> None:
 
 
 def _deploy(demo: DemoSession) -> None:
-    _narrate("2. Deploy: you sign it, the hub schedules it, each device verifies it.")
+    _narrate("2. Deploy: you sign a manifest, the hub schedules it, each device verifies it.")
     demo.run_edgectl("plan", "web.toml")
     demo.run_edgectl("deploy", "web.toml", "--yes")
     demo.run_edgectl("ps")
@@ -212,12 +199,9 @@ def _deploy_shop(demo: DemoSession) -> str:
     _narrate("5. Deploy a shop app: one replica that may fail over.")
     demo.run_edgectl("plan", "shop.toml")
     demo.run_edgectl("deploy", "shop.toml", "--yes")
-    (row,) = json.loads(demo.run_edgectl_silently("ps", "shop", "-o", "json"))
+    (row,) = json.loads(demo.query_edgectl("ps", "shop", "-o", "json"))
     for node in demo.addresses:
-        _wait(
-            partial(_can_fail_over, demo, node),
-            f"device {node} to receive its failover configuration",
-        )
+        _wait(partial(_can_fail_over, demo, node), f"device {node} to receive its failover plan")
     return str(row["node"])
 
 
@@ -251,10 +235,10 @@ def _offline_reboot(demo: DemoSession, node: str) -> None:
 
 
 def _reconnect_hub(demo: DemoSession, successor: str) -> None:
-    _narrate("8. Reconnect: the hub learns of the failover and moves nothing back.")
+    _narrate("8. Reconnect: the hub learns of the failover and leaves the app on its new device.")
     demo.run_lab_command("heal", "hub")
     demo.run_lab_command("heal", "broker")
-    _wait(lambda: _till_device(demo) == successor, "the hub to report the shop app's new device")
+    _wait(lambda: _shop_device(demo) == successor, "the hub to report the shop app's new device")
     demo.run_edgectl("ps", "shop")
     if not _fetch(demo.addresses[successor], SHOP_PORT):
         raise DemoError(f"the shop app no longer responds on {successor}")
@@ -263,18 +247,18 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
 def _can_fail_over(demo: DemoSession, node: str) -> bool:
     """Return whether a device sees its peers and knows which device runs the shop app."""
     args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "status")
-    view = json.loads(demo.run_edgectl_silently(*args, "-o", "json") or "{}").get("site_view", {})
+    view = json.loads(demo.query_edgectl(*args, "-o", "json") or "{}").get("site_view", {})
     alive = [each for each in view.get("peers", ()) if each["state"] == "alive"]
     slots = [each["slot"] for each in view.get("slots", ()) if each["holder"]]
     return len(alive) == len(demo.addresses) - 1 and "shop/till.1" in slots
 
 
-def _till_device(demo: DemoSession) -> str:
+def _shop_device(demo: DemoSession) -> str:
     """Return the device that runs the shop app according to the hub.
 
     Returns "" unless there is exactly one.
     """
-    rows = json.loads(demo.run_edgectl_silently("ps", "shop", "-o", "json") or "[]")
+    rows = json.loads(demo.query_edgectl("ps", "shop", "-o", "json") or "[]")
     nodes = [str(row["node"]) for row in rows if row["healthy"]]
     return nodes[0] if len(rows) == 1 and nodes else ""
 

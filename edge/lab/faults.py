@@ -39,7 +39,7 @@ class FaultInjector:
 
     def block_one_direction(self, name: str, direction: TrafficDirection) -> None:
         """Drop all frames that a machine sends (``out``) or receives (``in``)."""
-        filters.block_traffic_direction(self._lab, self._lab.machine(name), direction)
+        filters.block_direction(self._lab, self._lab.machine(name), direction)
 
     def delay(self, name: str, least: float, most: float) -> None:
         """Delay each frame by ``least`` to ``most`` seconds; 0 removes the delay."""
@@ -66,7 +66,7 @@ class FaultInjector:
         os.kill(self._pid(name, title), signal.SIGSTOP)
 
     def thaw(self, name: str, title: str) -> None:
-        """Resume a frozen program. A running one is not affected."""
+        """Resume a suspended program with SIGCONT. A running program is not affected."""
         os.kill(self._pid(name, title), signal.SIGCONT)
 
     def start_cpu_hog(self, name: str, loops: int, seconds: float = CPU_HOG_SECONDS) -> None:
@@ -78,7 +78,7 @@ class FaultInjector:
     def heal(self, name: str, title: str) -> None:
         """End all injected faults of a lab machine, but do not power it back on."""
         machine = self._lab.machine(name)
-        filters.unblock_traffic_directions(self._lab, machine)
+        filters.unblock_directions(self._lab, machine)
         filters.remove_from_network_partition(self._lab, machine)
         delay.remove_delay(self._lab, machine)
         self._controller.stop_process(name, CPU_HOG_PROCESS_NAME)
@@ -97,7 +97,7 @@ class FaultInjector:
             if status.powered:
                 self.heal(name, titles.get(name, ""))
             else:
-                filters.unblock_traffic_directions(self._lab, status.machine)
+                filters.unblock_directions(self._lab, status.machine)
                 filters.set_packet_loss(self._lab, status.machine, 0)
 
     def describe_active_faults(self, titles: dict[str, str]) -> dict[str, tuple[str, ...]]:
@@ -107,7 +107,7 @@ class FaultInjector:
 
         def faults_of(machine: LabMachine, title: str) -> Iterable[str]:
             if direction := blocked.get(machine.port):
-                yield f"nothing it {'receives' if direction == 'in' else 'sends'} arrives"
+                yield f"{'incoming' if direction == 'in' else 'outgoing'} traffic is dropped"
             if span := delay.current_delay(self._lab, machine):
                 yield f"{span[0] * 1000:g} to {span[1] * 1000:g} ms delay"
             for group in groups:

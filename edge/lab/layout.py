@@ -114,7 +114,7 @@ class LabMachine:
 
     @property
     def runtime(self) -> Path:
-        """The machine's own OCI runtime command (runc or crun with its own root)."""
+        """The path of this machine's wrapper script for the OCI runtime (runc or crun)."""
         return self.podman_config_dir / "runtime"
 
     @property
@@ -129,7 +129,7 @@ class LabMachine:
 
     @property
     def podman_runroot(self) -> Path:
-        """Podman's ``--runroot``."""
+        """The folder for Podman's temporary container state (``--runroot``)."""
         return self.run / "run"
 
     @property
@@ -145,14 +145,14 @@ class LabMachine:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabLayout:
-    """The names, addresses and paths of a lab. Create it with `plan_lab`."""
+    """The names, addresses and paths of a lab. Create it with `build_lab_layout`."""
 
     name: str
     subnet: IPv4Network
     node_specs: tuple[NodeSpec, ...]
     home: Path
     servers: tuple[str, ...] = ()
-    """The `OPTIONAL_SERVER_IP_OCTETS` that this lab has."""
+    """Names of this lab's optional server machines, such as ``hub2`` or ``db``."""
 
     @property
     def folder(self) -> Path:
@@ -273,16 +273,15 @@ def build_lab_layout(
     check_lab_name(name)
     if not nodes:
         raise LabError(f"cannot plan lab {name} without nodes: ask for at least one node")
-    return LabLayout(
-        name=name, subnet=_network(subnet), node_specs=nodes, home=home, servers=servers
-    )
+    network = _network(subnet)
+    return LabLayout(name=name, subnet=network, node_specs=nodes, home=home, servers=servers)
 
 
 def check_lab_name(name: str) -> None:
     """Raise `LabError` unless ``name`` is a valid lab name."""
     if not LAB_NAME_PATTERN.fullmatch(name) or name in RESERVED_LAB_NAMES:
-        rule = "a letter, then at most 10 letters or digits, all lower-case"
-        raise LabError(f"cannot name a lab {name!r}: use {rule}")
+        rule = "use a letter, then at most 10 letters or digits, all lower-case"
+        raise LabError(f"cannot name a lab {name!r}: {rule}")
 
 
 def find_free_subnet(taken: Collection[IPv4Network]) -> str:
@@ -291,9 +290,7 @@ def find_free_subnet(taken: Collection[IPv4Network]) -> str:
         for subnet in IPv4Network(pool).subnets(new_prefix=SUBNET_PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
-    raise LabError(
-        "cannot find a free subnet for the lab: all private ranges are in use on this host"
-    )
+    raise LabError("cannot find a free subnet for the lab: this host uses all private ranges")
 
 
 def labs_dir(environ: Mapping[str, str]) -> Path:
@@ -306,9 +303,7 @@ def labs_dir(environ: Mapping[str, str]) -> Path:
     else:
         home = Path(environ.get("XDG_STATE_HOME") or "/var/lib") / "tutti" / "labs"
     if not home.is_absolute():
-        raise LabError(
-            f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute, starting with /"
-        )
+        raise LabError(f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute")
     return home
 
 
@@ -324,17 +319,15 @@ def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
         problem = f"cannot create {count} nodes: --site {sites} adds up to {total}"
         raise LabError(f"{problem}; pass only --nodes or only --site")
     if not 1 <= total <= MAX_NODES:
-        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES}")
+        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES} nodes")
     node_sites = [site for site, size in sizes.items() for _ in range(size)]
-    return tuple(
-        NodeSpec(name=f"n{number}", site=site) for number, site in enumerate(node_sites, start=1)
-    )
+    return tuple(NodeSpec(name=f"n{i}", site=site) for i, site in enumerate(node_sites, start=1))
 
 
 def parse_server_options(hubs: int, database: str | None, broker: str | None) -> tuple[str, ...]:
     """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
     if not 1 <= hubs <= MAX_HUBS:
-        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS}")
+        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS} hubs")
     if hubs > 1 and database == "sqlite":
         raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (

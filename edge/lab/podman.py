@@ -38,14 +38,12 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     driver = _storage_driver(lab)
     script = f'#!/bin/sh\nexec {runtime} --root {machine.run / "oci"} "$@"\n'
     files.write(machine.runtime, script.encode(), mode=SCRIPT_FILE_MODE)
-    files.write(
-        machine.podman_config_dir / CONTAINERS_CONF,
-        _containers_conf(machine, runtime.name).encode(),
-    )
-    files.write(machine.podman_config_dir / STORAGE_CONF, _storage_conf(machine, driver).encode())
+    folder = machine.podman_config_dir
+    files.write(folder / CONTAINERS_CONF, _containers_conf(machine, runtime.name).encode())
+    files.write(folder / STORAGE_CONF, _storage_conf(machine, driver).encode())
     registries = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
-    files.write(machine.podman_config_dir / REGISTRIES_CONF, registries.encode())
-    policy = machine.podman_config_dir / ".config" / "containers" / "policy.json"
+    files.write(folder / REGISTRIES_CONF, registries.encode())
+    policy = folder / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
 
@@ -68,12 +66,8 @@ def podman_command(machine: LabMachine) -> tuple[str, ...]:
 
 def podman_global_args(machine: LabMachine) -> tuple[str, ...]:
     """Return Podman's arguments for a lab machine, without environment or nsenter."""
-    return (
-        "podman",
-        f"--root={machine.podman_storage_dir}",
-        f"--runroot={machine.podman_runroot}",
-        f"--tmpdir={machine.podman_tmpdir}",
-    )
+    root, runroot = machine.podman_storage_dir, machine.podman_runroot
+    return "podman", f"--root={root}", f"--runroot={runroot}", f"--tmpdir={machine.podman_tmpdir}"
 
 
 def podman_environment(machine: LabMachine) -> dict[str, str]:

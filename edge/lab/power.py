@@ -55,7 +55,7 @@ def power_off(lab: LabLayout, machine: LabMachine) -> None:
 
 @contextmanager
 def _pin_namespace(path: Path) -> Iterator[NetnsId | None]:
-    """Yield a namespace's ID, or None, and keep the ID from being reused."""
+    """Hold a network namespace open so its ID is not reused; yield the ID, or None if gone."""
     try:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
@@ -106,9 +106,7 @@ def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
     if network is not None:
         if network == processes.namespace_id(switch.HOST_NETNS):
             path = machine.namespace_path
-            raise LabError(
-                f"cannot kill {machine.name}: {path} is the host's own network namespace"
-            )
+            raise LabError(f"cannot kill {machine.name}: {path} is the host's own namespace")
         in_machine = processes.match_network_namespace(network)
         processes.suspend_matching_processes(in_machine)
         networks = processes.namespaces_in_use(in_machine)

@@ -1,7 +1,7 @@
-"""Start detached lab processes, record them in files, and stop exactly those.
+"""Start detached lab processes, record their identity in files, and stop them later.
 
-A process is identified by its PID, its start time and the host's boot ID, so a reused
-PID is never mistaken for it. Stopping waits on a pidfd.
+A process is identified by its PID, its start time and the host's boot ID, so a reused PID is never
+mistaken for it. Stopping waits on a pidfd.
 """
 
 import os
@@ -12,6 +12,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -87,7 +88,7 @@ def process_state(pid: int) -> str:
 
 
 def _stat_fields(pid: int) -> list[str]:
-    """Return the fields of /proc/PID/stat after the name, which may contain anything."""
+    """Return the fields of /proc/PID/stat that follow the process name; [] if it has exited."""
     try:
         return (PROC_DIR / str(pid) / "stat").read_text().rpartition(")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
@@ -186,8 +187,8 @@ def match_network_namespace(network: NetnsId) -> ProcessFilter:
 def match_nsenter_processes(path: Path, network: NetnsId) -> ProcessFilter:
     """Return a filter for `nsenter` processes that are about to enter a network namespace.
 
-    Apply this filter before `in_namespace`, which then finds those that have entered in the
-    meantime.
+    Apply this filter before `match_network_namespace`, which then finds the processes that have
+    entered in the meantime.
     """
     named = match_process_arguments(f"--net={path}")
     return lambda pid: named(pid) and network in _networks(pid)
@@ -230,15 +231,8 @@ def namespace_id(path: Path) -> NetnsId | None:
 
 def _launch(argv: Sequence[str], environ: Mapping[str, str]) -> str:
     try:
-        return subprocess.run(
-            argv,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            text=True,
-            check=False,
-            cwd="/",
-            env=environ,
-        ).stdout
+        run = partial(subprocess.run, text=True, check=False, cwd="/", env=environ)
+        return run(argv, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE).stdout
     except OSError as error:
         raise LabError(f"cannot start {' '.join(argv)}: {error}") from error
 

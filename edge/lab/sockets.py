@@ -23,7 +23,7 @@ from edge.errors import LabError
 from edge.lab import podman, processes, state
 from edge.lab.layout import LabLayout, LabMachine
 
-SOCKET_ACTIVATOR_MODULE = "edge.lab.sockets"
+ACTIVATOR_MODULE = "edge.lab.sockets"
 LISTEN_FD = 3  # sd_listen_fds(3): the first descriptor handed over
 LISTEN_BACKLOG = 128
 # Seconds before a failed service may start again, so that it cannot hog a core.
@@ -57,9 +57,8 @@ def ensure_podman_sockets(lab: LabLayout) -> None:
 def stop_socket_activator(lab: LabLayout) -> None:
     """Stop the lab's Podman socket activator, even if its PID file was lost."""
     processes.stop_recorded_process(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching_processes(
-        processes.match_process_arguments(SOCKET_ACTIVATOR_MODULE, lab.name, str(lab.home))
-    )
+    matches = processes.match_process_arguments(ACTIVATOR_MODULE, lab.name, str(lab.home))
+    processes.kill_matching_processes(matches)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -145,9 +144,7 @@ class SocketActivator:
 
     def _timeout(self) -> float | None:
         """Return the seconds until the next paused socket may listen again."""
-        waiting = [
-            each.resume_at for each in self._listeners.values() if each.resume_at is not None
-        ]
+        waiting = [e.resume_at for e in self._listeners.values() if e.resume_at is not None]
         return max(0.0, min(waiting) - time.monotonic()) if waiting else None
 
     def _watch(self, listener: PodmanListener) -> None:
@@ -177,7 +174,7 @@ def _start(lab: LabLayout) -> None:
         machine.socket.unlink(missing_ok=True)  # left by a process that was killed
     source_root = Path(__file__).parents[2]  # contains the package `edge`
     process = processes.start_detached(
-        (sys.executable, "-Pm", SOCKET_ACTIVATOR_MODULE, lab.name, str(lab.home)),
+        (sys.executable, "-Pm", ACTIVATOR_MODULE, lab.name, str(lab.home)),
         environ={"PYTHONPATH": str(source_root), "LANG": "C.UTF-8"},
         log=_log(lab),
     )
@@ -189,7 +186,7 @@ def _powered(lab: LabLayout) -> list[LabMachine]:
 
 
 def _listen(machine: LabMachine) -> PodmanListener:
-    """Bind the machine's socket; one left by an earlier process is replaced."""
+    """Listen on a machine's Podman API socket, replacing any stale socket file."""
     machine.socket.unlink(missing_ok=True)
     listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     listening.settimeout(0)
@@ -204,20 +201,13 @@ def _listen(machine: LabMachine) -> PodmanListener:
 def _launch(lab: LabLayout, listener: PodmanListener) -> int:
     machine = listener.machine
     enter = ("nsenter", f"--net={machine.namespace_path}")
-    service = ("system", "service", f"--time={podman.API_IDLE_TIMEOUT}")
+    idle = f"--time={podman.API_IDLE_TIMEOUT}"
+    service = (*podman.podman_global_args(machine), "system", "service", idle)
     log = str(lab.logs / f"{machine.name}.podman.log")
     append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     return os.posix_spawn(
         "/bin/sh",
-        (
-            "sh",
-            "-c",
-            PODMAN_LAUNCH_SCRIPT,
-            "sh",
-            *enter,
-            *podman.podman_global_args(machine),
-            *service,
-        ),
+        ("sh", "-c", PODMAN_LAUNCH_SCRIPT, "sh", *enter, *service),
         {**podman.podman_environment(machine), "LISTEN_FDS": "1"},
         file_actions=[
             (os.POSIX_SPAWN_DUP2, listener.socket.fileno(), LISTEN_FD),

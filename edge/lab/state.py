@@ -140,9 +140,7 @@ def check_lab_name_available(lab: LabLayout) -> None:
         return
     folder = Path(owner.decode(errors="replace"))
     if folder.exists():
-        problem = (
-            f"cannot use the lab name {lab.name}: it belongs to {folder}, another lab's folder"
-        )
+        problem = f"cannot use the lab name {lab.name}: it belongs to {folder}, another lab"
         raise LabError(f"{problem}; use --name, or EDGE_LAB_HOME={folder.parent}")
 
 
@@ -157,12 +155,10 @@ def _claim_path(lab: LabLayout) -> Path:
 def _decode(content: bytes, name: str, home: Path) -> LabLayout:
     record = msgspec.json.decode(content, type=LabRecord)
     if record.version != LAB_FILE_FORMAT_VERSION or record.name != name:
-        raise StoreError(
-            f"lab.json has the wrong lab name ({record.name}) or version ({record.version})"
-        )
+        raise StoreError(f"wrong lab name ({record.name}) or format version ({record.version})")
     nodes = tuple(NodeSpec(name=node, site=site) for node, site in record.nodes)
     if not all(layout.NODE_NAME_PATTERN.fullmatch(spec.name) for spec in nodes):
-        raise StoreError("a node's name is not n1, n2, …")
+        raise StoreError("lab.json has an invalid node name; expected n1, n2, …")
     if not set(record.servers) <= layout.OPTIONAL_SERVER_IP_OCTETS.keys():
         raise StoreError("lab.json lists an unknown server machine")
     return layout.build_lab_layout(name, record.subnet, nodes, home, record.servers)

@@ -16,25 +16,30 @@ from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 from hub.fleet.devices import DeviceStatus
 
-DEVICE_DOWN_ALERT_DELAYS = {"dead": 60.0, "offline": 300.0}
-"""Device state → seconds until the alert.
+DOWN_ALERT_DELAYS = {"dead": 60.0, "offline": 300.0}
+"""Seconds that a device must be in each state before it raises an alert.
 
-"dead" is confirmed by neighbours; an "offline" device may only be rebooting or have a
-brief uplink outage.
+"dead" is confirmed by neighbouring devices, so its alert comes sooner. An "offline" device may only
+be rebooting or have a brief uplink outage.
 """
 UNSCHEDULABLE_ALERT_DELAY = 300.0
-"""Seconds. The operator who deploys sees it at once and may be about to fix it."""
-DISK_LOW_FRACTION, DISK_LOW_THRESHOLD_MAX, DISK_LOW_THRESHOLD_MIN = 0.10, 1024 * MIB, 160 * MIB
-"""A disk is low below 10 % free, capped at 1 GiB, and always below the size of a
-typical image (64 MiB are reserved, see `node.device.disk_space`)."""
+"""Seconds before an unschedulable replica raises an alert, so the operator can fix it first."""
+DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES, DISK_LOW_MIN_BYTES = 0.10, 1024 * MIB, 160 * MIB
+"""The low disk space threshold: 10 % of the disk, but between 160 MiB and 1 GiB.
+
+The minimum is a typical image plus the 64 MiB that `node.device.disk_space` reserves.
+"""
 DISK_ALERT_HYSTERESIS = 1.5
-"""The alert ends when free space reaches this multiple of the threshold."""
+"""A low disk space alert ends when free space reaches this multiple of the threshold."""
 RECONNECTS_MAX, RESTARTS_MAX = 6, 5
-"""Per hour. A person who is testing restarts a device two or three times."""
+"""Device reconnects and replica restarts per hour that raise a flapping alert.
+
+The limits allow for a person who restarts a device two or three times while testing.
+"""
 CLOCK_SKEW_RESOLVE_THRESHOLD = 10.0
 """Seconds of clock skew below which the alert ends."""
-CLOCK_ALERT_DELAY = 600.0
-"""Seconds. NTP needs time after a boot without a battery-backed clock."""
+CLOCK_ALERT_DELAY = 600.0  # many devices have no battery-backed clock
+"""Seconds that a clock must be wrong before an alert, to give NTP time after a boot."""
 
 
 def check_devices_down(snapshot: AlertInput) -> Iterator[DetectedProblem]:
@@ -43,11 +48,7 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     for device in snapshot.approved_devices:
         link = snapshot.device_connectivity(device)
         assignment = snapshot.view.assignments.get(device.device)
-        if (
-            link.state not in DEVICE_DOWN_ALERT_DELAYS
-            or device.latest is None
-            or assignment is None
-        ):
+        if link.state not in DOWN_ALERT_DELAYS or device.latest is None or assignment is None:
             continue
         deployments = snapshot.view.ledger.deployments
         assigned = (e.slot for e in assignment.replicas if e.deployment in deployments)
@@ -61,7 +62,7 @@ def check_devices_down(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             site=device.site,
             text=f"{device.name} {state}, and no other device runs {join_truncated(lost)}",
             advice=f"edgectl describe node {device.name}",
-            delay=DEVICE_DOWN_ALERT_DELAYS[link.state],
+            delay=DOWN_ALERT_DELAYS[link.state],
         )
 
 
@@ -78,7 +79,7 @@ def check_unschedulable(snapshot: AlertInput) -> Iterator[DetectedProblem]:
 
 
 def check_data_left_behind(snapshot: AlertInput) -> Iterator[DetectedProblem]:
-    """Yield replicas that run on a different device than their volume."""
+    """Yield a problem for each replica that runs on one device while its volume is on another."""
     for volume in snapshot.view.left_behind:
         device = snapshot.view.statuses.get(volume.node)
         yield DetectedProblem(
@@ -96,10 +97,7 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         facts = device.latest.facts if device.latest else None
         if facts is None or not facts.disk_total:
             continue
-        low = max(
-            min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_THRESHOLD_MAX),
-            DISK_LOW_THRESHOLD_MIN,
-        )
+        low = max(min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES), DISK_LOW_MIN_BYTES)
         if facts.disk >= low * DISK_ALERT_HYSTERESIS:
             continue
         name, free = device.name, facts.disk // MIB
@@ -169,8 +167,7 @@ def _running_slots(snapshot: AlertInput) -> frozenset[str]:
     return frozenset(
         replica.slot
         for device in snapshot.approved_devices
-        if device.latest
-        and snapshot.device_connectivity(device).state not in DEVICE_DOWN_ALERT_DELAYS
+        if device.latest and snapshot.device_connectivity(device).state not in DOWN_ALERT_DELAYS
         for replica in device.latest.report.replicas
         if replica.state in WELL
     )

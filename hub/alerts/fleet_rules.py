@@ -13,9 +13,12 @@ from hub.keys.enrolment import IssuedCertificate
 
 MQTT_CERT_WARNING_PERIOD = 14 * DAY
 DEVICE_CERT_WARNING_FRACTION = 0.25
-"""Of the certificate's lifetime. Devices start renewing when a third is left."""
-PROMOTION_ALERT_DELAY = DAY
-"""Seconds that a rollout may wait for promotion: the operator may be asleep."""
+"""Alert when less than this fraction of a device certificate's lifetime is left.
+
+Devices start renewing when a third is left.
+"""
+PROMOTION_ALERT_DELAY = DAY  # the operator may be asleep
+"""Seconds that a rollout may wait for an operator to promote it before an alert is raised."""
 FLEET_ALERT_DELAY = 60.0
 
 
@@ -80,14 +83,11 @@ def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         elif memory.phase == "failed":
             text = f"{what} failed and was rolled back{why}"
         elif stranded:
-            text = f"{what} is stuck on {join_truncated(stranded)}: no valid health report is left"
+            text = f"{what} is stuck on {join_truncated(stranded)}: no valid health report remains"
         if text:
+            advice = f"edgectl rollout status {name}"
             yield DetectedProblem(
-                kind="rollout-stuck",
-                subject=name,
-                text=text,
-                advice=f"edgectl rollout status {name}",
-                delay=after,
+                kind="rollout-stuck", subject=name, text=text, advice=advice, delay=after
             )
 
 

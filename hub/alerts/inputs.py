@@ -10,7 +10,7 @@ from hub.fleet.neighbours import Connectivity
 from hub.rollouts.manager import RolloutState
 from hub.store.state import FleetView
 
-FLAPPING_WINDOW_SECONDS = 3600.0
+FLAPPING_WINDOW = 3600.0
 """Seconds over which reconnects and restarts are counted."""
 
 
@@ -20,13 +20,13 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     view: FleetView
     now: float
     rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
-    """Deployment → the last decided state of its rollout."""
+    """Deployment name → the latest state of its rollout."""
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Deployment → devices that update only after an operator's signed order."""
+    """Deployment name → devices that cannot update until an operator signs a rollout command."""
     reconnects: Mapping[str, int] = field(default_factory=dict)
     """Device name → number of reconnects to the broker."""
     restarts: Mapping[str, int] = field(default_factory=dict)
-    """``slot on device`` → number of container restarts."""
+    """Container restarts in the last hour, keyed by ``"<replica ID> on <device name>"``."""
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()
@@ -43,15 +43,15 @@ class AlertInput(Struct, frozen=True, kw_only=True):
         return tuple(e for e in statuses if e.is_approved and not e.is_revoked)
 
 
-class WindowedCounters(Struct, frozen=True, kw_only=True):
-    """Increases of monotonic counters within the last hour.
+class HourlyCounters(Struct, frozen=True, kw_only=True):
+    """Tracks how much each restart or reconnect counter increased within the last hour.
 
-    A counter that decreases was reset: its container was replaced or the hub restarted.
+    A counter that decreases was reset, because its container was replaced or the hub restarted.
     """
 
     last: Mapping[str, int] = field(default_factory=dict)
     increases: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
-    """Subject → time and amount of each increase within the window."""
+    """Device or replica → the time and amount of each counter increase in the last hour."""
 
     @property
     def counts(self) -> dict[str, int]:
@@ -59,17 +59,13 @@ class WindowedCounters(Struct, frozen=True, kw_only=True):
         return {key: sum(count for _, count in each) for key, each in self.increases.items()}
 
 
-def update_counters(
-    previous: WindowedCounters, counters: Mapping[str, int], now: float
-) -> WindowedCounters:
+def update_counters(old: HourlyCounters, counters: Mapping[str, int], now: float) -> HourlyCounters:
     """Record new counter values; a counter's first value is not an increase."""
     increases: dict[str, tuple[tuple[float, int], ...]] = {}
     for key, value in counters.items():
-        increase = max(0, value - previous.last.get(key, value))
+        increase = max(0, value - old.last.get(key, value))
         fresh = ((now, increase),) if increase else ()
-        recent = (
-            e for e in previous.increases.get(key, ()) if 0 <= now - e[0] < FLAPPING_WINDOW_SECONDS
-        )
+        recent = (e for e in old.increases.get(key, ()) if 0 <= now - e[0] < FLAPPING_WINDOW)
         if entries := (*recent, *fresh):
             increases[key] = entries
-    return WindowedCounters(last=dict(counters), increases=increases)
+    return HourlyCounters(last=dict(counters), increases=increases)

@@ -20,18 +20,18 @@ from edge.text_utils import join_truncated
 from hub.alerts.models import Alert, AlertKind, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
-"""Seconds without the finding before it resolves; a device reboots in one minute."""
+"""Seconds that a problem must be absent before its alert ends; twice a device's reboot time."""
 ALERT_GROUPING_WINDOW = 600.0
-"""Seconds within which findings count as having one cause.
+"""Problems of one kind that start within this many seconds are grouped into one alert.
 
-A broker drops a silent connection after 1.5 keepalive intervals, and those differ
-between devices.
+Devices that fail together are noticed at different times, because the broker drops each connection
+after 1.5 times that device's keepalive interval.
 """
 NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
 ENDED_ALERTS_MAX = 100
 
-AlertKindAndSubject = tuple[AlertKind, str]
+ProblemKey = tuple[AlertKind, str]
 GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "device-gone": (
         "devices are down or unreachable, and their replicas run nowhere else",
@@ -49,24 +49,22 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
 }
-"""Alert kind → summary and advice for an alert with several subjects."""
+"""Alert kind → summary and advice for an alert that affects several objects."""
 
 
 class AlertState(Struct, frozen=True, kw_only=True):
     """The alerts and their debounce timers, carried between evaluations."""
 
     alerts: AlertList = field(default_factory=AlertList)
-    pending_since: Mapping[AlertKindAndSubject, float] = field(default_factory=dict)
-    """When each finding that has no alert yet first appeared."""
-    absent_since: Mapping[AlertKindAndSubject, float] = field(default_factory=dict)
-    """When each finding of an open alert disappeared."""
+    pending_since: Mapping[ProblemKey, float] = field(default_factory=dict)
+    """When each problem that has not yet raised an alert was first detected."""
+    absent_since: Mapping[ProblemKey, float] = field(default_factory=dict)
+    """When each problem of an open alert stopped being detected."""
 
 
-def next_alert_state(
-    state: AlertState, findings: Iterable[DetectedProblem], now: float
-) -> AlertState:
+def update_alerts(state: AlertState, problems: Iterable[DetectedProblem], now: float) -> AlertState:
     """Return the next state of all alerts, given the problems that the rules detect now."""
-    current = {(each.kind, each.subject): each for each in findings}
+    current = {(each.kind, each.subject): each for each in problems}
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
     resolved = {key for key, since in absent.items() if now - since >= RESOLVE_DELAY}
@@ -93,8 +91,8 @@ def next_alert_state(
 
 def _update(
     alert: Alert,
-    current: Mapping[AlertKindAndSubject, DetectedProblem],
-    resolved: set[AlertKindAndSubject],
+    current: Mapping[ProblemKey, DetectedProblem],
+    resolved: set[ProblemKey],
     now: float,
 ) -> Alert:
     """Update an open alert: notify when due, and end it once all its problems have resolved."""
@@ -112,13 +110,13 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
     """Add newly detected problems to an open alert of the same cause, or start a new alert."""
     result = list(alerts)
     for kind in dict.fromkeys(each.kind for each in due):
-        findings = [each for each in due if each.kind == kind]
+        problems = [each for each in due if each.kind == kind]
         matches = [index for index, each in enumerate(result) if _has_same_cause(each, kind, now)]
         if matches:
-            result[matches[-1]] = _add_findings(result[matches[-1]], findings, now)
+            result[matches[-1]] = _add_problems(result[matches[-1]], problems, now)
         else:
             new = Alert(id=f"{kind}-{now:.0f}", kind=kind, text="", began_at=now, joined_at=now)
-            result.append(_add_findings(new, findings, now))
+            result.append(_add_problems(new, problems, now))
     return result
 
 
@@ -127,23 +125,23 @@ def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
     return alert.kind == kind and not alert.ended_at and is_near
 
 
-def _add_findings(alert: Alert, findings: list[DetectedProblem], now: float) -> Alert:
-    names = sorted({*alert.subjects, *(each.subject for each in findings)})
-    sites = sorted({*alert.sites, *(each.site for each in findings if each.site)})
+def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> Alert:
+    names = sorted({*alert.subjects, *(each.subject for each in problems)})
+    sites = sorted({*alert.sites, *(each.site for each in problems if each.site)})
     extended = structs.replace(alert, subjects=tuple(names), sites=tuple(sites), joined_at=now)
-    return _with_summary(extended, findings)
+    return _with_summary(extended, problems)
 
 
-def _with_summary(alert: Alert, findings: list[DetectedProblem]) -> Alert:
-    text, advice = summarise_alert(alert.kind, alert.subjects, findings)
+def _with_summary(alert: Alert, problems: list[DetectedProblem]) -> Alert:
+    text, advice = summarise_alert(alert.kind, alert.subjects, problems)
     return structs.replace(alert, text=text, advice=advice)
 
 
 def summarise_alert(
-    kind: AlertKind, subjects: Sequence[str], findings: Sequence[DetectedProblem]
+    kind: AlertKind, subjects: Sequence[str], problems: Sequence[DetectedProblem]
 ) -> tuple[str, str]:
     """Return an alert's summary and suggested fix, given the objects that it affects."""
-    if len(subjects) == 1 and len(findings) == 1:
-        return findings[0].text, findings[0].advice
+    if len(subjects) == 1 and len(problems) == 1:
+        return problems[0].text, problems[0].advice
     summary, advice = GROUP_SUMMARIES[kind]
     return f"{len(subjects)} {summary}: {join_truncated(subjects)}", advice

@@ -16,7 +16,7 @@ from edge.errors import StoreError
 from edge.events.details import EventFields
 from edge.text_utils import join_truncated
 from hub.alerts import inputs, lifecycle, rules
-from hub.alerts.inputs import AlertInput, WindowedCounters
+from hub.alerts.inputs import AlertInput, HourlyCounters
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert, AlertList
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
@@ -24,15 +24,17 @@ from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
 
-STORED_ALERTS_DB_KEY = "alerts"
+ALERTS_DB_KEY = "alerts"
 """Key of the stored alerts in the database's metadata."""
 CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
 EVALUATION_INTERVAL = 20.0
-"""Seconds; evaluating 1,000 devices takes about 10 ms."""
+"""Seconds between evaluations of the alert rules. With 1,000 devices, one takes about 10 ms."""
 STARTUP_GRACE = 120.0
-"""Seconds for devices to reconnect after the hub or broker starts; twice the hub's own
-grace period (see `hub.fleet.devices`)."""
+"""Seconds after a hub or broker start without alert checks, so that devices can reconnect.
+
+This is twice the grace period in `hub.fleet.devices`.
+"""
 
 
 class AlertEvaluator(Struct, kw_only=True):
@@ -40,26 +42,23 @@ class AlertEvaluator(Struct, kw_only=True):
 
     writer: StateWriter
     enqueue: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
-    """Queues notifications and returns the metadata to commit with the alerts."""
+    """Queues alert notifications, and returns the database entries to save with the alerts."""
     state: AlertState = field(default_factory=AlertState)
-    reconnects: WindowedCounters = field(default_factory=WindowedCounters)
-    restarts: WindowedCounters = field(default_factory=WindowedCounters)
+    reconnects: HourlyCounters = field(default_factory=HourlyCounters)
+    restarts: HourlyCounters = field(default_factory=HourlyCounters)
     published: AlertList = field(default_factory=AlertList)
-    """The alerts as last published. ``unwritten`` holds what is not yet committed."""
+    """The alerts that were last published to API and MQTT clients."""
     unwritten: Mapping[str, str] = field(default_factory=dict)
+    """Database entries (alerts and notifications) that are not saved yet."""
 
     def load_stored_alerts(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
+        encoded = self.writer.get_db_metadata(ALERTS_DB_KEY) or "{}"
         try:
-            stored = msgspec.json.decode(
-                self.writer.get_db_metadata(STORED_ALERTS_DB_KEY) or "{}", type=AlertList
-            )
+            stored = msgspec.json.decode(encoded, type=AlertList)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.writer.emit_event(
-                "damaged",
-                STORED_ALERTS_DB_KEY,
-                "cannot read stored alerts; starting with no alerts",
-            )
+            problem = "cannot read stored alerts; starting with no alerts"
+            self.writer.emit_event("damaged", ALERTS_DB_KEY, problem)
             stored = AlertList()
         self.state = AlertState(alerts=stored)
         self._publish()
@@ -68,9 +67,8 @@ class AlertEvaluator(Struct, kw_only=True):
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
         state, now = self.writer.state, self.writer.clock()
         if is_ready_to_evaluate(state, now):
-            self.state = lifecycle.next_alert_state(
-                self.state, rules.evaluate_alert_rules(self._snapshot(now)), now
-            )
+            problems = rules.evaluate_alert_rules(self._snapshot(now))
+            self.state = lifecycle.update_alerts(self.state, problems, now)
         if self.state.alerts != self.published:
             self._notify()
         if self.unwritten:
@@ -78,7 +76,7 @@ class AlertEvaluator(Struct, kw_only=True):
             self.unwritten = {}
 
     def _notify(self) -> None:
-        """Emit events for changed alerts, and stage alerts and notifications for one commit."""
+        """Emit an event for each changed alert, and prepare to save alerts and notifications."""
         alerts, changed = (self.state.alerts, alerts_to_notify(self.published, self.state.alerts))
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
@@ -86,7 +84,7 @@ class AlertEvaluator(Struct, kw_only=True):
             parts = _event_fields(alert, self.writer.state)
             self.writer.emit_event("alert", join_truncated(alert.subjects), text, **parts)
         self.unwritten = {
-            STORED_ALERTS_DB_KEY: msgspec.json.encode(alerts).decode(),
+            ALERTS_DB_KEY: msgspec.json.encode(alerts).decode(),
             **self.enqueue(tuple(alert.row for alert in changed)),
         }
         self._publish()
@@ -141,7 +139,7 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
 
 
 def is_ready_to_evaluate(state: HubState, now: float) -> bool:
-    """Return whether the hub knows which devices are online."""
+    """Return whether alert rules can run, which requires knowing which devices are online."""
     is_past_grace = now - state.subscribed_since >= STARTUP_GRACE
     return state.is_trusted_by_fleet and is_past_grace and not state.recovery.is_recovering
 

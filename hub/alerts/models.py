@@ -1,6 +1,6 @@
-"""Immutable alert types: detected problems (findings), alerts and the stored alert list.
+"""Immutable alert types: detected problems, alerts and the stored alert list.
 
-`hub.alerts.rules` produces findings; `hub.alerts.lifecycle` starts and ends alerts.
+`hub.alerts.rules` detects problems, and `hub.alerts.lifecycle` starts and ends alerts.
 """
 
 from typing import Literal
@@ -20,15 +20,15 @@ AlertKind = Literal[
     "secret-unsealed",
     "data-left-behind",
 ]
-"""Kinds are only ever added: external programs match on them."""
+"""The kinds of alert. Never rename or remove one, because external programs match on them."""
 
 
 class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
-    """One problem that an alert rule detected, or one that has not yet cleared."""
+    """One problem that an alert rule detected, such as a device that is low on disk space."""
 
     kind: AlertKind
     subject: str
-    """A device, slot, deployment, secret or key. With the kind, it is the identity."""
+    """The affected device, replica, deployment, secret or key. Unique within one alert kind."""
     text: str = ""
     """A one-sentence summary."""
     advice: str = ""
@@ -36,8 +36,11 @@ class DetectedProblem(msgspec.Struct, frozen=True, kw_only=True):
     delay: float = 0.0
     """Seconds that the problem must persist before it starts an alert."""
     only_sustains: bool = False
-    """Whether it keeps an alert open but starts none: the value is between the two
-    thresholds, the state is unknown, or the site is under maintenance."""
+    """If true, this problem keeps an existing alert open but does not start a new one.
+
+    This applies when a value is between the start and end thresholds, when the device's state is
+    unknown, or when its site is under maintenance.
+    """
 
 
 class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -49,13 +52,13 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     advice: str = ""
     began_at: float
     joined_at: float
-    """When the last subject was added."""
+    """When the most recent affected object (device, replica, …) was added to this alert."""
     ended_at: float = 0.0
     subjects: tuple[str, ...] = ()
-    """The affected subjects; for an ended alert, the last ones affected."""
+    """Names of the affected objects. An ended alert keeps the names that it had last."""
     sites: tuple[str, ...] = ()
     is_told: bool = False
-    """Whether a notification of its start was issued."""
+    """Whether a notification was issued for the start of this alert."""
 
     @property
     def row(self) -> AlertRow:
@@ -77,6 +80,6 @@ class AlertList(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The open and recently ended alerts, stored across hub restarts."""
 
     open: tuple[Alert, ...] = ()
-    """Oldest first."""
+    """The active alerts, oldest first."""
     ended: tuple[Alert, ...] = ()
     """The most recently ended alerts, newest first."""

@@ -1,4 +1,4 @@
-"""The list of alert rules. Each has a check function here and an `AlertKind` in `models`."""
+"""The list of all alert rules, and the function that evaluates them."""
 
 from collections.abc import Callable, Iterator
 

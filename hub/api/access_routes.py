@@ -25,7 +25,7 @@ from hub.keys.links import DashboardShareLink
 
 LINK_REQUEST_MAX_BYTES = 4096  # bytes
 LINK_SECRET_BYTES = 10
-"""80 bits: too many to guess, yet few enough to type on a television."""
+"""Length of a dashboard link's secret: 80 bits, unguessable but short enough to type on a TV."""
 SHARE_LINK_PATH_PREFIX = "/enter/"
 
 
@@ -46,7 +46,7 @@ class DashboardLinkRoutes(Struct):
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "make a link")
         if not self._url:
             problem = "the hub's shared dashboard is disabled: set `dashboard` in hub.toml"
-            raise RequestError(HTTP_BAD_REQUEST, "no-dashboard", f"{problem} in its hub.toml")
+            raise RequestError(HTTP_BAD_REQUEST, "no-dashboard", problem)
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
@@ -58,9 +58,7 @@ class DashboardLinkRoutes(Struct):
             made_at=now,
             ends_at=now + spec.lasts,
         )
-        await self._writer.update_db_metadata(
-            links.SHARE_LINKS_DB_KEY, lambda _: self._encode_with(link)
-        )
+        await self._writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: self._add(link))
         text = f"created a read-only dashboard link that shows {link.shows}"
         self._writer.emit_event("link", link.name, text, operator=operator)
         url = f"{self._url}{SHARE_LINK_PATH_PREFIX}{secret}"
@@ -70,9 +68,7 @@ class DashboardLinkRoutes(Struct):
         """Revoke a dashboard share link; browsers that use it lose access."""
         operator = require_fleet_wide_operator(request, self._writer.state.ledger, "revoke a link")
         name = request.path_params["name"]
-        await self._writer.update_db_metadata(
-            links.SHARE_LINKS_DB_KEY, lambda _: self._encode_without(name)
-        )
+        await self._writer.update_db_metadata(links.SHARE_LINKS_DB_KEY, lambda _: self._drop(name))
         self._writer.changes.notify()
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
@@ -81,7 +77,8 @@ class DashboardLinkRoutes(Struct):
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
         return links.valid_share_links(stored, self._writer.state.ledger, self._writer.clock())
 
-    def _encode_with(self, link: DashboardShareLink) -> str:
+    def _add(self, link: DashboardShareLink) -> str:
+        """Return the encoded list of valid dashboard links, with this link added."""
         valid = self._valid_links()
         if any(each.name == link.name for each in valid):
             problem = f"link {link.name!r} already exists; revoke it or use --name"
@@ -91,7 +88,8 @@ class DashboardLinkRoutes(Struct):
             raise RequestError(HTTP_BAD_REQUEST, "too-many", problem)
         return links.encode_share_links((*valid, link))
 
-    def _encode_without(self, name: str) -> str:
+    def _drop(self, name: str) -> str:
+        """Return the encoded list of valid dashboard links, without the named link."""
         valid = self._valid_links()
         remaining = [each for each in valid if each.name != name]
         if len(remaining) == len(valid):
@@ -103,17 +101,14 @@ def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -
     """Return the requesting operator's name; refuse one without fleet-wide permissions."""
     key = request.state.operator
     if key not in readers.fleet_wide_operator_keys(ledger):
-        problem = (
-            f"only an operator with no permission scope may {action}: that access covers every site"
-        )
+        problem = f"cannot {action}: only an operator with fleet-wide permissions may do that"
         raise RequestError(HTTP_FORBIDDEN, "out-of-scope", problem)
     return readers.operator_name(ledger, key)
 
 
 async def _read_link_request(request: Request) -> LinkWish:
-    no_quota = QuotaReservation(
-        ResourceQuota(total_max=0, sender_max=0), ""
-    )  # too small to need a memory quota
+    # The body is too small to need a memory quota.
+    no_quota = QuotaReservation(ResourceQuota(total_max=0, sender_max=0), "")
     body = await requests.read_body(request, LINK_REQUEST_MAX_BYTES, no_quota)
     try:
         return msgspec.json.decode(body, type=LinkWish)

@@ -25,10 +25,10 @@ from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
 from hub.intake.writer import StateWriter
 
 REQUEST_BODY_MAX_BYTES = 512 * 1024  # bytes: several of the largest frames, in base64
-REMOTE_CALL_MIN_SCHEMA_VERSION = 5
-"""The first schema version in which devices answer remote calls."""
+REMOTE_CALL_MIN_SCHEMA = 5
+"""The oldest protocol schema version in which devices support remote calls (exec, logs, cp)."""
 DEVICE_ONLINE_CHECK_INTERVAL = 1.0
-"""Seconds within which a waiting caller learns that the device disconnected."""
+"""Seconds between checks that the device is still connected, while a remote call waits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,9 +45,8 @@ class RemoteCallRoutes:
         self._require_callable(node)
         address = request.client.host if request.client else ""
         with self.bodies.reserve(address) as reservation:
-            decoded = _decode_frames(
-                await requests.read_body(request, REQUEST_BODY_MAX_BYTES, reservation)
-            )
+            body = await requests.read_body(request, REQUEST_BODY_MAX_BYTES, reservation)
+            decoded = _decode_frames(body)
             for frame in decoded:
                 self._admit(frame, node, request.state.operator)
                 outgoing = OutgoingRemoteCallFrame(node, frames.encode(frame))
@@ -59,9 +58,7 @@ class RemoteCallRoutes:
         node, number = (request.path_params[each] for each in ("name", "call"))
         after = requests.get_int_query_param(request, "after", 0)
         loop, calls = asyncio.get_running_loop(), self.writer.calls
-        ends_at = loop.time() + min(
-            requests.parse_long_poll_timeout(request), MAX_LONG_POLL_SECONDS
-        )
+        ends_at = loop.time() + min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
         call = _parse_call_id(number)
         while True:
             self._require_callable(node)
@@ -86,15 +83,12 @@ class RemoteCallRoutes:
         if presence is not None and not presence.is_online:
             problem = f"{node} is not connected to the hub"
             raise RequestError(HTTP_CONFLICT, "not-connected", problem)
-        if (
-            latest
-            and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA_VERSION
-        ):
+        if latest and schemas.reported_schema(latest.report.schemas) < REMOTE_CALL_MIN_SCHEMA:
             problem = f"{node} is too old for remote calls (logs, exec, cp); upgrade its edge-node"
             raise RequestError(HTTP_CONFLICT, "too-old", problem)
 
     def _admit(self, frame: RemoteCallFrame, node: str, operator_key: str) -> None:
-        """Open a new remote call and log its operator, or check that the frame's call exists."""
+        """Open a remote call on its first frame; for later frames, check that the call exists."""
         calls, trust = self.writer.calls, self.writer.state.ledger.trust
         if frame.kind == frames.CLIENT_HELLO_FRAME:
             calls.open(frame.call, node, self.writer.clock())
@@ -118,6 +112,4 @@ def _parse_call_id(text: str) -> bytes:
     try:
         return bytes.fromhex(text)
     except ValueError as error:
-        raise requests.malformed_request_error(
-            "a remote call ID must be 32 hexadecimal digits"
-        ) from error
+        raise requests.malformed_request_error("a remote call ID must be 32 hex digits") from error

@@ -24,7 +24,7 @@ DEVICES_PER_RENDER_BATCH = 50
 
 
 class MetricsRoutes(Struct):
-    """The Prometheus `/metrics` endpoint; ``_admit`` enforces the per-client rate limit."""
+    """Serves the Prometheus `/metrics` endpoint, and rate-limits requests with an invalid token."""
 
     _writer: StateWriter
     _version: str
@@ -33,26 +33,21 @@ class MetricsRoutes(Struct):
     async def scrape(self, request: Request) -> Response:
         """Return the metrics if the request has a valid token."""
         token = requests.bearer_token(request)
-        ledger, revoked = (
-            self._writer.state.ledger,
-            self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY),
-        )
+        ledger = self._writer.state.ledger
+        revoked = self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY)
         if token is None or not tokens.find_integration_by_token(token, ledger, revoked):
             self._admit(request)
-            problem = "no integration has this token: see `edgectl integrations`"
+            problem = "missing or invalid metrics token: see `edgectl integrations`"
             raise RequestError(HTTP_UNAUTHORISED, "no-token", problem)
         exposition = await self._exposition()
         return Response("".join(exposition.render()), headers={"Content-Type": CONTENT_TYPE})
 
     async def list_revoked(self, _request: Request) -> Response:
-        """Return the names of the enabled integrations whose metrics token has been revoked."""
-        ledger, revoked = (
-            self._writer.state.ledger,
-            self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY),
-        )
-        return requests.as_json(
-            RevokedIntegrations(names=tokens.revoked_integration_names(ledger, revoked))
-        )
+        """List the enabled monitoring integrations whose `/metrics` token has been revoked."""
+        ledger = self._writer.state.ledger
+        revoked = self._writer.get_db_metadata(REVOKED_TOKENS_DB_KEY)
+        names = tokens.revoked_integration_names(ledger, revoked)
+        return requests.as_json(RevokedIntegrations(names=names))
 
     async def _exposition(self) -> PrometheusExposition:
         exposition, view = PrometheusExposition(), self._writer.state.view(self._writer.clock())

@@ -28,7 +28,7 @@ from edge.envelope import Envelope
 from edge.names import Counter
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 
-SignedEnvelopeSchema = Annotated[
+EnvelopeSchema = Annotated[
     Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")
 ]
 
@@ -36,12 +36,10 @@ SignedEnvelopeSchema = Annotated[
 class Bundle(msgspec.Struct):
     """Several signed documents."""
 
-    documents: Annotated[
-        tuple[SignedEnvelopeSchema, ...], Meta(max_length=envelope.BUNDLE_COUNT_MAX)
-    ]
+    documents: Annotated[tuple[EnvelopeSchema, ...], Meta(max_length=envelope.BUNDLE_COUNT_MAX)]
 
 
-DocumentBatchSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
+BundleSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
 SESSION: list[JsonObject] = [{"session": []}]
 LONG_POLL_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
 
@@ -73,8 +71,13 @@ def openapi_document(version: str) -> JsonObject:
     }
 
 
-def _content(schema: object) -> JsonObject:
-    return {"application/json": {"schema": schema}}
+def _content(schema: object, media_type: str = "application/json") -> JsonObject:
+    return {media_type: {"schema": schema}}
+
+
+def _raw(text: str, media_type: str, schema: JsonObject | None = None) -> JsonObject:
+    """Describe a successful response that is not JSON."""
+    return {"description": text, "content": _content(schema or {}, media_type)}
 
 
 def _query(name: str, schema: object, text: str) -> JsonObject:
@@ -129,59 +132,53 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonO
 
 def _submission(summary: str, *statuses: int) -> JsonObject:
     """Describe a route that accepts signed documents; its errors list a result per document."""
-    described = _posted(summary, DocumentBatchSchema, Results, 413)
+    described = _posted(summary, BundleSchema, Results, 413)
     refused = _response("a document was refused", Results)
     described["responses"] |= {str(status): refused for status in statuses}
     return described
 
 
-NAME_PATH_PARAM = _path("name")
-PAGINATION_CURSOR_PARAM = _query("after", str, "pagination cursor: start after this name")
+NAME_PARAM = _path("name")
+CURSOR_PARAM = _query("after", str, "pagination cursor: start after this name")
 LIMIT_PARAM = _query("limit", Counter, "maximum number of devices")
-REMOTE_CALL_ERROR_STATUSES = (400, 404, 409)  # 409: the device is offline or too old
-PERMISSION_ERROR_STATUSES = (400, 403, 404)  # 403: the operator has a scope
+CALL_ERRORS = (400, 404, 409)  # 409: the device is offline or too old
+PERMISSION_ERRORS = (400, 403, 404)  # 403: the operator has a scope
 ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/hub", "get_hub_info"): _public(
         "The hub's identity, addresses and version", HubWord
     ),
     ("get", "/v1/trust", "get_trust_documents"): _public(
-        "Trust documents, oldest first",
-        DocumentBatchSchema,
+        "The fleet's signed lists of operator and hub keys (trust documents), oldest first",
+        BundleSchema,
         _query("since", Counter, "only trust documents newer than this version"),
     ),
     ("get", "/v1/revocation", "get_revocation_document"): _public(
         "The latest revocation list, for devices that cannot connect to the MQTT broker",
-        DocumentBatchSchema,
+        BundleSchema,
     ),
     ("post", "/v1/documents", "submit_documents"): _submission(
         "Submit signed documents; stops at the first rejected document", 400, 403, 409
     ),
     ("get", "/v1/documents", "list_signed_documents"): _private(
         "The latest version of each signed document; the Tutti-Next header is the page cursor",
-        DocumentBatchSchema,
+        BundleSchema,
         _query("prefix", str, "only documents whose name has this prefix"),
-        PAGINATION_CURSOR_PARAM,
-        _header(
-            "Tutti-Deploying", "set to any value before a deploy, so devices start Podman early"
-        ),
+        CURSOR_PARAM,
+        _header("Tutti-Deploying", "set before a deploy, so that devices start Podman early"),
     ),
     ("get", "/v1/challenge", "create_login_challenge"): _public(
         "A login challenge: a single-use nonce to sign within a minute", Challenge
     ),
     ("post", "/v1/sessions", "create_session"): _posted(
-        "Log in: exchange a signed challenge for a session token",
-        SignedEnvelopeSchema,
-        Token,
-        400,
-        403,
+        "Log in: exchange a signed challenge for a session token", EnvelopeSchema, Token, 400, 403
     ),
     ("get", "/v1/nodes", "list_devices"): _polled(
-        "Devices, by name", Nodes, LIMIT_PARAM, PAGINATION_CURSOR_PARAM
+        "Devices, by name", Nodes, LIMIT_PARAM, CURSOR_PARAM
     ),
     ("get", "/v1/nodes/{name}/telemetry", "get_device_metrics"): _polled(
         "A device's metrics",
         Telemetry,
-        NAME_PATH_PARAM,
+        NAME_PARAM,
         _query("keys", str, "comma-separated metric names for which to include 24-hour history"),
     ),
     ("get", "/v1/telemetry", "latest_metrics"): _private(
@@ -189,7 +186,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         Figures,
         _query("keys", str, "only these metrics, comma-separated"),
         LIMIT_PARAM,
-        PAGINATION_CURSOR_PARAM,
+        CURSOR_PARAM,
     ),
     ("get", "/v1/costs", "get_traffic_and_flash_writes"): _private(
         "Network traffic and flash writes of each device", Costs
@@ -198,47 +195,47 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         **_private(
             "Send the end-to-end encrypted data of a remote call to a device",
             Passed,
-            NAME_PATH_PARAM,
-            errors=REMOTE_CALL_ERROR_STATUSES,
+            NAME_PARAM,
+            errors=CALL_ERRORS,
         ),
         **_body(Outbound),
     },
     ("get", "/v1/nodes/{name}/calls/{call}", "calls.receive_frames"): _private(
         "Receive a device's replies to a remote call (logs, exec, cp)",
         Inbound,
-        NAME_PATH_PARAM,
+        NAME_PARAM,
         _path("call"),
         _query("after", Counter, "only frames after this sequence number"),
         _query("wait", float, f"seconds to wait for more frames, {LONG_POLL_LIMIT_TEXT}"),
-        errors=REMOTE_CALL_ERROR_STATUSES,
+        errors=CALL_ERRORS,
     ),
     ("get", "/v1/replicas", "list_replicas"): _polled(
         "Replicas, with their assigned device and reported state",
         Replicas,
-        _query("deployment", str, "of this deployment only"),
+        _query("deployment", str, "only replicas of this deployment"),
     ),
     ("get", "/v1/deployments", "list_deployments"): _polled(
         "A summary of each deployment", Deployments
     ),
     ("get", "/v1/deployments/{name}", "get_deployment_status"): _polled(
-        "A deployment's status", Status, NAME_PATH_PARAM
+        "A deployment's status", Status, NAME_PARAM
     ),
     ("get", "/v1/deployments/{name}/revisions", "list_deployment_revisions"): _private(
-        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PATH_PARAM
+        "A deployment's stored revisions, oldest first", tuple[Revision, ...], NAME_PARAM
     ),
     ("get", "/v1/deployments/{name}/revisions/{version}", "get_deployment_revision"): _private(
         "The signed document of one deployment revision",
-        SignedEnvelopeSchema,
-        NAME_PATH_PARAM,
+        EnvelopeSchema,
+        NAME_PARAM,
         _path("version", Counter),
     ),
     ("get", "/v1/rollouts/{name}", "get_rollout_status"): _polled(
-        "A rollout's status", RolloutRow, NAME_PATH_PARAM
+        "A rollout's status", RolloutRow, NAME_PARAM
     ),
     ("get", "/v1/neighbours", "get_mesh_connectivity"): _polled(
         "Mesh connectivity, as reported by devices",
         Neighbours,
-        _query("site", str, "only at this site"),
+        _query("site", str, "only devices at this site"),
     ),
     ("get", "/v1/vouchers", "list_join_tokens"): _polled(
         "Join tokens and how often they were used", Vouchers
@@ -248,10 +245,10 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         Events,
         _query("after", Counter, "only events after this ID; default: the newest"),
         _query("limit", Counter, "maximum number of events"),
-        _query("site", str, "only of this site"),
+        _query("site", str, "only events of this site"),
         _query("node", str, "only events from or about this device"),
-        _query("deployment", str, "only of this deployment"),
-        _query("kind", str, "only of this kind"),
+        _query("deployment", str, "only events of this deployment"),
+        _query("kind", str, "only events of this kind"),
         _query("since", Counter, "only events since this Unix time"),
         _query("wait", float, f"seconds to wait for a new event, {LONG_POLL_LIMIT_TEXT}"),
     ),
@@ -266,20 +263,17 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/crl", "get_crl"): {
         "summary": "The certificate revocation list (CRL) for the MQTT broker",
         "responses": {
-            "200": {
-                "description": "an X.509 revocation list",
-                "content": {"application/x-pem-file": {"schema": {}}},
-            },
-            "429": _response("too many"),
+            "200": _raw("an X.509 revocation list", "application/x-pem-file"),
+            "429": _response("too many requests"),
         },
     },
     ("get", "/v1/links", "links.list"): _private("Read-only dashboard links", Links),
     ("post", "/v1/links", "links.create"): {
-        **_posted("Create a link", LinkWish, LinkMade, 400, 401, 403, 409, 413),
+        **_posted("Create a dashboard link", LinkWish, LinkMade, 400, 401, 403, 409, 413),
         "security": SESSION,
     },
     ("delete", "/v1/links/{name}", "links.revoke"): _private(
-        "Revoke a link", Links, NAME_PATH_PARAM, errors=PERMISSION_ERROR_STATUSES
+        "Revoke a dashboard link", Links, NAME_PARAM, errors=PERMISSION_ERRORS
     ),
     ("get", "/v1/certificates", "certificates.list"): _private(
         "Read-only MQTT certificates", Certificates
@@ -287,8 +281,8 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("delete", "/v1/certificates/{name}", "certificates.revoke"): _private(
         "Revoke all read-only MQTT certificates with this name",
         Certificates,
-        NAME_PATH_PARAM,
-        errors=PERMISSION_ERROR_STATUSES,
+        NAME_PARAM,
+        errors=PERMISSION_ERRORS,
     ),
     ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
         "Integrations whose metrics token has been revoked", RevokedIntegrations
@@ -298,12 +292,9 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ),
     ("get", "/v1/packages/{name}", "download_device_package"): {
         "summary": "Download a package; verify its digest",
-        "parameters": [NAME_PATH_PARAM],
+        "parameters": [NAME_PARAM],
         "responses": {
-            "200": {
-                "description": "the file",
-                "content": {"application/vnd.debian.binary-package": {"schema": {}}},
-            },
+            "200": _raw("the file", "application/vnd.debian.binary-package"),
             "404": _response("not found"),
         },
     },
@@ -311,15 +302,12 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "summary": "Fleet metrics for Prometheus",
         "security": [{"integration": []}],
         "responses": {
-            "200": {
-                "description": "metrics in Prometheus' text format",
-                "content": {"text/plain": {"schema": {"type": "string"}}},
-            },
-            "401": _response("no such token"),
-            "429": _response("too many"),
+            "200": _raw("metrics in Prometheus' text format", "text/plain", {"type": "string"}),
+            "401": _response("missing or invalid token"),
+            "429": _response("too many requests"),
         },
     },
-    ("get", "/openapi.json", "openapi_document"): _public("This description", dict[str, Any]),
+    ("get", "/openapi.json", "openapi_document"): _public("This OpenAPI document", dict[str, Any]),
     ("get", "/asyncapi.json", "asyncapi_document"): _public(
         "The AsyncAPI description of the MQTT topics", dict[str, Any]
     ),

@@ -21,14 +21,20 @@ from hub.intake.work_queue import ChangeNotifier
 from hub.store.state import FleetView
 
 LONG_POLL_REFRESH_INTERVAL = 5.0
-"""Seconds between renders without a change: timeouts also change device states."""
+"""Seconds after which a long poll rebuilds its response even without a change notification.
+
+A device's state can also change through a timeout, which sends no notification.
+"""
 PAUSE_TO_RENDER_TIME_RATIO = 10.0
-"""The pause after a render, as a multiple of the time that the render took."""
+"""The pause after building a response, as a multiple of the time that building it took."""
 SLEEP_MAX_SECONDS = 1.0
-"""Seconds per sleep, so that the hub can always shut down within two seconds."""
+"""The longest single sleep of a long poll, so that the hub can shut down within two seconds."""
 RENDER_QUEUE_WAIT_MAX_SECONDS = 3.0
-"""Seconds that a poll waits for its turn at most: ten renders of 10,000 devices."""
-PAGINATION_SNAPSHOT_TTL = 5.0
+"""The longest that a long poll waits for its turn to build a response, in seconds.
+
+That is enough to build ten responses for a fleet of 10,000 devices.
+"""
+PAGE_SNAPSHOT_TTL = 5.0
 """Seconds for which later pages of a list reuse the first page's snapshot."""
 ETAG_HEX_DIGITS = 32
 
@@ -60,9 +66,7 @@ class DevicePaginator:
 
     def page(self, after: str, now: float, fill: Callable[[FleetView], DevicePageT]) -> DevicePageT:
         """Return the page of devices after the name ``after``; ``fill`` builds the page."""
-        is_continuation = (
-            after == self._next and 0 <= now - self._snapshot_at < PAGINATION_SNAPSHOT_TTL
-        )
+        is_continuation = after == self._next and 0 <= now - self._snapshot_at < PAGE_SNAPSHOT_TTL
         if self._view is None or not is_continuation:
             self._view, self._snapshot_at = self._snapshot(), now
         page = fill(self._view)
@@ -73,17 +77,17 @@ class DevicePaginator:
 
 
 class LongPoller(Struct, kw_only=True):
-    """Runs long polls; `close` ends all of them."""
+    """Holds long-poll requests until their response changes, they time out or the hub stops."""
 
     changes: ChangeNotifier
     is_closing: bool = False
     _pause: float = 0.0
-    """Seconds between two renders, derived from the duration of the last one."""
+    """Seconds to pause between building two responses; proportional to the last one's duration."""
     _next_at: float = 0.0
-    """Event loop time at which the next poll may render."""
+    """Event loop time at which the next long poll may build its response."""
 
     async def wait_for_change(
-        self, render: Callable[[], object], known_etag: str, wait: float
+        self, render: Callable[[], object], etag: str, wait: float
     ) -> BodyWithEtag:
         """Return the rendered value as soon as its ETag differs from the known one.
 
@@ -92,13 +96,13 @@ class LongPoller(Struct, kw_only=True):
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + min(wait, MAX_LONG_POLL_SECONDS)
         while True:
-            if known_etag:
+            if etag:
                 await self._wait_for_turn()
             latest, began = self.changes.next_change_event(), loop.time()
             result = encode_with_etag(render())
             self._pause = (loop.time() - began) * PAUSE_TO_RENDER_TIME_RATIO
             self._next_at = max(self._next_at, loop.time() + self._pause)
-            if result.tag != known_etag or not await self.sleep_until_change(latest, ends_at):
+            if result.tag != etag or not await self.sleep_until_change(latest, ends_at):
                 return result
 
     async def _wait_for_turn(self) -> None:

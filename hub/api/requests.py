@@ -18,23 +18,20 @@ from edge.events.query import EventFilter
 from hub.fleet.rate_limits import QuotaReservation, rate_limit_key
 
 HTTP_OK, HTTP_NOT_MODIFIED = 200, 304
-HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, HTTP_METHOD_NOT_ALLOWED = (
-    400,
-    401,
-    403,
-    404,
-    405,
-)
+HTTP_BAD_REQUEST, HTTP_UNAUTHORISED, HTTP_FORBIDDEN = 400, 401, 403
+HTTP_NOT_FOUND, HTTP_METHOD_NOT_ALLOWED = 404, 405
 HTTP_REQUEST_TIMEOUT, HTTP_CONFLICT, HTTP_TOO_LARGE, HTTP_TOO_MANY_REQUESTS = 408, 409, 413, 429
 HTTP_INTERNAL_ERROR, HTTP_UNAVAILABLE = 500, 503
 JSON_MEDIA_TYPE = "application/json"
 UPCOMING_DEPLOY_HEADER = "tutti-deploying"
-"""Header with which a client announces that a deploy follows this read."""
+"""Request header by which `edgectl` announces a deploy, so devices can start Podman early."""
 BODY_TIMEOUT = 30.0
-"""Seconds for a body to arrive: enough for a bundle at 300 kbit/s."""
+"""Seconds allowed for a request body to arrive: enough for the largest one at 300 kbit/s."""
 QUOTA_EXEMPT_BODY_BYTES = 64 * 1024
-"""Bytes of a body that are exempt from the memory quota, so that a client that exhausts
-the quota cannot stop devices from enrolling."""
+"""The first bytes of each request body, which do not count against the upload memory quota.
+
+A client that exhausts the quota therefore cannot stop devices from enrolling.
+"""
 QUERY_INT_MAX_DIGITS = 16  # of a number in a query; counters stay under 2**53
 WAIT_PARAM_MAX_SECONDS = 1e6  # seconds a client may request; `hub.api.polling` grants fewer
 
@@ -78,12 +75,12 @@ def _allowed_methods(request: Request) -> set[str]:
 
 
 async def handle_store_error(_request: Request, error: Exception) -> Response:
-    """Respond that nothing changed because the database write failed."""
+    """Return a 503 response for a request that changed nothing because a database write failed."""
     return error_response(HTTP_UNAVAILABLE, "not-stored", str(error))
 
 
 async def handle_internal_error(_request: Request, error: Exception) -> Response:
-    """Respond to a bug in the hub; the traceback goes to the log."""
+    """Return a 500 response for an unexpected exception. The traceback goes to the log."""
     problem = f"internal error ({type(error).__name__}); see the hub's log"
     return error_response(HTTP_INTERNAL_ERROR, "defect", problem)
 
@@ -151,7 +148,7 @@ def event_filter(request: Request) -> EventFilter:
     )
 
 
-def parse_long_poll_timeout(request: Request) -> float:
+def parse_wait_param(request: Request) -> float:
     """Return the long poll timeout that the client requested, in seconds."""
     value = get_query_param(request, "wait") or "0"
     try:
@@ -159,5 +156,5 @@ def parse_long_poll_timeout(request: Request) -> float:
     except ValueError:
         seconds = -1.0
     if not 0.0 <= seconds <= WAIT_PARAM_MAX_SECONDS:
-        raise malformed_request_error(f"wait must be in seconds, not {value[:32]!r}")
+        raise malformed_request_error(f"wait must be a number of seconds, not {value[:32]!r}")
     return seconds

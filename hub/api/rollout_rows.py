@@ -23,7 +23,7 @@ from hub.rollouts.units import RolloutSpec
 from hub.store.state import FleetView, HubState
 
 ALL_AT_ONCE_ROLLOUT = Rollout(strategy="all-at-once", waves=(Wave(share=10_000),))
-"""The rollout that is equivalent to a deployment without limits."""
+"""The settings assumed for a deployment that defines no rollout: update everything at once."""
 
 
 class RolloutSnapshot(Struct, frozen=True, kw_only=True):
@@ -34,7 +34,7 @@ class RolloutSnapshot(Struct, frozen=True, kw_only=True):
     rollouts: Mapping[str, RolloutState] = field(default_factory=dict)
     controls: Mapping[str, Control] = field(default_factory=dict)
     stranded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """Deployment → devices that update only after an operator's signed order."""
+    """Deployment name → devices that cannot update until an operator signs a rollout command."""
 
 
 def take_rollout_snapshot(state: HubState, now: float) -> RolloutSnapshot:
@@ -62,7 +62,7 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
     progress = snapshot.rollouts.get(name)
     if progress is not None and progress.scope.version != newest.version:
         progress = None
-    replicas = _units(snapshot, newest, progress)
+    replicas = _replica_progress(snapshot, newest, progress)
     step = progress.step if progress else _all_at_once_step(newest, replicas)
     limits = newest.rollout or ALL_AT_ONCE_ROLLOUT
     control = None
@@ -83,7 +83,7 @@ def build_rollout_status(snapshot: RolloutSnapshot, name: str) -> RolloutRow | N
         allowed=step.allowed,
         control=control,
         stranded=snapshot.stranded.get(name, ()) if progress else (),
-        units=tuple(_unit(each, step) for each in replicas),
+        units=tuple(_replica_row(each, step) for each in replicas),
     )
 
 
@@ -103,7 +103,7 @@ def list_deployment_revisions(history: RevisionHistory, name: str) -> tuple[Revi
     )
 
 
-def _units(
+def _replica_progress(
     snapshot: RolloutSnapshot, newest: Deployment, progress: RolloutState | None
 ) -> tuple[RolloutReplica, ...]:
     """Return the rollout progress of each of a deployment's replicas, as last reported."""
@@ -113,9 +113,8 @@ def _units(
         places = {Slot(u.slot): NodeName(u.node) for u in progress.scope.units}
     else:
         places = _assigned(snapshot, newest.name)
-    return units.collect_rollout_replicas(
-        spec, units.take_fleet_snapshot(snapshot.placement), places
-    ).scope.units
+    fleet = units.take_fleet_snapshot(snapshot.placement)
+    return units.collect_rollout_replicas(spec, fleet, places).scope.units
 
 
 def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
@@ -146,13 +145,11 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
         phase=phase,
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
-    unavailable = sum(not unit.healthy for unit in online)
-    return RolloutStepResult(
-        memory=memory, versions={}, unavailable=unavailable, allowed=len(online)
-    )
+    unhealthy = sum(not unit.healthy for unit in online)
+    return RolloutStepResult(memory=memory, versions={}, unavailable=unhealthy, allowed=len(online))
 
 
-def _unit(unit: RolloutReplica, step: RolloutStepResult) -> UnitRow:
+def _replica_row(unit: RolloutReplica, step: RolloutStepResult) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,

@@ -41,14 +41,7 @@ from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
 from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
-from hub.api.requests import (
-    HTTP_CONFLICT,
-    HTTP_FORBIDDEN,
-    HTTP_NOT_MODIFIED,
-    HTTP_TOO_MANY_REQUESTS,
-    HTTP_UNAUTHORISED,
-    JSON_MEDIA_TYPE,
-)
+from hub.api.requests import JSON_MEDIA_TYPE
 from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
 from hub.intake.bundles import HTTP_STATUSES
@@ -62,7 +55,7 @@ RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 
 It lets 100 devices behind one router enrol at once, and again after a power cut.
 """
-BUFFERED_BODY_BYTES_MAX, CLIENT_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
+TOTAL_BODY_BYTES_MAX, CLIENT_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
 """Bytes of request bodies in memory, in total and per address.
 
 A body may arrive slowly, and `edgectl` sends one at a time.
@@ -90,23 +83,25 @@ class ApiInfo(Struct, frozen=True, kw_only=True):
 
 
 class Api:
-    """The API's ASGI application. Close ``poll`` to end its long polls."""
+    """The hub's HTTP API: the route handlers and the ASGI application (``app``) that serves them.
+
+    Call ``poll.close()`` at shutdown to end the waiting long polls.
+    """
 
     def __init__(
         self, writer: StateWriter, info: ApiInfo, rate_limit: RateLimit = RATE_LIMIT
     ) -> None:
-        """``rate_limit`` throttles rejected requests, per client address."""
+        """Set up the routes. ``rate_limit`` throttles rejected requests, per client address."""
         self.poll = LongPoller(changes=writer.changes)
         self._writer = writer
         self._info = info
         self._pages = DevicePaginator(self._view)
         self._rate_limits = RateLimiter(rate=rate_limit)
         self._bodies = ResourceQuota(
-            total_max=BUFFERED_BODY_BYTES_MAX, sender_max=CLIENT_BODY_BYTES_MAX
+            total_max=TOTAL_BODY_BYTES_MAX, sender_max=CLIENT_BODY_BYTES_MAX
         )
-        self._sessions = Sessions(
-            secret=os.urandom(SESSION_TOKEN_BYTES), hub=writer.identity.key.public
-        )
+        secret = os.urandom(SESSION_TOKEN_BYTES)
+        self._sessions = Sessions(secret=secret, hub=writer.identity.key.public)
         self._crl: tuple[object, bytes] = (None, b"")
         """The cache key and content of the last certificate revocation list."""
         self.calls = RemoteCallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
@@ -155,16 +150,14 @@ class Api:
         """Return the fleet's signed lists of operator and hub keys, after version ``since``."""
         since = requests.get_int_query_param(request, "since", 0)
         stored = self._writer.state.cache.trust_documents_after(since)
-        return Response(
-            envelope.bundle(each.envelope for each in stored), media_type=JSON_MEDIA_TYPE
-        )
+        body = envelope.bundle(each.envelope for each in stored)
+        return Response(body, media_type=JSON_MEDIA_TYPE)
 
     async def get_revocation_document(self, _request: Request) -> Response:
-        """Return the revocation list; revoked devices cannot get it from the broker."""
+        """Return the signed list of revoked devices, which those devices cannot get over MQTT."""
         stored = self._writer.state.cache.get("revocation")
-        return Response(
-            envelope.bundle([stored.envelope] if stored else []), media_type=JSON_MEDIA_TYPE
-        )
+        body = envelope.bundle([stored.envelope] if stored else [])
+        return Response(body, media_type=JSON_MEDIA_TYPE)
 
     async def get_crl(self, request: Request) -> Response:
         """Return the certificate revocation list, regenerated daily and on every change."""
@@ -183,11 +176,11 @@ class Api:
         """Test the MQTT broker and return the results."""
         if not self._writer.queue.can_check_broker:
             problem = "cannot test the broker: it has not started; see the hub's log"
-            raise RequestError(HTTP_CONFLICT, "no-broker", problem)
+            raise RequestError(requests.HTTP_CONFLICT, "no-broker", problem)
         return requests.as_json(await self._writer.queue.check_broker())
 
     async def submit_documents(self, request: Request) -> Response:
-        """Verify and store the posted documents."""
+        """Verify and store the posted signed documents, such as deployments and secrets."""
         address = self._admit(request)
         headers = ("tutti-adoption", "tutti-hub-keys", "tutti-certificate")
         code, keys, certificate = (request.headers.get(each, "") for each in headers)
@@ -199,7 +192,7 @@ class Api:
         return requests.as_json(Results(results=answer.results), answer.status)
 
     async def list_signed_documents(self, request: Request) -> Response:
-        """Return the latest version of each signed document, one batch per request."""
+        """Return one page of the latest signed documents (deployments, secrets, …)."""
         if requests.UPCOMING_DEPLOY_HEADER in request.headers:
             self._writer.queue.deploy_started.set()
         prefix, after = (requests.get_query_param(request, name) for name in ("prefix", "after"))
@@ -226,7 +219,7 @@ class Api:
         refused = self._sessions.open(body, token, ledger, now)
         if refused is not None:
             self._writer.backlog.record_rejected_message(refused, now)
-            status = HTTP_STATUSES.get(refused.reason, HTTP_FORBIDDEN)
+            status = HTTP_STATUSES.get(refused.reason, requests.HTTP_FORBIDDEN)
             raise RequestError(status, refused.reason, refused.problem)
         self._rate_limits.refund_token(address)
         return requests.as_json(Token(token=token, expires_in=TOKEN_TTL))
@@ -235,7 +228,7 @@ class Api:
         """Return one page of the device list, sorted by name."""
         after = requests.get_query_param(request, "after")
         fill = partial(rows.paginate_devices, after=after, limit=_page_size(request))
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: self._pages.page(after, self._writer.clock(), fill)
         )
 
@@ -245,14 +238,11 @@ class Api:
         if name not in self._writer.state.ledger.names:
             raise requests.not_found(f"there is no device {name[:63]!r}")
         render = partial(telemetry_rows.device_metrics, self._writer.history, name, keys)
-        return await self._long_poll(request, render)
+        return await self._poll(request, render)
 
     async def latest_metrics(self, request: Request) -> Response:
         """Return the latest metrics of devices, by name."""
-        after, keys = (
-            requests.get_query_param(request, "after"),
-            requests.get_query_param(request, "keys"),
-        )
+        after, keys = (requests.get_query_param(request, name) for name in ("after", "keys"))
         history, limit = self._writer.history, _page_size(request)
 
         def fill(view: FleetView) -> Figures:
@@ -262,36 +252,34 @@ class Api:
 
     async def get_traffic_and_flash_writes(self, _request: Request) -> Response:
         """Return each device's network traffic and flash writes."""
-        result = telemetry_rows.traffic_and_flash_rows(
-            self._view(), self._writer.history, self._writer.traffic
-        )
+        history, traffic = self._writer.history, self._writer.traffic
+        result = telemetry_rows.traffic_and_flash_rows(self._view(), history, traffic)
         return requests.as_json(result)
 
     async def list_replicas(self, request: Request) -> Response:
         """List the replicas of one deployment, or of all deployments."""
         name = requests.get_query_param(request, "deployment")
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: Replicas(replicas=rows.replica_rows(self._view(), name))
         )
 
     async def list_deployments(self, request: Request) -> Response:
         """Return a summary of each deployment."""
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: Deployments(deployments=rows.deployment_rows(self._view()))
         )
 
     async def get_deployment_status(self, request: Request) -> Response:
         """Return a deployment's status."""
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: _find_deployment(request, rows.deployment_status, self._view())
         )
 
     async def list_deployment_revisions(self, request: Request) -> Response:
         """Return a deployment's stored revisions, oldest first."""
         history = self._writer.state.cache.history
-        return requests.as_json(
-            _find_deployment(request, rollout_rows.list_deployment_revisions, history)
-        )
+        revisions = _find_deployment(request, rollout_rows.list_deployment_revisions, history)
+        return requests.as_json(revisions)
 
     async def get_deployment_revision(self, request: Request) -> Response:
         """Return the signed document of one revision of a deployment."""
@@ -300,9 +288,8 @@ class Api:
         number = int(version) if is_number and len(version) <= REVISION_MAX_DIGITS else 0
         result = self._writer.state.cache.history.revision(name, number)
         if result is None:
-            raise requests.not_found(
-                f"{name[:63]!r} has no stored revision {version[:REVISION_MAX_DIGITS]}"
-            )
+            problem = f"{name[:63]!r} has no stored revision {version[:REVISION_MAX_DIGITS]}"
+            raise requests.not_found(problem)
         return Response(result.envelope, media_type=JSON_MEDIA_TYPE)
 
     async def get_rollout_status(self, request: Request) -> Response:
@@ -312,18 +299,18 @@ class Api:
             snapshot = rollout_rows.take_rollout_snapshot(self._writer.state, self._writer.clock())
             return _find_deployment(request, rollout_rows.build_rollout_status, snapshot)
 
-        return await self._long_poll(request, render)
+        return await self._poll(request, render)
 
     async def get_mesh_connectivity(self, request: Request) -> Response:
         """Return which devices can reach each other, at one site or at all sites."""
         site = requests.get_query_param(request, "site")
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: Neighbours(neighbours=rows.mesh_connectivity_rows(self._view(), site))
         )
 
     async def list_join_tokens(self, request: Request) -> Response:
         """Return join tokens and how often they were used."""
-        return await self._long_poll(
+        return await self._poll(
             request, lambda: Vouchers(vouchers=enrolment.join_token_rows(self._writer.state.ledger))
         )
 
@@ -336,7 +323,7 @@ class Api:
         is_following = bool(requests.get_query_param(request, "after"))
         after = requests.get_int_query_param(request, "after", 0) if is_following else None
         limit, query = _page_size(request), requests.event_filter(request)
-        wait = min(requests.parse_long_poll_timeout(request), MAX_LONG_POLL_SECONDS)
+        wait = min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
         ends_at = asyncio.get_running_loop().time() + wait
         while True:
             latest = self._writer.changes.next_change_event()
@@ -346,7 +333,7 @@ class Api:
 
     async def list_alerts(self, request: Request) -> Response:
         """Return the active and the recently ended alerts."""
-        return await self._long_poll(request, lambda: self._writer.alerts)
+        return await self._poll(request, lambda: self._writer.alerts)
 
     async def get_rejection_counts(self, _request: Request) -> Response:
         """Return the number of rejected requests and documents by reason, for `edgectl doctor`."""
@@ -387,34 +374,36 @@ class Api:
             if not session:
                 self._admit(request)
                 problem = "no valid session; log in by signing a nonce from /v1/challenge"
-                raise RequestError(HTTP_UNAUTHORISED, "no-session", problem)
+                raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
             request.state.operator = session.key
-            request.state.is_authorised = lambda: is_operator(
-                session.key, self._writer.state.ledger
-            )
+            writer = self._writer
+            request.state.is_authorised = lambda: is_operator(session.key, writer.state.ledger)
             return await endpoint(request)
 
         return guarded
 
     def _admit(self, request: Request) -> str:
-        """Return the client's rate limit key; raise if it is over the limit."""
+        """Count a request against its client's rate limit, and return the client's rate limit key.
+
+        Raises a 429 error if the client is over the limit.
+        """
         address = requests.client_rate_limit_key(request)
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._writer.backlog.counters["request: too-many"] += 1
             problem = "too many requests were refused recently; wait a moment"
-            raise RequestError(HTTP_TOO_MANY_REQUESTS, "too-many", problem)
+            raise RequestError(requests.HTTP_TOO_MANY_REQUESTS, "too-many", problem)
         return address
 
     def _view(self) -> FleetView:
         return self._writer.state.view(self._writer.clock())
 
-    async def _long_poll(self, request: Request, render: Callable[[], object]) -> Response:
+    async def _poll(self, request: Request, render: Callable[[], object]) -> Response:
         """Return the rendered body with its ETag, or 304 if the client already has it."""
         etag = request.headers.get("if-none-match", "")
-        wait = requests.parse_long_poll_timeout(request) if etag else 0.0
+        wait = requests.parse_wait_param(request) if etag else 0.0
         result = await self.poll.wait_for_change(render, etag, wait)
         if result.tag == etag:
-            return Response(status_code=HTTP_NOT_MODIFIED, headers={"ETag": etag})
+            return Response(status_code=requests.HTTP_NOT_MODIFIED, headers={"ETag": etag})
         return Response(result.body, media_type=JSON_MEDIA_TYPE, headers={"ETag": result.tag})
 
 

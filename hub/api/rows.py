@@ -14,14 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import structs
 
 from edge import placement
-from edge.api.deployments import (
-    DeploymentRow,
-    Expected,
-    FailureRow,
-    Status,
-    UnplacedRow,
-    sealed_log_row,
-)
+from edge.api import deployments
+from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import (
     FactsRow,
     JobRow,
@@ -42,10 +36,13 @@ from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
 from hub.store.state import FleetView
 
-FAILOVER_DEVICE_STATES = frozenset({"dead", "leaving"})
+FAILOVER_STATES = frozenset({"dead", "leaving"})
 """Connection states in which neighbours take over a device's replicas."""
 DEFAULT_CONNECTIVITY = {True: Connectivity(state="heard"), False: Connectivity(state="offline")}
-"""Whether a device reports → its connection state if no neighbour mentions it."""
+"""Default connection state of a device, keyed by whether it is sending status reports.
+
+Used when no neighbouring device has reported on it.
+"""
 LEGACY_DEVICE_INFO_FIELDS = frozenset(Facts.__struct_fields__) - {
     each.field for each in schemas.SCHEMA_VERSION_BY_FEATURE if each.shape is Facts
 }
@@ -127,19 +124,15 @@ def mesh_connectivity_rows(view: FleetView, site: str = "") -> tuple[NeighbourRo
 
 
 def _facts(facts: Facts) -> FactsRow:
-    """Return a device's system information, without fields that the oldest `edgectl` rejects."""
+    """Return a device's system information, with only the fields that any `edgectl` accepts."""
     return FactsRow(**{name: getattr(facts, name) for name in LEGACY_DEVICE_INFO_FIELDS})
 
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:
     """Return the API rows of the replicas of one deployment or of all, sorted by replica ID."""
     prefix, candidates = (f"{deployment}/" if deployment else "", _takeover_candidates(view))
-    rows = [
-        row
-        for device in view.statuses.values()
-        if not device.is_revoked
-        for row in _on_node(view, device, prefix, candidates)
-    ]
+    devices = (each for each in view.statuses.values() if not each.is_revoked)
+    rows = [row for device in devices for row in _replicas_on(view, device, prefix, candidates)]
     left_on = {(each.slot, each.runs_on): each.node for each in view.left_behind}
     for index, row in enumerate(rows if left_on else ()):
         if node := left_on.get((Slot(row.slot), NodeName(row.node))):
@@ -176,11 +169,9 @@ def _failure_rows(view: FleetView, name: str, version: int) -> Iterator[FailureR
             continue
         for failure in device.latest.report.failures:
             if (failure.deployment, failure.version) == (name, version):
+                log = deployments.sealed_log_row(failure.sealed_log)
                 yield FailureRow(
-                    slot=failure.slot,
-                    node=device.name,
-                    reason=failure.reason,
-                    log=sealed_log_row(failure.sealed_log),
+                    slot=failure.slot, node=device.name, reason=failure.reason, log=log
                 )
 
 
@@ -238,7 +229,7 @@ def _revisions(statuses: Iterable[ReplicaStatus]) -> dict[str, int]:
     return dict(sorted(newest.items()))
 
 
-def _on_node(
+def _replicas_on(
     view: FleetView, device: DeviceStatus, prefix: str, candidates: Mapping[str, FailoverCandidates]
 ) -> Iterator[ReplicaRow]:
     assignment = view.assignments.get(device.device)
@@ -275,7 +266,7 @@ def _on_node(
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
-            is_gone = link.state in FAILOVER_DEVICE_STATES
+            is_gone = link.state in FAILOVER_STATES
             stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
             row = _mark_unknown(row, link, stuck)
         elif device.scheduling == "drained" and slot in wanted:
@@ -306,9 +297,7 @@ def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow
 
 def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
     """Return the devices available for failover at each site that has a down or drained device."""
-    gone = {
-        name for name, link in view.connectivity.items() if link.state in FAILOVER_DEVICE_STATES
-    }
+    gone = {name for name, link in view.connectivity.items() if link.state in FAILOVER_STATES}
     remaining: dict[str, list[DeviceStatus]] = {
         device.site: []
         for name, device in view.statuses.items()
@@ -318,7 +307,7 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
         is_online = device.is_reporting and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
-    inputs = takeover_reasons.FailoverEligibilityInput(
+    inputs = takeover_reasons.FailoverInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     return {site: FailoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
@@ -372,9 +361,5 @@ def _unplaced_row(failure: Unplaced | Unmatched) -> UnplacedRow:
         slot, workload = failure.slot, workload_of(failure.slot)
     else:
         slot, workload = Slot(""), failure.workload
-    return UnplacedRow(
-        slot=slot,
-        workload=workload,
-        reasons=dict(sorted(failure.reasons.items())),
-        problem=placement.explain(failure),
-    )
+    reasons, problem = dict(sorted(failure.reasons.items())), placement.explain(failure)
+    return UnplacedRow(slot=slot, workload=workload, reasons=reasons, problem=problem)

@@ -26,12 +26,12 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.debug_log import debug
 from edge.errors import ConfigError
-from hub.api.connections.listener import HubAddressPredicate, TlsListener
+from hub.api.connections.listener import IsHubAddress, TlsListener
 from hub.api.requests import BODY_TIMEOUT
 from hub.fleet.rate_limits import ConnectionLimits
 
 KEEPALIVE_TIMEOUT = 75
-"""Seconds a connection may be idle: edgectl keeps one open between two commands."""
+"""Seconds that an HTTP connection may stay idle. edgectl reuses a connection across commands."""
 SHUTDOWN_TIMEOUT = 1
 """Seconds for requests to finish when the hub shuts down."""
 REQUEST_HEAD_MAX_BYTES = 16 * 1024  # bytes of a request's line and headers
@@ -107,7 +107,10 @@ class _Server(uvicorn.Server):
 
 
 async def _log_responses(application: AsgiApplication, scope: Any, receive: Any, send: Any) -> None:  # noqa: ANN401 - ASGI
-    """Log each response with its route's pattern, since a path may contain a token."""
+    """Run an ASGI request and log its status with the route's pattern, not the actual path.
+
+    The actual path may contain a token.
+    """
 
     async def log_and_send(message: dict[str, object]) -> None:
         if message["type"] == "http.response.start":
@@ -148,7 +151,7 @@ async def serve_https(  # noqa: PLR0913 - the application, its socket and its li
     counters: Counter[str],
     limits: ConnectionLimits = DEFAULT_CONNECTION_LIMITS,
     *,
-    is_hub: HubAddressPredicate | None = None,
+    is_hub: IsHubAddress | None = None,
 ) -> AsyncIterator[None]:
     """Serve HTTPS until the ``async with`` block ends; ``counters`` counts refused connections."""
     config = uvicorn.Config(

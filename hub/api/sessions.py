@@ -31,7 +31,7 @@ NONCE_BYTES = NONCE_RANDOM_BYTES + NONCE_EXPIRY_BYTES + NONCE_HMAC_BYTES
 
 
 class OperatorSession(Struct, frozen=True, kw_only=True):
-    """An operator's session."""
+    """An operator's login session: their public key and the session's expiry time."""
 
     key: str
     ends_at: float
@@ -39,7 +39,10 @@ class OperatorSession(Struct, frozen=True, kw_only=True):
 
 @dataclass(slots=True, kw_only=True)
 class Sessions:
-    """The open login sessions and used challenges. The HMAC key ``secret`` is new at each start."""
+    """Tracks operator login sessions and used login challenges.
+
+    ``secret`` is the HMAC key for challenges, and is new at each start of the hub.
+    """
 
     secret: bytes = field(repr=False)
     hub: str
@@ -78,16 +81,17 @@ class Sessions:
 
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):
-            return Refused(
-                reason="wrong-kind", problem="the login request is not a signed challenge response"
-            )
+            problem = "the login request is not a signed challenge response"
+            return Refused(reason="wrong-kind", problem=problem)
         if document.fleet != ledger.fleet:
-            problem = f"the login is for fleet {document.fleet!r}, this is {ledger.fleet!r}"
+            problem = (
+                f"the login is for fleet {document.fleet!r}, but this hub serves {ledger.fleet!r}"
+            )
             return Refused(reason="wrong-fleet", problem=problem)
         if document.hub != self.hub:
             return Refused(reason="wrong-recipient", problem="the login is for another hub")
         if not self._redeem(document.nonce, now):
-            problem = "the challenge is unknown, expired or already used"
+            problem = "the login challenge is unknown, expired or already used"
             return Refused(reason="expired", problem=problem)
         return None
 

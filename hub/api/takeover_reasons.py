@@ -18,27 +18,28 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 
-class FailoverEligibilityInput(Struct, frozen=True, kw_only=True):
+class FailoverInput(Struct, frozen=True, kw_only=True):
     """The deployments, replica placements and secrets that decide whether failover is possible."""
 
     deployments: Mapping[str, Deployment]
     assignments: Mapping[str, Assignment]
-    """Device ID → its last signed assignment."""
+    """Device ID → the latest list of replicas assigned to that device."""
     sealed: Mapping[str, frozenset[str]]
-    """Device id → names of the secrets sealed to it."""
+    """Device ID → names of the secrets that are encrypted for that device."""
 
 
 class FailoverCandidates:
-    """A site's devices that are available for failover; results are cached, for speed at scale."""
+    """The devices at one site that could take over a failed device's replicas.
 
-    def __init__(
-        self, neighbours: Iterable[DeviceStatus], inputs: FailoverEligibilityInput
-    ) -> None:
+    Results are cached per workload, to stay fast in large fleets.
+    """
+
+    def __init__(self, neighbours: Iterable[DeviceStatus], inputs: FailoverInput) -> None:
         """Collect the replicas and resource load of each candidate device."""
         self._inputs = inputs
         self._held: set[Slot] = set()
         self._held_undrained: set[Slot] = set()
-        """The slots on devices that are not drained."""
+        """IDs of the replicas on devices that are not drained."""
         self._loads: list[tuple[NodeView, Load]] = []
         self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
         for device in neighbours:
@@ -74,7 +75,7 @@ class FailoverCandidates:
         return reasons
 
 
-def _slots_on(device: DeviceStatus, inputs: FailoverEligibilityInput) -> frozenset[Slot]:
+def _slots_on(device: DeviceStatus, inputs: FailoverInput) -> frozenset[Slot]:
     """Return the IDs of the replicas that a device runs or is assigned."""
     assignment = inputs.assignments.get(device.device)
     report = device.latest.report if device.latest else None
@@ -83,7 +84,7 @@ def _slots_on(device: DeviceStatus, inputs: FailoverEligibilityInput) -> frozens
     return frozenset(map(Slot, assigned + running))
 
 
-def _load(held: Iterable[Slot], inputs: FailoverEligibilityInput) -> Load:
+def _load(held: Iterable[Slot], inputs: FailoverInput) -> Load:
     load = Load()
     for slot in sorted(held):
         workload = moves.workload_spec_for_replica(inputs.deployments, slot)

@@ -12,7 +12,7 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import METRICS_PER_DEVICE_MAX, MetricsHistory
 
 SERIES_PER_RESPONSE_MAX = 32
-"""Metrics whose 24-hour history fits in one response: half a megabyte."""
+"""Maximum number of 24-hour metric histories in one response (about half a megabyte)."""
 
 
 def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
@@ -30,14 +30,12 @@ def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
 def latest_metrics(
     view: FleetView, history: MetricsHistory, keys: str, after: str, limit: int
 ) -> Figures:
-    """Return the latest metrics of the devices after ``after``, by name.
+    """Return one page of devices with their latest metrics, starting after the name ``after``.
 
     ``keys`` is a comma-separated list of metrics; empty means all.
     """
     wanted = frozenset(list(filter(None, keys.split(",")))[:METRICS_PER_DEVICE_MAX])
-    devices = [
-        device for name, device in view.statuses.items() if name > after and not device.is_revoked
-    ]
+    devices = [each for name, each in view.statuses.items() if name > after and not each.is_revoked]
 
     def row(status: DeviceStatus) -> FiguresRow:
         name = status.name
@@ -63,11 +61,6 @@ def _select_keys(values: Mapping[str, float], wanted: frozenset[str]) -> Iterabl
 
 def traffic_and_flash_rows(view: FleetView, history: MetricsHistory, traffic: MqttTraffic) -> Costs:
     """Return the network traffic and flash writes of each unrevoked device."""
-    return Costs(
-        counted_at=traffic.since,
-        nodes=tuple(
-            cost.traffic_and_flash_row(history, traffic, name, each.site)
-            for name, each in view.statuses.items()
-            if not each.is_revoked
-        ),
-    )
+    devices = ((name, each.site) for name, each in view.statuses.items() if not each.is_revoked)
+    costs = tuple(cost.traffic_and_flash_row(history, traffic, *each) for each in devices)
+    return Costs(counted_at=traffic.since, nodes=costs)

@@ -30,12 +30,15 @@ from hub.store.state import HubState
 
 CRL_RENEW_INTERVAL = DAY
 DISCONNECT_RETRY_DELAY = 1.0
-"""Seconds before a failed eviction is retried."""
+"""Seconds before retrying a failed attempt to disconnect a revoked MQTT client."""
 REVOCATION_NOTICE_TIMEOUT = 2.0
-"""Seconds allowed for delivering a revocation before the connection is closed."""
+"""Seconds allowed for a device to receive its revocation before the hub disconnects it."""
 REVOKED_CLIENT_EVICT_INTERVAL = 300.0
-"""Seconds between evictions of revoked dashboards at an external broker. Reloading its
-revocation list does not close a connection that was opened just before."""
+"""Seconds between repeated disconnects of revoked read-only clients from an external broker.
+
+The repeat is needed because reloading the broker's revocation list does not close a connection that
+was opened just before.
+"""
 CRL_FILE = "crl.pem"
 
 
@@ -84,9 +87,9 @@ class AccessController(Struct, kw_only=True):
     evicted_serials: set[int] = field(default_factory=set)
     """Serial numbers of revoked dashboard certificates whose client was disconnected."""
     failed_names: set[str] = field(default_factory=set)
-    """Clients that could not be disconnected; the event for each is emitted once."""
+    """Clients that could not be disconnected, remembered so each failure is reported once."""
     applied_key: tuple[object, ...] = ()
-    """Identifies the credentials last given to the broker, and the day."""
+    """The inputs of the broker's last credential update, used to skip an unchanged update."""
 
     async def run(self) -> None:
         """Update broker access after each revocation or new dashboard, and periodically."""
@@ -132,9 +135,9 @@ class AccessController(Struct, kw_only=True):
     async def _evict_viewers(
         self, revoked: list[IssuedCertificate], valid: tuple[str, ...], now: float
     ) -> set[str]:
-        """Disconnect revoked dashboards; return the subjects for which that failed.
+        """Disconnect revoked read-only MQTT clients; return the client names for which that failed.
 
-        A client with a valid certificate of the same name is disconnected once too.
+        A client that has a valid certificate with the same name is also disconnected, once.
         """
         failed = set()
         for subject in sorted({each.subject for each in revoked}):

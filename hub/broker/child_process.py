@@ -13,6 +13,7 @@ import pwd
 import resource
 import shutil
 import signal
+from asyncio.subprocess import Process
 from contextlib import suppress
 from pathlib import Path
 
@@ -102,9 +103,7 @@ async def stop_orphan(pid_file: Path) -> bool:
     return True
 
 
-async def stop_process(
-    process: asyncio.subprocess.Process, *, within: float = STOP_TIMEOUT
-) -> None:
+async def stop_process(process: Process, *, within: float = STOP_TIMEOUT) -> None:
     """Stop a child with repeated SIGTERM, and with SIGKILL after ``within`` seconds."""
     for _ in range(max(1, round(within / SIGTERM_RESEND_INTERVAL))):
         if process.returncode is not None:

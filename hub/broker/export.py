@@ -26,17 +26,18 @@ from hub.store import database_thread, state
 from hub.store.database import Database
 
 OMITTED_MOSQUITTO_OPTIONS = ("#", "log_", "persistence", "autosave")
-"""Lines omitted for an external Mosquitto: logging and persistence are its
-administrator's choice, and may be set only once."""
+"""Prefixes of the configuration lines that are left out for an external Mosquitto.
+
+Its administrator chooses logging and persistence, and those options may be set only once.
+"""
 
 
 def _mosquitto_files(broker: ExternalBroker) -> Mapping[str, str]:
     builtin = mosquitto_config.render_config(BrokerSettings(folder=broker.folder, port=broker.port))
-    lines = (
-        e for e in builtin.splitlines(keepends=True) if not e.startswith(OMITTED_MOSQUITTO_OPTIONS)
-    )
+    lines = builtin.splitlines(keepends=True)
+    config = "".join(line for line in lines if not line.startswith(OMITTED_MOSQUITTO_OPTIONS))
     return {
-        CONFIG_FILE: "".join(lines),
+        CONFIG_FILE: config,
         ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers),
     }
 
@@ -50,10 +51,7 @@ CONFIG_RENDERERS = {
 }
 UNTESTED_BROKERS = {"emqx": "EMQX", "vernemq": "VerneMQ", "hivemq": "HiveMQ"}
 """Brokers that have never been run with the generated configuration."""
-NEVER_OVERWRITTEN_FILES = {
-    CONFIG_FILE,
-    *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd)),
-}
+PRESERVED_FILES = {CONFIG_FILE, *(each.CONFIG_FILE for each in (emqx, vernemq, hivemq, ejabberd))}
 """Configuration files that an administrator may have edited; never overwritten."""
 SAFE_PATH_PATTERN = re.compile(r"[A-Za-z0-9/._+-]+")
 """A path that needs no quoting in any broker's configuration format."""
@@ -66,7 +64,7 @@ class BrokerExportOptions(Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...]
     port: int
     product: str = ""
-    """If empty, only Mosquitto's access rules are written, without settings."""
+    """The broker product, such as ``emqx``. If empty, only a Mosquitto ACL is generated."""
 
 
 def build_broker_config_files(
@@ -76,7 +74,7 @@ def build_broker_config_files(
     hub_state = state.load_state(hub_keys.key.public, database_thread.read_snapshot(store))
     if not hub_state.is_trusted_by_fleet:
         problem = "cannot write the broker's ACL: the hub belongs to no fleet yet"
-        raise ConfigError(f"{problem}; adopt it first")
+        raise ConfigError(f"{problem}; adopt it first with `edgectl hub adopt`")
     key = authority.generate_key()
     validity = Validity(not_before=authority.CA_VALID_FROM, not_after=now + SERVER_CERT_LIFETIME)
     serials = hub_state.revoked_serials(now)
@@ -86,12 +84,11 @@ def build_broker_config_files(
         port=request.port,
         viewers=access.valid_dashboard_clients(hub_state, now),
     )
+    certificate = authority.issue_server_certificate(hub_keys.ca, request.hosts, key, validity)
     return {
         mosquitto_config.CA_FILE: hub_keys.ca_pem,
         mosquitto_config.KEY_FILE: key,
-        mosquitto_config.CERT_FILE: authority.issue_server_certificate(
-            hub_keys.ca, request.hosts, key, validity
-        ),
+        mosquitto_config.CERT_FILE: certificate,
         mosquitto_config.CRL_FILE: authority.build_crl(hub_keys.ca, serials, now, number=int(now)),
         **{name: text.encode() for name, text in render_config(request.product, target).items()},
     }
@@ -103,15 +100,13 @@ def render_config(product: str, broker: ExternalBroker) -> Mapping[str, str]:
         return {ACL_FILE: mosquitto_config.render_acl(broker.fleet, broker.viewers)}
     if not SAFE_PATH_PATTERN.fullmatch(broker.folder):
         problem = f"cannot use the folder {broker.folder!r} in a broker's settings"
-        raise ConfigError(f"{problem}: choose one of letters, digits and . _ + - only")
+        raise ConfigError(f"{problem}: use only letters, digits and . _ + - in the path")
     return CONFIG_RENDERERS[product](broker)
 
 
 def write_files(folder: Path, contents: Mapping[str, bytes]) -> str:
     """Write the files and return a summary for the user."""
-    existing = [
-        name for name in contents if name in NEVER_OVERWRITTEN_FILES and (folder / name).exists()
-    ]
+    existing = [name for name in contents if name in PRESERVED_FILES and (folder / name).exists()]
     to_write = sorted(contents.keys() - existing)
     for name in to_write:
         files.write(folder / name, contents[name])

@@ -28,9 +28,10 @@ from hub.settings import Settings
 
 BROKER_FOLDER = "broker"
 TIMESTAMP_SIGNING_INTERVAL = 1800.0
-"""Seconds between the hub's signed timestamps (beacons), which show its state is current.
+"""Seconds between the signed timestamps by which the hub shows devices that it is up to date.
 
-Storing one writes 200 kB to a device's flash; an idle device writes nothing else.
+The interval is long because storing a timestamp writes 200 kB to a device's flash, and an idle
+device writes nothing else.
 """
 KEEPALIVE = 10
 """The MQTT keepalive interval, in seconds.
@@ -43,12 +44,15 @@ SESSION_EXPIRY = 3600
 MAX_UNACKED_MESSAGES = 128
 """Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
 PODMAN_PREWARM_INTERVAL = 3.0
-"""Seconds between wake-up messages to devices; Podman's service stays up for five."""
-PODMAN_PREWARM_MAX_FLEET_SIZE = 250
-"""Largest fleet that gets wake-up messages.
+"""Minimum seconds between messages that ask devices to start Podman ahead of a deploy.
 
-Each costs every device 60 bytes and a tenth of a second, even if the deploy does not
-affect it.
+Podman's API service stays up for five seconds.
+"""
+PODMAN_PREWARM_MAX_FLEET_SIZE = 250
+"""The largest fleet in which devices are asked to start Podman ahead of a deploy.
+
+Each such message costs every device 60 bytes and a tenth of a second, even if the deploy does not
+affect that device.
 """
 RETRY_DELAY = 1.0  # seconds, after a beacon could not be stored
 REMOTE_CALL_ATTEMPTS, REMOTE_CALL_RETRY_DELAY = 20, 0.25
@@ -66,10 +70,12 @@ class HubMqttClient:
     rng: Random
     log: LogFunction
     check: PreConnectCheck | None = None
-    """Confirms that this hub is still the leader before it connects; otherwise its
-    connection would disconnect the new leader."""
+    """Called before each connect to confirm that this hub is still the leader.
+
+    A former leader that connected would disconnect the new leader from the broker.
+    """
     broker_starts: int = 0
-    """The built-in broker's start count at the time of the last connect."""
+    """How many times the built-in broker had been started when the hub last connected to it."""
 
     def __post_init__(self) -> None:
         """Mark device presence as unknown until the first connect."""
@@ -80,12 +86,9 @@ class HubMqttClient:
         await self.writer.adopted.wait()
         builtin = await self._builtin_broker()
         settings, verify = self._connection_settings(), self._verify_certificate
-        endpoint = BrokerEndpoint(
-            host=settings.host, port=settings.port, verify=verify, mosquitto=builtin
-        )
-        evictor = AccessController(
-            writer=self.writer, endpoint=endpoint, folder=self.settings.state
-        )
+        host, port, folder = settings.host, settings.port, self.settings.state
+        endpoint = BrokerEndpoint(host=host, port=port, verify=verify, mosquitto=builtin)
+        evictor = AccessController(writer=self.writer, endpoint=endpoint, folder=folder)
         if builtin is not None:  # a freshly started broker has no old connections
             evictor.evicted.update(enrolment.revoked_device_names(self.writer.state.ledger))
             revoked = self.writer.state.revoked_read_only_certs(self.writer.clock())
@@ -99,13 +102,9 @@ class HubMqttClient:
                 checks = CheckRunner(self.writer, broker, settings)
                 tasks.create_task(checks.run())
                 calls = self._forward_calls(broker)
-                timers = self._beacon_loop(), self._wake_devices(broker), calls
-                for loop in (
-                    evictor.run(),
-                    publisher.run(),
-                    publisher.republish_to_silent_devices(),
-                    *timers,
-                ):
+                retries = publisher.republish_to_silent_devices()
+                senders = retries, self._beacon_loop(), self._wake_devices(broker), calls
+                for loop in (evictor.run(), publisher.run(), *senders):
                     tasks.create_task(loop)
                 await broker.subscribe(*topics.for_hub(self._fleet))
                 await broker.subscribe(topics.telemetry(self._fleet), qos=0)
@@ -113,7 +112,7 @@ class HubMqttClient:
                     if isinstance(event, MqttMessage) and event.topic.endswith("/documents"):
                         await self._receive_documents(event)
                     elif not checks.consume_test_message(event):
-                        self._handle_event(event, publisher, builtin)
+                        self._dispatch(event, publisher, builtin)
 
     async def _receive_documents(self, message: MqttMessage) -> None:
         try:
@@ -121,9 +120,7 @@ class HubMqttClient:
         except StoreError as error:
             self.log(str(error))  # the device is asked again
 
-    def _handle_event(
-        self, event: MqttEvent, publisher: Publisher, builtin: Mosquitto | None
-    ) -> None:
+    def _dispatch(self, event: MqttEvent, publisher: Publisher, builtin: Mosquitto | None) -> None:
         match event:
             case MqttMessage():
                 node, leaf = topics.parse_node(self._fleet, event.topic) or ("", "")

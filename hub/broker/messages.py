@@ -23,18 +23,17 @@ from edge.documents import Assignment, Report, schemas
 from edge.model import Held
 from edge.mqtt.messages import Question
 from edge.names import FleetName, NodeName
+from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import (
-    JSON_COMMA_BYTES,
-    CachedDocument,
-    DocumentCache,
-    documents_within_size_limit,
-)
+from hub.fleet.document_cache import JSON_COMMA_BYTES, CachedDocument, DocumentCache
 from hub.fleet.retained import RetainedMessage
 from hub.rollouts.health_reports import HealthReportsForDevice
 
 MAX_RETAINED_TRUST_VERSIONS = 8
-"""Versions of the fleet's signed key list kept on the broker; older ones come by HTTPS."""
+"""How many versions of the fleet's signed key list the broker retains.
+
+Devices fetch older versions over HTTPS.
+"""
 (
     PUBLISH_ORDER_FIRST,
     PUBLISH_ORDER_SECOND,
@@ -47,11 +46,11 @@ MAX_RETAINED_TRUST_VERSIONS = 8
 """The order in which retained messages are published."""
 RESOLVED_ALERT_TTL = 3600.0
 """Seconds for which a resolved alert stays retained, for clients that connect late."""
-DEPLOYMENT_DOCUMENT_PREFIX = "deployment/"
+DEPLOYMENT_PREFIX = "deployment/"
 NO_HEALTH_REPORTS = HealthReportsForDevice()
 
 
-def fleet_wide_messages(
+def fleet_messages(
     fleet: FleetName, cache: DocumentCache, schema: int
 ) -> tuple[RetainedMessage, ...]:
     """Return the retained MQTT messages that all devices receive.
@@ -59,10 +58,8 @@ def fleet_wide_messages(
     They carry the status report format, the trusted keys, the revocations and the hub's signed
     timestamp. ``schema`` is the highest schema number that the hub and all devices support.
     """
-    notice, trust = (
-        schemas.encode_schema_announcement(schema),
-        cache.newest_trust_documents(MAX_RETAINED_TRUST_VERSIONS),
-    )
+    notice = schemas.encode_schema_announcement(schema)
+    trust = cache.newest_trust_documents(MAX_RETAINED_TRUST_VERSIONS)
     revocation = _cached_documents(cache, ["revocation"])
     beacon = _cached_documents(cache, ["beacon"])
     return (
@@ -78,10 +75,11 @@ def fleet_wide_messages(
 def messages_after_reconnect(
     fleet: FleetName, node: NodeName, cache: DocumentCache, schema: int
 ) -> Iterator[tuple[str, bytes]]:
-    """Yield the fleet-wide messages as (topic, payload), addressed to one device.
+    """Yield (topic, payload) pairs that resend the fleet-wide messages to one reconnected device.
 
-    On the fleet's topics, every device would receive them for each one that connects. The hub's
-    signed timestamp (beacon) is omitted: the next one is published anyway.
+    They go to that device's own topics, because on the fleet-wide topics every device would receive
+    them at each reconnect. The hub's signed timestamp is left out, as a new one is published
+    regularly.
     """
     trust = cache.newest_trust_documents(MAX_RETAINED_TRUST_VERSIONS)
     for documents in (trust, _cached_documents(cache, ["revocation"])):
@@ -91,9 +89,7 @@ def messages_after_reconnect(
     yield topics.wanted(fleet, node), msgspec.json.encode(notice)
 
 
-def dashboard_alert_messages(
-    fleet: FleetName, alerts: Alerts, now: float
-) -> Iterator[RetainedMessage]:
+def alert_messages(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[RetainedMessage]:
     """Yield the alerts as plain JSON; a resolved alert is cleared after an hour."""
     for alert in (*alerts.alerts, *alerts.ended):
         is_shown = not alert.ended_at or now - alert.ended_at < RESOLVED_ALERT_TTL
@@ -122,14 +118,14 @@ def messages_for_device(
     deleted = (owner for owner in owners if _is_deleted(cache, owner))
     streams = dict.fromkeys((*streams, *deleted))
     documents = prepend_rollback_revisions(cache, _cached_documents(cache, streams))
-    missing = documents_missing_on_device(
-        [*status.filter_by_supported_schema(documents), *evidence.documents], held
-    )
+    supported = status.filter_by_supported_schema(documents)
+    missing = missing_documents([*supported, *evidence.documents], held)
     last = _cached_documents(cache, [f"assignment/{status.device}"])
     reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)
+    fitted = document_cache.documents_within_size_limit(missing, reserved, len(last))
     desired = RetainedMessage(
         topic=topics.desired(fleet, status.name),
-        documents=(*documents_within_size_limit(missing, reserved, len(last)), *last),
+        documents=(*fitted, *last),
         surplus=evidence.surplus.union(each.digest for each in held.values()),
         rank=PUBLISH_ORDER_DESIRED,
     )
@@ -141,10 +137,13 @@ def documents_on_device(report: Report | None) -> dict[str, Held]:
     return {each.stream: each for each in report.held} if report else {}
 
 
-def documents_missing_on_device(
+def missing_documents(
     documents: Iterable[CachedDocument], held: Mapping[str, Held]
 ) -> Iterator[CachedDocument]:
-    """Yield the documents that a device lacks or has in an older version, given ``held``."""
+    """Yield the signed documents that a device lacks, or has only in an older version.
+
+    ``held`` lists the documents that the device reported as stored.
+    """
     for document in documents:
         listed = held.get(document.stream)
         if listed is None or listed.version < document.counter[0]:
@@ -170,14 +169,14 @@ def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
 
 
 def _needed_streams(device: str, assigned: list[str], report: Report | None) -> Iterable[str]:
-    """Return the names of the documents a device may need, most important first, once each."""
+    """Return the names of the signed documents that a device may need, most important first."""
     held = [each.stream for each in report.held] if report else []
     running = [each.deployment for each in report.replicas] if report else []
     streams = [
         f"node/{device}",
-        *(f"{DEPLOYMENT_DOCUMENT_PREFIX}{name}" for name in assigned),
-        *sorted({f"{DEPLOYMENT_DOCUMENT_PREFIX}{name}" for name in running}),
-        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_DOCUMENT_PREFIX)),
+        *(f"{DEPLOYMENT_PREFIX}{name}" for name in assigned),
+        *sorted({f"{DEPLOYMENT_PREFIX}{name}" for name in running}),
+        *sorted(stream for stream in held if stream.startswith(DEPLOYMENT_PREFIX)),
     ]
     return dict.fromkeys(streams)
 
@@ -194,11 +193,10 @@ def _secrets(
 
     sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
     current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
+    missing = missing_documents(sorted(current, key=order), held)
     return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
-        documents=documents_within_size_limit(
-            documents_missing_on_device(sorted(current, key=order), held)
-        ),
+        documents=document_cache.documents_within_size_limit(missing),
         # Secrets of deleted deployments must not be delivered again on a reconnect.
         surplus=frozenset(held[e.stream].digest for e in current if e.stream in held),
         rank=PUBLISH_ORDER_SECRETS,
@@ -207,11 +205,11 @@ def _secrets(
 
 def _owner(secret: str) -> str:
     """Return the document name of the deployment that a secret belongs to."""
-    return f"{DEPLOYMENT_DOCUMENT_PREFIX}{secret.split('/')[1]}"
+    return f"{DEPLOYMENT_PREFIX}{secret.split('/')[1]}"
 
 
 def _is_deleted(cache: DocumentCache, stream: str) -> bool:
-    """Return whether a deployment was deleted; an unknown one still gets secrets."""
+    """Return whether a deployment was deleted. An unknown deployment counts as not deleted."""
     deployment = cache.get(stream)
     return deployment is not None and deployment.is_end
 

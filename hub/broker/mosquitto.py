@@ -10,7 +10,7 @@
   account if possible, which can read those files and write only its database.
 
 To cut off a revoked client, call `Mosquitto.reload` with the new revocation list and
-then `evict`, which closes the open connection. A reconnect is then refused.
+then `disconnect_client`, which closes the open connection. A reconnect is then refused.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ DATABASE_ERROR_LOG_TEXT = "open database"  # "Error: Couldn't open database."
 # Signals sent from outside; an exit by any other signal is a crash.
 NON_CRASH_SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGKILL, signal.SIGUSR1}
 LOG_LINES_MAX, MAX_LOG_LINE_LENGTH = 50, 512
-CORRUPT_DATABASE_PREFIX = f"{DATABASE_FILE}.corrupt-"
+CORRUPT_DB_PREFIX = f"{DATABASE_FILE}.corrupt-"
 MAX_CORRUPT_DATABASES_KEPT = 3
 RESTART_DELAY_MIN, RESTART_DELAY_MAX = 0.1, 10.0
 BACKOFF_RESET_AFTER = 30.0  # seconds of uptime that reset the restart delay
@@ -68,7 +68,7 @@ class SupervisorConfig(Struct, frozen=True, kw_only=True):
 
 
 class BrokerCredentials(Struct, frozen=True, kw_only=True):
-    """Reloadable broker data: PEM certificates, key, CRL and allowed dashboard client names."""
+    """The broker's PEM certificates, key and CRL, and the names of its read-only clients."""
 
     ca: bytes
     certificate: bytes
@@ -99,11 +99,9 @@ class Mosquitto:
         self._credentials = credentials
         self._log = log
         self._folder = Path(settings.config.folder)
-        self._account = ""
-        if settings.command == (PROGRAM,) and child_process.can_run_as_account(
-            ACCOUNT, self._folder
-        ):
-            self._account = ACCOUNT
+        is_default = settings.command == (PROGRAM,)
+        can_switch = is_default and child_process.can_run_as_account(ACCOUNT, self._folder)
+        self._account = ACCOUNT if can_switch else ""
         self._reloaded = asyncio.Event()
         self._process: asyncio.subprocess.Process | None = None
 
@@ -130,7 +128,7 @@ class Mosquitto:
                 started = loop.time()
                 await self._run_once()
                 delay = RESTART_DELAY_MIN if loop.time() - started > BACKOFF_RESET_AFTER else delay
-                self._log_line(f"exited; restarting in {delay:g} s")
+                self._log_line(f"mosquitto exited; restarting in {delay:g} s")
                 await asyncio.sleep(delay)
                 delay = min(delay * 2, RESTART_DELAY_MAX)
         finally:
@@ -138,11 +136,11 @@ class Mosquitto:
                 await child_process.stop_process(self._process)
 
     async def reload(self, credentials: BrokerCredentials) -> None:
-        """Load new certificates, revocation list and dashboards without a restart.
+        """Make Mosquitto load new certificates, revocation list and ACL without a restart.
 
-        Connected clients stay (`evict` them); new connections are checked against the
-        new files. Returns once the broker has reloaded, or after 2 s: a broker that is
-        down reads them when it starts.
+        Connected clients stay connected (see `disconnect_client`), and new connections are checked
+        against the new files. Returns once the broker has reloaded, or after 2 s. A broker that is
+        down reads the files when it starts.
         """
         self._credentials = credentials
         self._write_files()
@@ -248,9 +246,8 @@ class Mosquitto:
         ):
             folder.mkdir(mode=PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             folder.chmod(mode)
-            child_process.grant_path_to_account(
-                folder, self._account, as_owner=folder.name == STATE_FOLDER
-            )
+            is_state = folder.name == STATE_FOLDER
+            child_process.grant_path_to_account(folder, self._account, as_owner=is_state)
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=MAX_FILE_BYTES) != content:
@@ -258,7 +255,7 @@ class Mosquitto:
         child_process.grant_path_to_account(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:
-        """Return whether an exit during start-up was likely caused by its database."""
+        """Return whether a corrupt database probably caused Mosquitto to exit during start-up."""
         crashed = code < 0 and -code not in NON_CRASH_SIGNALS
         return crashed or any(DATABASE_ERROR_LOG_TEXT in line for line in self.lines)
 
@@ -267,17 +264,15 @@ class Mosquitto:
         database = self._folder / STATE_FOLDER / DATABASE_FILE
         if not database.exists():
             return
-        paths = database.parent.glob(f"{CORRUPT_DATABASE_PREFIX}*")
-        suffixes = (path.name.removeprefix(CORRUPT_DATABASE_PREFIX) for path in paths)
+        paths = database.parent.glob(f"{CORRUPT_DB_PREFIX}*")
+        suffixes = (path.name.removeprefix(CORRUPT_DB_PREFIX) for path in paths)
         older = sorted(int(suffix) for suffix in suffixes if suffix.isdigit())
         number = older[-1] + 1 if older else 1
-        database.rename(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{number}"))
+        database.rename(database.with_name(f"{CORRUPT_DB_PREFIX}{number}"))
         for old in older[: -MAX_CORRUPT_DATABASES_KEPT + 1]:
-            files.remove(database.with_name(f"{CORRUPT_DATABASE_PREFIX}{old}"))
+            files.remove(database.with_name(f"{CORRUPT_DB_PREFIX}{old}"))
         self.corrupt_count += 1
-        self._log_line(
-            f"cannot load the broker database: moved to {CORRUPT_DATABASE_PREFIX}{number}"
-        )
+        self._log_line(f"cannot load the broker database: moved to {CORRUPT_DB_PREFIX}{number}")
 
 
 async def disconnect_client(
@@ -295,15 +290,12 @@ async def disconnect_client(
     The revocation list must already be in force, or the client reconnects. Raises `Unreachable` or
     `TrustError`.
     """
+    route, timeout = DialTarget(host, port), CLIENT_DISCONNECT_TIMEOUT
     stream = await dial.open_socket(
-        host,
-        DialTarget(host, port),
-        tls=tls,
-        check_certificate=check_certificate,
-        within=CLIENT_DISCONNECT_TIMEOUT,
+        host, route, tls=tls, check_certificate=check_certificate, within=timeout
     )
     settings = connection.MqttSettings(
-        host=host, port=port, client_id=name, response_timeout=CLIENT_DISCONNECT_TIMEOUT
+        host=host, port=port, client_id=name, response_timeout=timeout
     )
     client = MqttConnection(settings, stream, lambda _, __: True)
     try:

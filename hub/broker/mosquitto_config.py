@@ -98,14 +98,14 @@ class BrokerLimits(Struct, frozen=True, kw_only=True):
 
     connections_max: int = 12_000
     packet_max: int = 2 * MIB
-    """Twice the largest bundle a hub publishes (`edge.envelope.BUNDLE_MAX`)."""
+    """Largest MQTT packet in bytes: twice the hub's largest message (`envelope.BUNDLE_MAX`)."""
     keepalive_max: int = 3600
     """Seconds that a connection may be idle before the broker closes it."""
     queued_max: int = 72_000
-    """Messages queued per client: six per device.
+    """Maximum messages queued per client: six for each of 12,000 devices.
 
-    After a restart the hub receives each device's retained report and status, its last
-    will, and its new messages.
+    After a restart the hub receives each device's retained report and status, its last will, and
+    its new messages.
     """
     queued_bytes_max: int = 128 * MIB
     memory_max: int = 512 * MIB
@@ -122,17 +122,17 @@ class BrokerSettings(Struct, frozen=True, kw_only=True):
     """The broker's listen address and the folder with all its files."""
 
     folder: str
-    """An absolute path, used only by the broker."""
+    """Absolute path of the folder that holds the broker's files and nothing else."""
     port: int = 8883
     address: str = ""
-    """One address to listen on; all of them when empty."""
+    """The IP address to listen on. Empty means all addresses."""
     keeps_root: bool = False
-    """Keep running as root, because no other account can access the folder."""
+    """Whether Mosquitto keeps running as root, needed if no other user can access its folder."""
     limits: BrokerLimits = BrokerLimits()
 
 
 def render_config(settings: BrokerSettings) -> str:
-    """Render ``mosquitto.conf``; raise `ConfigError` for an unrepresentable value."""
+    """Render ``mosquitto.conf``; raise `ConfigError` if a value is not printable on one line."""
     return TEMPLATE.format(
         account="user root\n" if settings.keeps_root else "",
         folder=_check_single_line(settings.folder, "folder"),
@@ -150,10 +150,10 @@ def render_config(settings: BrokerSettings) -> str:
 
 
 def render_acl(fleet: FleetName, viewers: Iterable[str] = ()) -> str:
-    """Render the ACL for a fleet and its dashboard clients, named without ``view.``.
+    """Render Mosquitto's ACL. ``viewers`` names the read-only clients, without ``view.``.
 
-    Patterns apply to every user. For the hub and dashboards they only grant topics under names that
-    no device can have, which no client reads.
+    The ACL's per-device patterns apply to every user. For the hub and read-only clients they grant
+    only unused topics, because no device can have those names.
     """
     root = f"{topics.root(_check_name(fleet, 'fleet'))}/"
     discovery = f"{topics.HOME_ASSISTANT}/#"

@@ -32,7 +32,8 @@ from hub.store.state import HubState
 NODES_PER_BATCH = 200
 """How many devices have their messages built and sent in one batch.
 
-After a start all are due; with 3,000 in one batch, the hub's memory grew by 90 MB and stayed there.
+This limits memory use at start-up, when all devices need messages. One batch of 3,000 devices
+permanently added 90 MB.
 """
 TOPICS_EXPECTING_REPLY = frozenset({"desired", "secrets", "plan"})
 RETRY_CHECK_INTERVAL = 5.0  # seconds between checks for missing replies
@@ -55,9 +56,9 @@ class Publisher:
     ) -> None:
         """``is_builtin`` is true if the broker is the hub's own Mosquitto."""
         self.published: dict[str, tuple[str, ...]] = {}
-        """Topic → digests of the documents published there; absent means unknown."""
+        """Topic → digests of the signed documents retained there. Omitted if unknown."""
         self._partly_retained: set[str] = set()
-        """Topics for which the broker retained only the last part."""
+        """Topics whose content took several messages. The broker retains only the last."""
         self._writer = writer
         self._client = client
         self._is_builtin = is_builtin
@@ -82,9 +83,8 @@ class Publisher:
         while not self._is_builtin:
             await asyncio.sleep(RETRY_CHECK_INTERVAL)
             state, now = self._writer.state, self._writer.clock()
-            for node in self._replies.devices_with_overdue_reply(
-                state.ledger.names, state.device_liveness_data, now
-            ):
+            names, liveness = state.ledger.names, state.device_liveness_data
+            for node in self._replies.overdue_devices(names, liveness, now):
                 self._writer.queue.queue_reconnected_device(node)
 
     async def publish_queued_topics(self) -> None:
@@ -96,13 +96,12 @@ class Publisher:
                 self._invalidate(fleet, batch)
                 desired = desired_retained_messages(state, batch, now)
                 if batch.is_fleet_due:
-                    desired += tuple(
-                        messages.dashboard_alert_messages(fleet, self._writer.alerts, now)
-                    )
+                    alerts = self._writer.alerts
+                    desired += tuple(messages.alert_messages(fleet, alerts, now))
                 desired += tuple(self._for_home_assistant(state, batch))
                 actions = retained.plan_retained_topic_updates(desired, self.published)
                 direct = self._for_reconnected(state, batch, due.connected)
-                self._replies.expect_reply(self._expected_to_reply(fleet, actions), now)
+                self._replies.expect_reply(self._must_reply(fleet, actions), now)
             await asyncio.gather(*(self._send_unretained(*each) for each in direct))
             await asyncio.gather(*(self._perform(action) for action in actions))
         self._writer.queue.mark_published(due)
@@ -123,9 +122,7 @@ class Publisher:
             for message in messages.messages_after_reconnect(fleet, node, state.cache, self._schema)
         ]
 
-    def _expected_to_reply(
-        self, fleet: FleetName, sent: Iterable[RetainedTopicUpdate]
-    ) -> Iterator[str]:
+    def _must_reply(self, fleet: FleetName, sent: Iterable[RetainedTopicUpdate]) -> Iterator[str]:
         """Yield the devices that should answer these messages with a status report."""
         for action in () if self._is_builtin else sent:
             node, leaf = topics.parse_node(fleet, action.topic) or ("", "")
@@ -196,7 +193,7 @@ def desired_retained_messages(
     desired: list[RetainedMessage] = []
     if due.is_fleet_due:
         schema = devices.common_schema_version(state.ledger, state.reports)
-        desired += messages.fleet_wide_messages(fleet, state.cache, schema)
+        desired += messages.fleet_messages(fleet, state.cache, schema)
     source = FailoverPlanDocuments(
         fleet=fleet, ledger=state.ledger, cache=state.cache, dependencies=state.plan_dependencies
     )
@@ -208,10 +205,8 @@ def desired_retained_messages(
             desired.append(_recovery_request(fleet, NodeName(node), streams))
         if status is not None:
             assignment = state.assignments.get(status.device)
-            evidence = health_reports.health_reports_for_device(sources, status, assignment)
-            desired += messages.messages_for_device(
-                fleet, state.cache, status, assignment, evidence
-            )
+            health = health_reports.health_reports_for_device(sources, status, assignment)
+            desired += messages.messages_for_device(fleet, state.cache, status, assignment, health)
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.failover_plan_message(source, status, plan))
@@ -224,9 +219,9 @@ def desired_retained_messages(
 def _recovery_request(
     fleet: FleetName, node: NodeName, streams: tuple[str, ...], boot: int = 0
 ) -> RetainedMessage:
-    """Build the message that asks a device to return documents that the hub lost.
+    """Build the MQTT message that asks a device to send back signed documents that the hub lost.
 
-    For a device whose disk was restored, it also has the boot counter to continue from.
+    If the device's disk was restored from a backup, ``boot`` is the boot count to continue from.
     """
     text = recovery.encode_document_request(streams, boot)
     return RetainedMessage(

@@ -12,7 +12,10 @@ from msgspec import Struct, field
 from hub.fleet.devices import DeviceLivenessData
 
 REPLY_TIMEOUTS = (20.0, 60.0, 300.0)
-"""Seconds to wait for each reply; the first ends before a device counts as offline."""
+"""Seconds to wait for a device's reply before the first, second and third resend.
+
+The first timeout is shorter than the time after which a device counts as offline.
+"""
 
 
 class DeviceReplyTracker(Struct):
@@ -26,7 +29,7 @@ class DeviceReplyTracker(Struct):
         """Record that the hub now expects a status report from each of these devices."""
         self.sent_at.update(dict.fromkeys(nodes, now))
 
-    def devices_with_overdue_reply(
+    def overdue_devices(
         self, ids: Mapping[str, str], signals: DeviceLivenessData, now: float
     ) -> tuple[str, ...]:
         """Return the devices whose reply is overdue; ``ids`` maps names to device ids."""

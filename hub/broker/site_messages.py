@@ -21,20 +21,15 @@ from edge.trust import Ledger
 from hub.broker import messages
 from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.document_cache import (
-    JSON_COMMA_BYTES,
-    CachedDocument,
-    DocumentCache,
-    documents_within_size_limit,
-)
+from hub.fleet.document_cache import JSON_COMMA_BYTES, CachedDocument, DocumentCache
 from hub.fleet.retained import RetainedMessage
 
 LARGE_SITE_DEVICE_COUNT = 60
-"""Site size, in devices, above which the broker retains only the failover plan itself."""
+"""At sites with more devices, the broker retains a failover plan without its dependencies."""
 MAX_ALREADY_DELIVERED_DOCUMENTS = 10
-"""Documents that may stay retained with a failover plan although the device has them.
+"""How many already delivered documents may stay in a device's retained failover plan message.
 
-Each costs a kilobyte of broker memory, and of traffic on every new connection.
+Each one costs a kilobyte of broker memory, and a kilobyte of traffic at every reconnect.
 """
 FailoverPlanDependencies = Mapping[str, frozenset[str]]
 """Digest of a site's failover plan → digests of the documents that it depends on."""
@@ -67,19 +62,14 @@ def failover_plan_message(
     held = messages.documents_on_device(status.latest.report if status.latest else None)
     listed = held.get(plan.stream)
     has_digests = source.dependencies.get(listed.digest, frozenset()) if listed else frozenset()
-    is_listed = listed is not None and listed.digest == signed_plan.digest
-    streams = (
-        ()
-        if is_listed and has_digests
-        else document_cache.identity_document_names(source.ledger, plan)
-    )
-    candidates = status.filter_by_supported_schema(
-        _possibly_missing(source, plan, streams, has_digests)
-    )
-    missing = tuple(messages.documents_missing_on_device(candidates, held))
-    fitted = documents_within_size_limit(
-        iter(missing), len(signed_plan.envelope) + JSON_COMMA_BYTES, 1
-    )
+    is_current = listed is not None and listed.digest == signed_plan.digest and bool(has_digests)
+    streams = () if is_current else document_cache.identity_document_names(source.ledger, plan)
+    needed = _possibly_missing(source, plan, streams, has_digests)
+    candidates = status.filter_by_supported_schema(needed)
+    missing = tuple(messages.missing_documents(candidates, held))
+    reserved = len(signed_plan.envelope) + JSON_COMMA_BYTES
+    fitted = document_cache.documents_within_size_limit(iter(missing), reserved, 1)
+    is_urgent = _is_strict(source.ledger, plan)
     is_retained = len(plan.members) <= LARGE_SITE_DEVICE_COUNT and fitted == missing
     return RetainedMessage(
         topic=topic,
@@ -87,14 +77,12 @@ def failover_plan_message(
         unretained=() if is_retained else missing,
         surplus=frozenset(each.digest for each in held.values()) | has_digests,
         surplus_max=MAX_ALREADY_DELIVERED_DOCUMENTS if is_retained else math.inf,
-        rank=messages.PUBLISH_ORDER_PLAN
-        if _is_strict(source.ledger, plan)
-        else messages.PUBLISH_ORDER_LATER,
+        rank=messages.PUBLISH_ORDER_PLAN if is_urgent else messages.PUBLISH_ORDER_LATER,
     )
 
 
 def _slots_and_services(plan: Plan) -> Iterator[str]:
-    """Yield a failover plan's replica IDs, and the services called at other sites."""
+    """Yield the replica IDs in a failover plan, then the services that it routes between sites."""
     yield from (each.slot for each in plan.slots)
     for gateway in plan.doors:
         yield from gateway.services

@@ -19,11 +19,13 @@ from hub.api.server import AsgiApplication
 from hub.settings import Settings
 
 CERTIFICATE_FILE, PRIVATE_KEY_FILE = "dashboard.pem", "dashboard.key"
-"""Files in the hub's folder."""
-PEM_FILE_MAX_BYTES = 64 * 1024  # bytes; a chain of four has about 8,000
+"""File names of the dashboard's TLS certificate and key in the hub's state folder."""
+PEM_MAX_BYTES = 64 * 1024  # bytes; a chain of four has about 8,000
 RELOAD_INTERVAL = 30.0
 """Seconds between checks for a renewed certificate."""
 DEFAULT_HTTPS_PORT = 443
+
+LogFunction = Callable[[str], None]
 
 
 def install_certificate(folder: Path, certificate: Path, key: Path, now: float) -> float:
@@ -32,9 +34,7 @@ def install_certificate(folder: Path, certificate: Path, key: Path, now: float) 
     Raises `ConfigError` and changes nothing if browsers could not use them.
     """
     _load(_context(), certificate, key)
-    contents = {
-        each: files.read(each, at_most=PEM_FILE_MAX_BYTES) or b"" for each in (certificate, key)
-    }
+    contents = {each: files.read(each, at_most=PEM_MAX_BYTES) or b"" for each in (certificate, key)}
     expires_at = tls.validity(contents[certificate]).not_after
     if expires_at <= now:
         raise ConfigError(f"cannot use {certificate}: it has expired; renew it first")
@@ -43,11 +43,8 @@ def install_certificate(folder: Path, certificate: Path, key: Path, now: float) 
     return expires_at
 
 
-async def serve_dashboard_over_tls(
-    application: AsgiApplication,
-    settings: Settings,
-    counters: Counter[str],
-    log: Callable[[str], None],
+async def serve_with_tls(
+    application: AsgiApplication, settings: Settings, counters: Counter[str], log: LogFunction
 ) -> None:
     """Serve the dashboard until cancelled, once a certificate is available."""
     context, logged = _context(), ""
@@ -63,9 +60,7 @@ async def serve_dashboard_over_tls(
         await _reload_on_change(context, settings.state, log)
 
 
-async def _reload_on_change(
-    context: ssl.SSLContext, folder: Path, log: Callable[[str], None]
-) -> None:
+async def _reload_on_change(context: ssl.SSLContext, folder: Path, log: LogFunction) -> None:
     """Reload the certificate when its files change; keep the old one on error."""
     loaded = _mtimes(folder)
     while True:
@@ -90,12 +85,10 @@ def _load(context: ssl.SSLContext, certificate: Path, key: Path) -> None:
         context.load_cert_chain(certificate, key, password=lambda: "")  # never prompt
     except FileNotFoundError as error:
         missing = certificate if not certificate.exists() else key
-        problem = f"cannot find {missing}"
-        raise ConfigError(f"{problem}; run `edge-hub certificate CHAIN KEY`") from error
+        raise ConfigError(f"cannot find {missing}; run `edge-hub certificate CHAIN KEY`") from error
     except (OSError, ValueError) as error:
-        problem = f"cannot use {certificate} with {key}"
-        advice = "give the whole chain and its key, both PEM, the key without passphrase"
-        raise ConfigError(f"{problem}: {advice}") from error
+        advice = "use a full PEM certificate chain and its PEM key, without passphrase"
+        raise ConfigError(f"cannot use {certificate} with {key}: {advice}") from error
 
 
 def _context() -> ssl.SSLContext:

@@ -15,15 +15,8 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages
+from hub.api import requests
 from hub.api.access_routes import SHARE_LINK_PATH_PREFIX
-from hub.api.requests import (
-    HTTP_BAD_REQUEST,
-    HTTP_FORBIDDEN,
-    HTTP_INTERNAL_ERROR,
-    HTTP_TOO_MANY_REQUESTS,
-    HTTP_UNAUTHORISED,
-    client_rate_limit_key,
-)
 from hub.api.routes import Endpoint
 from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
 from hub.fleet.rate_limits import RateLimiter
@@ -34,11 +27,11 @@ from hub.keys.links import DashboardShareLink
 GUEST_COOKIE_NAME = "__Host-tutti"
 """Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
 ERROR_PAGE_TITLES = {
-    HTTP_UNAUTHORISED: "A dashboard link is required",
-    HTTP_FORBIDDEN: "Access denied",
-    HTTP_TOO_MANY_REQUESTS: "Too many attempts",
+    requests.HTTP_UNAUTHORISED: "A dashboard link is required",
+    requests.HTTP_FORBIDDEN: "Access denied",
+    requests.HTTP_TOO_MANY_REQUESTS: "Too many attempts",
 }
-CREATE_SHARE_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
+NEW_LINK_HINT = "an operator can create a link with `edgectl dashboard --wall`"
 
 
 class SharedDashboardApp:
@@ -55,11 +48,9 @@ class SharedDashboardApp:
         self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic
+        login = Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.log_in_with_share_link)
         self.app = Starlette(
-            routes=[
-                Route(f"{SHARE_LINK_PATH_PREFIX}{{secret}}", self.log_in_with_share_link),
-                *dashboard.routes(self.require_share_link),
-            ],
+            routes=[login, *dashboard.routes(self.require_share_link)],
             exception_handlers={
                 HTTPException: _refused,
                 RequestError: _refused,
@@ -86,10 +77,9 @@ class SharedDashboardApp:
             secret = pages.cookie_value(request.headers.get("cookie", ""), GUEST_COOKIE_NAME)
             link = self._link(request, secret)
             if not links.share_link_allows_path(link, request.scope["path"]):
-                problem = (
-                    f"this dashboard link only gives access to {links.share_link_home_path(link)}"
-                )
-                raise RequestError(HTTP_FORBIDDEN, "not-shown", problem)
+                home = links.share_link_home_path(link)
+                problem = f"this dashboard link only gives access to {home}"
+                raise RequestError(requests.HTTP_FORBIDDEN, "not-shown", problem)
             request.state.is_authorised = lambda: self._find(secret) is not None
             return await endpoint(request)
 
@@ -100,11 +90,13 @@ class SharedDashboardApp:
         link = self._find(secret) if secret else None
         if link is not None:
             return link
-        if not self._rate_limits.take(client_rate_limit_key(request), self._monotonic()):
+        if not self._rate_limits.take(requests.client_rate_limit_key(request), self._monotonic()):
             problem = "too many invalid dashboard links were tried; wait a moment"
-            raise RequestError(HTTP_TOO_MANY_REQUESTS, "too-many", problem)
-        reason = "the link is expired, revoked or invalid" if secret else "no link given"
-        raise RequestError(HTTP_UNAUTHORISED, "no-link", f"{reason}; {CREATE_SHARE_LINK_HINT}")
+            raise RequestError(requests.HTTP_TOO_MANY_REQUESTS, "too-many", problem)
+        reason = (
+            "the link is expired, revoked or invalid" if secret else "no dashboard link was given"
+        )
+        raise RequestError(requests.HTTP_UNAUTHORISED, "no-link", f"{reason}; {NEW_LINK_HINT}")
 
     def _find(self, secret: str) -> DashboardShareLink | None:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
@@ -113,7 +105,7 @@ class SharedDashboardApp:
 
 
 async def _refused(_request: Request, error: Exception) -> Response:
-    status = HTTP_BAD_REQUEST
+    status = requests.HTTP_BAD_REQUEST
     if isinstance(error, RequestError):
         status = error.status
     elif isinstance(error, HTTPException):
@@ -123,8 +115,8 @@ async def _refused(_request: Request, error: Exception) -> Response:
 
 
 async def _failed(_request: Request, error: Exception) -> Response:
-    problem = f"Internal error ({type(error).__name__}); see the hub's log."
-    return _page(HTTP_INTERNAL_ERROR, "Something went wrong", f"{problem} Devices keep running.")
+    problem = f"Internal error ({type(error).__name__}); see the hub's log. Devices keep running."
+    return _page(requests.HTTP_INTERNAL_ERROR, "Something went wrong", problem)
 
 
 def _page(status: int, title: str, problem: str) -> Response:

@@ -16,9 +16,12 @@ from hub.api.polling import LONG_POLL_REFRESH_INTERVAL, PAUSE_TO_RENDER_TIME_RAT
 RENDER_INTERVAL_MIN = 1.0
 """Seconds between two renders of a page; people cannot read faster."""
 SUBSCRIBERS_MAX = 500
-"""Concurrent browsers. Each holds one connection, or two with a proxy in front."""
+"""Maximum number of browsers that receive live updates at once.
+
+Each holds one connection, or two with a proxy in front.
+"""
 KEEPALIVE_EVENT = b": nothing new\n\n"
-"""Sent periodically, so that each end notices when the other is gone."""
+"""A server-sent comment, sent periodically so that hub and browser notice a dead connection."""
 
 PAGE_DELETED_SSE_EVENT = b"event: gone\ndata: the page\n\n"
 """The final event when a page no longer exists, such as a deleted deployment's."""
@@ -31,12 +34,12 @@ LiveElementRenderer = Callable[[str, str], Awaitable[HtmlByElementId]]
 
 @dataclass(slots=True)
 class LivePage:
-    """The render state of one page and query, shared by all its viewers."""
+    """The latest rendering of one dashboard URL, shared by all browsers that have it open."""
 
     generation: int = 0
     """How many times the page has been rendered."""
     parts: dict[str, tuple[int, str]] = field(default_factory=dict)
-    """Element ID → the generation in which it last changed, and its HTML."""
+    """HTML element ID → the number of the render that last changed the element, and its HTML."""
     subscribers: int = 0
     rendered_at: float = -math.inf
     changed: asyncio.Event | None = None
@@ -51,9 +54,7 @@ class LivePage:
     def update(self, parts: HtmlByElementId) -> None:
         """Store the page's newly rendered HTML elements."""
         self.generation += 1
-        self.parts = {
-            name: (self._changed_in(name, element), element) for name, element in parts.items()
-        }
+        self.parts = {name: (self._changed_in(name, html), html) for name, html in parts.items()}
 
     def sse_events_since(self, generation: int) -> bytes:
         """Return SSE events for the HTML elements changed after render number ``generation``."""
@@ -115,7 +116,7 @@ class LiveUpdates:
                 self._views.pop(key, None)
 
     async def _refresh(self, view: LivePage, path: str, query: str) -> None:
-        """Render a stale page again; the first subscriber does it for all."""
+        """Render a page again if it is stale. One render serves all of the page's subscribers."""
         clock = asyncio.get_running_loop().time
         async with view.lock:
             if not view.is_stale(clock()):

@@ -20,20 +20,9 @@ from starlette.routing import Route
 
 from edge.errors import RequestError
 from edge.web import pages as web
-from hub.api.polling import (
-    LONG_POLL_REFRESH_INTERVAL,
-    PAUSE_TO_RENDER_TIME_RATIO,
-    SLEEP_MAX_SECONDS,
-    LongPoller,
-)
-from hub.api.requests import (
-    HTTP_BAD_REQUEST,
-    HTTP_FORBIDDEN,
-    HTTP_NOT_MODIFIED,
-    HTTP_OK,
-    HTTP_UNAVAILABLE,
-    not_found,
-)
+from hub.api import polling, requests
+from hub.api.polling import LongPoller
+from hub.api.requests import HTTP_BAD_REQUEST, HTTP_FORBIDDEN, HTTP_OK, HTTP_UNAVAILABLE
 from hub.api.routes import Endpoint
 from hub.dashboard.live import HtmlByElementId, LiveUpdates
 from hub.dashboard.pages import RenderedPage
@@ -43,9 +32,9 @@ HTML_MEDIA_TYPE, SSE_MEDIA_TYPE = "text/html", "text/event-stream"
 STATIC_FOLDER = Path(__file__).parent / "static"
 PAGE_HEADERS = {**web.SECURITY_HEADERS, **web.NO_CACHE_HEADERS}
 QUERY_MAX_CHARS = 1024
-"""Characters in a query string; the search field accepts fewer."""
+"""Maximum length of a dashboard URL's query string; longer than the search field allows."""
 CACHED_PAGES_MAX = 16
-"""Rendered pages cached per snapshot; opening one page takes three entries."""
+"""Maximum number of rendered pages in the cache. Opening one page can add three entries."""
 NO_PROXY_BUFFERING_HEADERS = {"X-Accel-Buffering": "no"}
 """Stops a reverse proxy from buffering the event stream."""
 
@@ -61,11 +50,9 @@ SnapshotT = TypeVar("SnapshotT")
 class SnapshotCache(Generic[SnapshotT]):
     """Caches the fleet snapshot, and limits rebuilding it to 10 % of the hub's time."""
 
-    def __init__(
-        self, changes: ChangeNotifier, take_snapshot: Callable[[], Awaitable[SnapshotT]]
-    ) -> None:
+    def __init__(self, changes: ChangeNotifier, build: Callable[[], Awaitable[SnapshotT]]) -> None:
         self._changes = changes
-        self._take_snapshot = take_snapshot
+        self._take_snapshot = build
         self._lock = asyncio.Lock()
         self._changed: asyncio.Event | None = None
         self._snapshot: SnapshotT | None = None
@@ -78,15 +65,14 @@ class SnapshotCache(Generic[SnapshotT]):
             if self._snapshot is None or self._is_due(clock()):
                 self._changed, self._made_at = self._changes.next_change_event(), clock()
                 self._snapshot = await self._take_snapshot()
-                pause = (clock() - self._made_at) * PAUSE_TO_RENDER_TIME_RATIO
-                self._next_at = clock() + min(pause, SLEEP_MAX_SECONDS)
+                pause = (clock() - self._made_at) * polling.PAUSE_TO_RENDER_TIME_RATIO
+                self._next_at = clock() + min(pause, polling.SLEEP_MAX_SECONDS)
             return self._snapshot
 
     def _is_due(self, now: float) -> bool:
         has_changed = self._changed is None or self._changed.is_set()
-        return now >= self._next_at and (
-            has_changed or now >= self._made_at + LONG_POLL_REFRESH_INTERVAL
-        )
+        is_old = now >= self._made_at + polling.LONG_POLL_REFRESH_INTERVAL
+        return now >= self._next_at and (has_changed or is_old)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,18 +90,17 @@ class Dashboard:
     def __init__(
         self,
         render: PageRenderer,
-        take_snapshot: Callable[[], Awaitable[object]],
+        build: Callable[[], Awaitable[object]],
         poll: LongPoller,
         clock: Callable[[], float],
     ) -> None:
         self._render = render
-        self._snapshots = SnapshotCache(poll.changes, take_snapshot)
+        self._snapshots = SnapshotCache(poll.changes, build)
         self._clock = clock
         self._live = LiveUpdates(poll, self._parts)
-        self._files = {
-            path.name: _read_static(path) for path in STATIC_FOLDER.iterdir() if path.is_file()
-        }
-        """Read once, so that no request touches the disk."""
+        static = (path for path in STATIC_FOLDER.iterdir() if path.is_file())
+        self._files = {path.name: _read_static(path) for path in static}
+        """Static files by name. They are read once, so that no request touches the disk."""
         self._pages: dict[tuple[str, str], RenderedPage | None] = {}
         self._pages_snapshot: object = None
         """The snapshot from which the cached pages were rendered."""
@@ -150,9 +135,8 @@ class Dashboard:
         if page is None or page.status != HTTP_OK:
             raise _not_found(path)
         events = self._live.subscribe(path, query, request.state.is_authorised)
-        return StreamingResponse(
-            events, media_type=SSE_MEDIA_TYPE, headers=PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
-        )
+        headers = PAGE_HEADERS | NO_PROXY_BUFFERING_HEADERS
+        return StreamingResponse(events, media_type=SSE_MEDIA_TYPE, headers=headers)
 
     async def serve_static_file(self, request: Request) -> Response:
         """Serve a static file. It holds no secrets, so it needs no login."""
@@ -161,7 +145,7 @@ class Dashboard:
             raise _not_found(request.scope["path"])
         headers = {**web.SECURITY_HEADERS, "Cache-Control": "no-cache", "ETag": static.tag}
         if request.headers.get("if-none-match") == static.tag:
-            return Response(status_code=HTTP_NOT_MODIFIED, headers=headers)
+            return Response(status_code=requests.HTTP_NOT_MODIFIED, headers=headers)
         return Response(static.body, media_type=static.media_type, headers=headers)
 
     async def _cached_page(self, path: str, query: str) -> RenderedPage | None:
@@ -188,13 +172,13 @@ def _path_and_query(request: Request) -> tuple[str, str]:
     if not web.is_dashboard_path(path):
         raise _not_found(path)
     if len(query) > QUERY_MAX_CHARS:
-        problem = f"the filters have more than {QUERY_MAX_CHARS} characters"
+        problem = f"the URL's query string has more than {QUERY_MAX_CHARS} characters"
         raise RequestError(HTTP_BAD_REQUEST, "too-large", problem)
     return path, query
 
 
 def _not_found(path: str) -> RequestError:
-    return not_found(f"there is no page {path[:128]!r}")
+    return requests.not_found(f"there is no page {path[:128]!r}")
 
 
 def _read_static(path: Path) -> StaticFile:

@@ -36,7 +36,7 @@ class DashboardService:
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
         guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
         counters = self._writer.backlog.counters
-        await certificate.serve_dashboard_over_tls(guests.app, settings, counters, log)
+        await certificate.serve_with_tls(guests.app, settings, counters, log)
 
     async def _take_snapshot(self) -> DashboardSnapshot:
         now = self._writer.clock()

@@ -56,7 +56,10 @@ class DelayProxy:
         return min(POLL_INTERVAL, max(0.0, self._queue[0][0] - time.monotonic()))
 
     def _receive(self, source: socket.socket) -> None:
-        """Queue all frames waiting on a socket. Its interface going down raises one error."""
+        """Queue all frames that are waiting on a socket.
+
+        An error, such as the one raised when the interface goes down, only ends this read.
+        """
         while True:
             try:
                 frame = source.recv(MAX_FRAME_BYTES)

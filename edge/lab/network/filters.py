@@ -16,14 +16,14 @@ from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.state import NETNS_DIR
 
-PACKET_LOSS_RANDOM_MODULUS = 10_000  # loss is set in hundredths of a per cent
+LOSS_STEPS = 10_000  # loss is set in hundredths of a per cent
 PACKET_LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
 NFT_CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
-NETWORK_PARTITION_NFT_TABLE = "partition"
+PARTITION_TABLE = "partition"
 
 TrafficDirection = Literal["in", "out"]
 # The netfilter hook and the interface match for each direction.
-NFT_HOOKS_BY_DIRECTION = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
+NFT_HOOKS = {"out": ("prerouting", "iifname"), "in": ("postrouting", "oifname")}
 
 
 def set_packet_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None:
@@ -31,13 +31,9 @@ def set_packet_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None
     table = f"loss_{machine.port}"
     rules = _delete_table(table)
     if percent > 0:
-        steps = round(percent * PACKET_LOSS_RANDOM_MODULUS / 100)
+        steps = round(percent * LOSS_STEPS / 100)
         # nft refuses a condition that is always true.
-        chance = (
-            f"numgen random mod {PACKET_LOSS_RANDOM_MODULUS} < {steps}"
-            if steps < PACKET_LOSS_RANDOM_MODULUS
-            else ""
-        )
+        chance = f"numgen random mod {LOSS_STEPS} < {steps}" if steps < LOSS_STEPS else ""
         rules += [*_drop(table, machine, "out", chance), *_drop(table, machine, "in", chance)]
     _nft(lab, rules)
 
@@ -46,21 +42,19 @@ def packet_loss_by_machine(lab: LabLayout) -> dict[str, float]:
     """Return the packet loss in per cent of each machine that has any."""
     rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
-        port: int(steps or PACKET_LOSS_RANDOM_MODULUS) * 100 / PACKET_LOSS_RANDOM_MODULUS
+        port: int(steps or LOSS_STEPS) * 100 / LOSS_STEPS
         for rule in rules
         for port, steps in PACKET_LOSS_RULE_PATTERN.findall(rule)
     }
 
 
-def block_traffic_direction(
-    lab: LabLayout, machine: LabMachine, direction: TrafficDirection
-) -> None:
+def block_direction(lab: LabLayout, machine: LabMachine, direction: TrafficDirection) -> None:
     """Drop all frames that the machine sends (``out``) or receives (``in``)."""
     table = f"oneway_{machine.port}"
     _nft(lab, [*_delete_table(table), *_drop(table, machine, direction)])
 
 
-def unblock_traffic_directions(lab: LabLayout, machine: LabMachine) -> None:
+def unblock_directions(lab: LabLayout, machine: LabMachine) -> None:
     _nft(lab, _delete_table(f"oneway_{machine.port}"))
 
 
@@ -75,23 +69,21 @@ def blocked_directions(lab: LabLayout) -> dict[str, TrafficDirection]:
 
 def partition_network(lab: LabLayout, groups: Sequence[Iterable[LabMachine]]) -> None:
     """Block traffic between the groups. Machines in no group are not affected."""
-    rules = _delete_table(NETWORK_PARTITION_NFT_TABLE)
-    rules += [f"add table bridge {NETWORK_PARTITION_NFT_TABLE}"]
-    rules += [
-        f"add chain bridge {NETWORK_PARTITION_NFT_TABLE} forward {NFT_CHAIN_TEMPLATE % 'forward'}"
-    ]
+    rules = _delete_table(PARTITION_TABLE)
+    rules += [f"add table bridge {PARTITION_TABLE}"]
+    rules += [f"add chain bridge {PARTITION_TABLE} forward {NFT_CHAIN_TEMPLATE % 'forward'}"]
     for number, group in enumerate(groups):
         ports = ", ".join(f'"{machine.port}"' for machine in group)
         definition = f"{{ type ifname; elements = {{ {ports} }}; }}"
-        rules.append(f"add set bridge {NETWORK_PARTITION_NFT_TABLE} g{number} {definition}")
+        rules.append(f"add set bridge {PARTITION_TABLE} g{number} {definition}")
     for source, target in permutations(range(len(groups)), 2):
         between = f"iifname @g{source} oifname @g{target}"
-        rules.append(f"add rule bridge {NETWORK_PARTITION_NFT_TABLE} forward {between} drop")
+        rules.append(f"add rule bridge {PARTITION_TABLE} forward {between} drop")
     _nft(lab, rules)
 
 
 def end_network_partition(lab: LabLayout) -> None:
-    _nft(lab, _delete_table(NETWORK_PARTITION_NFT_TABLE))
+    _nft(lab, _delete_table(PARTITION_TABLE))
 
 
 def network_partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
@@ -99,14 +91,14 @@ def network_partition_groups(lab: LabLayout) -> tuple[tuple[str, ...], ...]:
     output = _nft_output(lab, "-j", "list", "ruleset")
     objects = json.loads(output)["nftables"] if output else []
     sets = (each["set"] for each in objects if "set" in each)
-    group_sets = (each for each in sets if each["table"] == NETWORK_PARTITION_NFT_TABLE)
+    group_sets = (each for each in sets if each["table"] == PARTITION_TABLE)
     return tuple(tuple(sorted(each.get("elem", ()))) for each in group_sets)
 
 
 def remove_from_network_partition(lab: LabLayout, machine: LabMachine) -> None:
     """Take a machine out of the network partition, so that it reaches all others again."""
     rules = [
-        f'delete element bridge {NETWORK_PARTITION_NFT_TABLE} g{number} {{ "{machine.port}" }}'
+        f'delete element bridge {PARTITION_TABLE} g{number} {{ "{machine.port}" }}'
         for number, ports in enumerate(network_partition_groups(lab))
         if machine.port in ports
     ]
@@ -121,7 +113,7 @@ def _delete_table(table: str) -> list[str]:
 def _drop(
     table: str, machine: LabMachine, direction: TrafficDirection, condition: str = ""
 ) -> list[str]:
-    hook, side = NFT_HOOKS_BY_DIRECTION[direction]
+    hook, side = NFT_HOOKS[direction]
     return [
         f"add table bridge {table}",
         f"add chain bridge {table} {direction} {NFT_CHAIN_TEMPLATE % hook}",
@@ -140,11 +132,9 @@ def _ruleset_lines(lab: LabLayout) -> list[tuple[str, str]]:
 
 
 def _nft_output(lab: LabLayout, *args: str) -> str:
-    if not (NETNS_DIR / lab.switch_namespace).exists():
+    if not (namespace := NETNS_DIR / lab.switch_namespace).exists():
         return ""
-    return programs.run_command(
-        "nsenter", f"--net={NETNS_DIR / lab.switch_namespace}", "nft", *args
-    )
+    return programs.run_command("nsenter", f"--net={namespace}", "nft", *args)
 
 
 def _nft(lab: LabLayout, rules: Sequence[str]) -> None:

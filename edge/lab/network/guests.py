@@ -35,27 +35,21 @@ class VmSwitchPort:
 
 
 def build_vm_switch_port(lab: LabLayout, number: int) -> VmSwitchPort:
-    """Return the port of guest ``number``, counted from 1, without creating it.
+    """Return the bridge port of virtual machine ``number`` (from 1), without creating the port.
 
-    Raises:
-        LabError: the number is out of range.
+    Raises `LabError` if the number is out of range.
     """
     if not 1 <= number <= MAX_VMS:
         raise LabError(f"cannot attach VM {number}: VM numbers range from 1 to {MAX_VMS}")
     address = lab.subnet[FIRST_VM_IP_OCTET + number - 1]
-    return VmSwitchPort(
-        tap=f"g{number}",
-        mac=mac_address(address),
-        address=str(address),
-        namespace=NETNS_DIR / lab.switch_namespace,
-    )
+    mac, namespace = mac_address(address), NETNS_DIR / lab.switch_namespace
+    return VmSwitchPort(tap=f"g{number}", mac=mac, address=str(address), namespace=namespace)
 
 
 def attach_vm_to_switch(lab: LabLayout, number: int) -> VmSwitchPort:
-    """Create a guest's port and start the DHCP server, unless they exist.
+    """Create a virtual machine's bridge port and start the lab's DHCP server, if needed.
 
-    Raises:
-        LabError: the lab is not up, or the number is out of range.
+    Raises `LabError` if the lab is not up, or the number is out of range.
     """
     port = build_vm_switch_port(lab, number)
     if not port.namespace.exists():
@@ -78,7 +72,7 @@ def detach_vm_from_switch(lab: LabLayout, number: int) -> None:
 
 
 def set_vm_link_state(lab: LabLayout, number: int, *, up: bool) -> None:
-    """Set a guest's switch port up or down."""
+    """Set a virtual machine's port on the lab's bridge up or down."""
     state = "up" if up else "down"
     tap = build_vm_switch_port(lab, number).tap
     programs.run_command("ip", "-n", lab.switch_namespace, "link", "set", "dev", tap, state)
@@ -103,15 +97,14 @@ def render_dhcp_config(lab: LabLayout, folder: Path) -> str:
 
 
 def _start_dhcp(lab: LabLayout) -> None:
-    """Start the DHCP server unless it is running. It ends with the switch."""
+    """Start the lab's DHCP server unless it is running. Removing the lab's bridge stops it."""
     record = lab.pid_records_dir / "dhcp"
     if processes.load_process_record(record) is not None:
         return
     # The DHCP server needs an address on the bridge to reply from.
     address = f"{lab.subnet[SWITCH_IP_OCTET]}/{lab.subnet.prefixlen}"
-    switch.run_ip_batch(
-        f"address replace {address} dev {switch.BRIDGE_NAME}", namespace=lab.switch_namespace
-    )
+    command = f"address replace {address} dev {switch.BRIDGE_NAME}"
+    switch.run_ip_batch(command, namespace=lab.switch_namespace)
     config = lab.run / "dhcp.conf"
     files.write(config, render_dhcp_config(lab, lab.run).encode())
     (lab.run / "dhcp.leases").touch()

@@ -84,35 +84,30 @@ def attach_machine(lab: LabLayout, machine: LabMachine) -> None:
 def detach_machine(lab: LabLayout, machine: LabMachine) -> None:
     """Remove a machine's veth pair and namespace, if they exist."""
     for name in link_states(lab).keys() & {machine.port, delay_proxy_port_name(machine)}:
-        programs.run_command("ip", "-n", lab.switch_namespace, "link", "delete", "dev", name)
+        _ip(lab, "link", "delete", "dev", name)
     remove_namespace(machine.namespace)
 
 
 def set_machine_link_state(lab: LabLayout, machine: LabMachine, *, up: bool) -> None:
     """Set a machine's switch port up or down. The machine sees the carrier change."""
     state = "up" if up else "down"
-    programs.run_command(
-        "ip", "-n", lab.switch_namespace, "link", "set", "dev", machine.port, state
-    )
+    _ip(lab, "link", "set", "dev", machine.port, state)
     if (raw := delay_proxy_port_name(machine)) in link_states(lab):
-        programs.run_command("ip", "-n", lab.switch_namespace, "link", "set", "dev", raw, state)
+        _ip(lab, "link", "set", "dev", raw, state)
 
 
 def port_states(lab: LabLayout) -> dict[str, bool]:
     """Return whether each of the switch's machine ports is up."""
     skip = ("lo", BRIDGE_NAME, HOST_BRIDGE_PORT)
-    return {
-        name: up for name, up in link_states(lab).items() if name not in skip and "." not in name
-    }
+    links = link_states(lab)
+    return {name: up for name, up in links.items() if name not in skip and "." not in name}
 
 
 def link_states(lab: LabLayout) -> dict[str, bool]:
     """Return every interface in the switch, and whether it is up."""
     if not (NETNS_DIR / lab.switch_namespace).exists():
         return {}
-    listing = json.loads(
-        programs.run_command("ip", "-n", lab.switch_namespace, "-json", "link", "show")
-    )
+    listing = json.loads(_ip(lab, "-json", "link", "show"))
     return {link["ifname"]: "UP" in link["flags"] for link in listing}
 
 
@@ -145,9 +140,8 @@ def podman_namespace_names(networks: frozenset[NetnsId]) -> frozenset[str]:
     This also finds a namespace that is not attached to a bridge yet, because the power was cut
     while Podman was setting it up.
     """
-    return frozenset(
-        path.name for path in NETNS_DIR.glob("netns-*") if processes.namespace_id(path) in networks
-    )
+    paths = NETNS_DIR.glob("netns-*")
+    return frozenset(path.name for path in paths if processes.namespace_id(path) in networks)
 
 
 def remove_namespace(name: str) -> None:
@@ -159,20 +153,22 @@ def remove_namespace(name: str) -> None:
 def host_routes() -> list[tuple[str, IPv4Network]]:
     """Return the host's IPv4 routes as (interface, network) pairs."""
     output = programs.run_command("ip", "-json", "-4", "route", "show", "to", "root", "0/0")
-    pairs = (
-        (route.get("dev", ""), IPv4Network(route["dst"]))
-        for route in json.loads(output)
-        if route["dst"] != "default"
-    )
+    routes = (route for route in json.loads(output) if route["dst"] != "default")
+    pairs = ((route.get("dev", ""), IPv4Network(route["dst"])) for route in routes)
     return [each for each in pairs if each[1].prefixlen >= MIN_ROUTE_PREFIX_LENGTH]
 
 
 def _refuse_overlap(lab: LabLayout) -> None:
-    """Raise `LabError` if a host interface uses the lab's subnet: packets would misroute."""
+    """Raise `LabError` if the lab's subnet overlaps a route of another host interface."""
     for device, network in host_routes():
         if device != lab.switch_namespace and network.overlaps(lab.subnet):
             problem = f"cannot use {lab.subnet} for lab {lab.name}: interface {device} uses it"
             raise LabError(f"{problem}; choose another subnet with --subnet")
+
+
+def _ip(lab: LabLayout, *args: str) -> str:
+    """Run ``ip`` in the network namespace of the lab's bridge, and return its output."""
+    return programs.run_command("ip", "-n", lab.switch_namespace, *args)
 
 
 def _has_host_link(lab: LabLayout) -> bool:

@@ -90,7 +90,7 @@ def push_image(
     try:
         # An empty environment, so that no HTTP proxy is used.
         with RegistryClient(lab.registry, RegistryAccess(is_plain=True), {}) as client:
-            manifest = oci.push_blobs(client, repository, layers, _config(settings))
+            manifest = oci.push_blobs(client, repository, layers, _oci_config(settings))
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
         raise LabError(f"cannot push {name} to {lab.registry}: {error}; is the lab up?") from error
@@ -113,7 +113,7 @@ def _parse_name(name: str) -> tuple[str, str]:
     return repository, tag
 
 
-def _config(settings: LabImageConfig) -> dict[str, object]:
+def _oci_config(settings: LabImageConfig) -> dict[str, object]:
     machine = platform.machine()
     ports: dict[str, object] = {f"{settings.port}/tcp": {}} if settings.port else {}
     volumes: dict[str, object] = {path: {} for path in settings.volumes}

@@ -68,10 +68,8 @@ def push_sample_images(lab: LabLayout) -> None:
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
             root = _version(scratch / tag, tag)
             upper = images.build_layer(root, scratch / f"{tag}.layer")
-            settings = images.LabImageConfig(
-                environment={"PATH": "/bin"}, user=user, port=HTTP_PORT
-            )
-            images.push_image(lab, (lower, upper), f"web:{tag}", settings)
+            config = images.LabImageConfig(environment={"PATH": "/bin"}, user=user, port=HTTP_PORT)
+            images.push_image(lab, (lower, upper), f"web:{tag}", config)
 
 
 def _base(root: Path) -> Path:

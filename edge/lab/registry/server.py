@@ -14,7 +14,7 @@ from edge.lab.layout import REGISTRY_PORT, LabLayout, LabMachine
 REGISTRY_PROGRAM = "docker-registry"
 START_TIMEOUT = 10.0
 POLL_INTERVAL = 0.02
-REQUEST_TIMEOUT = 2.0
+HTTP_TIMEOUT = 2.0
 STOP_TIMEOUT = 3.0
 CONNECTION_TEST_SCRIPT = "import socket, sys; socket.create_connection(sys.argv[1:], 3)"
 
@@ -25,11 +25,8 @@ def start(lab: LabLayout) -> None:
         return
     config = _config(lab)
     files.write(config, _render_config(lab).encode())
-    process = processes.start_detached(
-        (REGISTRY_PROGRAM, "serve", str(config)),
-        environ={"HOME": str(lab.registry_folder)},
-        log=_log(lab),
-    )
+    argv, environ = (REGISTRY_PROGRAM, "serve", str(config)), {"HOME": str(lab.registry_folder)}
+    process = processes.start_detached(argv, environ=environ, log=_log(lab))
     processes.save_process_record(_record(lab), process)
 
 
@@ -57,9 +54,7 @@ def check_reachable(lab: LabLayout, machine: LabMachine) -> None:
 
 
 def is_ready(lab: LabLayout) -> bool:
-    connection = http.client.HTTPConnection(
-        lab.host_address, REGISTRY_PORT, timeout=REQUEST_TIMEOUT
-    )
+    connection = http.client.HTTPConnection(lab.host_address, REGISTRY_PORT, timeout=HTTP_TIMEOUT)
     try:
         connection.request("GET", "/v2/")
         return connection.getresponse().status == http.client.OK
@@ -72,9 +67,8 @@ def is_ready(lab: LabLayout) -> bool:
 def stop(lab: LabLayout) -> None:
     """Stop the registry, even if its process record was lost."""
     processes.stop_recorded_process(_record(lab), within=STOP_TIMEOUT)
-    processes.kill_matching_processes(
-        processes.match_process_arguments(REGISTRY_PROGRAM, str(_config(lab)))
-    )
+    is_registry = processes.match_process_arguments(REGISTRY_PROGRAM, str(_config(lab)))
+    processes.kill_matching_processes(is_registry)
 
 
 def _render_config(lab: LabLayout) -> str:

@@ -28,7 +28,7 @@ ERLANG_LOW_RESOURCE_ARGS = (
     *("+S", "1", "+SDcpu", "1", "+SDio", "2", "+Q", "65536"),
     *("+sbwt", "none", "+sbwtdcpu", "none", "+sbwtdio", "none"),
 )
-"""One Erlang scheduler, without busy waiting."""
+"""Arguments for ``erl`` that save CPU: one scheduler thread and no busy waiting."""
 
 # Erlang code. Only the holder of the lock joins or creates the cluster, so it is never
 # created twice. Peers query a member's topic index as soon as it has joined, and
@@ -145,5 +145,5 @@ def _find_installation() -> tuple[str, Path]:
     erl, matches = (programs.find_program("erl"), sorted(LIB_DIR.glob("*/ejabberd-*/ebin")))
     if erl is None or not matches:
         install = "apt-get install --no-install-recommends ejabberd"
-        raise LabError(f"cannot start a broker cluster; run {install}")
+        raise LabError(f"cannot start a broker cluster: ejabberd is missing; run {install}")
     return erl, matches[0].parents[1]

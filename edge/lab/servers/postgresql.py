@@ -17,15 +17,12 @@ INSTALL_DIR = Path("/usr/lib/postgresql")
 DATA_DIR, PASSWORD_FILE = "data", "password"
 INIT_TIMEOUT = 120.0  # seconds; it takes about one on an idle machine
 UNSHARE_COMMAND_PREFIX = ("unshare", "--user", "--map-user=65534", "--map-group=65534", "--ipc")
-"""PostgreSQL refuses to run as root, but only root can access a lab's folders.
+"""Command prefix that makes root appear as an unprivileged user, through a user namespace.
 
-The IPC namespace ensures that a killed server leaves no shared memory behind.
+PostgreSQL refuses to run as root, but only root can access a lab's folders. The separate IPC
+namespace ensures that a killed server leaves no shared memory behind.
 """
-SERVER_SETTINGS = (
-    "unix_socket_directories=",
-    "shared_buffers=16MB",
-    "dynamic_shared_memory_type=mmap",
-)
+SETTINGS = ("unix_socket_directories=", "shared_buffers=16MB", "dynamic_shared_memory_type=mmap")
 
 
 def postgres_tool_command(name: str) -> tuple[str, ...]:
@@ -42,7 +39,7 @@ def server_command(folder: Path, address: str, port: int = PORT) -> tuple[str, .
         _create_database(folder)
     files.remove(folder / DATA_DIR / "postmaster.pid")  # stale after a power loss
     args = ("-D", str(folder / DATA_DIR), "-h", address, "-p", str(port))
-    return (*postgres_tool_command("postgres"), *args, *(f"--{each}" for each in SERVER_SETTINGS))
+    return (*postgres_tool_command("postgres"), *args, *(f"--{each}" for each in SETTINGS))
 
 
 def database_url(
@@ -68,7 +65,7 @@ def _create_database(folder: Path) -> None:
     )
     programs.run_command(
         *(*postgres_tool_command("postgres"), "--single", "-F", "-D", str(staging)),
-        *("--exit_on_error=on", *(f"--{each}" for each in SERVER_SETTINGS), "postgres"),
+        *("--exit_on_error=on", *(f"--{each}" for each in SETTINGS), "postgres"),
         text=f"CREATE USER {USER} PASSWORD '{password}'\nCREATE DATABASE {USER} OWNER {USER}\n",
         within=INIT_TIMEOUT,
     )

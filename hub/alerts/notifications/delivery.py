@@ -15,12 +15,12 @@ from edge import files
 from edge.api.alerts import AlertRow
 from edge.errors import ConfigError, StoreError, Unreachable
 from hub.alerts.notifications import messages, outbox, receivers, transports
-from hub.alerts.notifications.outbox import AlertNotification, Outbox
-from hub.alerts.notifications.receivers import AlertReceiver, Email, Webhook
+from hub.alerts.notifications.outbox import Notification, Outbox
+from hub.alerts.notifications.receivers import Email, Receiver, Webhook
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
-ALERT_OUTBOX_DB_KEY = "alerts-outbox"
+OUTBOX_DB_KEY = "alerts-outbox"
 """Key of the outbox in the database's metadata."""
 OUTBOX_POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
@@ -42,26 +42,23 @@ class AlertNotifier(Struct, kw_only=True):
     folder: Path
     log: LogFunction
     queue: Outbox = field(default_factory=Outbox)
-    receivers: Mapping[str, AlertReceiver] = field(default_factory=dict)
+    receivers: Mapping[str, Receiver] = field(default_factory=dict)
     backoffs: dict[str, ReceiverBackoff] = field(default_factory=dict)
     content: bytes | None = None
     """The last content read from ``alerts.toml``."""
     problem: str = ""
-    """The file's current error, remembered so that it is logged only once."""
+    """The current error in ``alerts.toml``, remembered so that it is logged only once."""
 
     def load_outbox(self) -> None:
         """Load the stored outbox; start with an empty one if it is corrupt."""
+        encoded = self.writer.get_db_metadata(OUTBOX_DB_KEY) or "{}"
         try:
-            self.queue = msgspec.json.decode(
-                self.writer.get_db_metadata(ALERT_OUTBOX_DB_KEY) or "{}", type=Outbox
-            )
+            self.queue = msgspec.json.decode(encoded, type=Outbox)
         except (msgspec.MsgspecError, UnicodeError, RecursionError):
-            self.writer.emit_event(
-                "damaged", ALERT_OUTBOX_DB_KEY, "cannot read pending notifications"
-            )
+            self.writer.emit_event("damaged", OUTBOX_DB_KEY, "cannot read pending notifications")
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
-        """Queue notifications; return the metadata to commit with the alerts."""
+        """Queue alert notifications; return the database entries to save with the alerts."""
         if not rows:
             return {}
         self.queue = outbox.add_notifications(self.queue, rows, self.writer.clock())
@@ -112,12 +109,10 @@ class AlertNotifier(Struct, kw_only=True):
             await self.writer.database.commit(WriteBatch(meta=self._serialise()))
         return any(delivered)
 
-    async def _notify(self, name: str, notification: AlertNotification) -> bool:
+    async def _notify(self, name: str, notification: Notification) -> bool:
         try:
             fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
-            await asyncio.to_thread(
-                send_notification, self.receivers[name], notification, fleet, now
-            )
+            await asyncio.to_thread(send_alert, self.receivers[name], notification, fleet, now)
         except Unreachable as error:
             failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
             until = self.writer.clock() + outbox.retry_delay(failures)
@@ -130,12 +125,10 @@ class AlertNotifier(Struct, kw_only=True):
         return True
 
     def _serialise(self) -> dict[str, str]:
-        return {ALERT_OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}
+        return {OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}
 
 
-def send_notification(
-    receiver: AlertReceiver, notification: AlertNotification, fleet: str, now: float
-) -> None:
+def send_alert(receiver: Receiver, notification: Notification, fleet: str, now: float) -> None:
     """Send one notification; raise `Unreachable` unless it is accepted."""
     match receiver:
         case Webhook():
@@ -147,7 +140,7 @@ def send_notification(
 
 
 def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
-    """Send a test alert to all receivers; return each one's error, or ""."""
+    """Send a test alert to all receivers; return an error message per receiver ("" on success)."""
     path = folder / receivers.ALERTS_CONFIG_FILE
     content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
     text = "this is a test alert; nothing is wrong"
@@ -155,7 +148,7 @@ def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
     errors: dict[str, str] = {}
     for name, receiver in receivers.parse_receivers(content, str(path)).items():
         try:
-            send_notification(receiver, AlertNotification(number=0, at=now, row=row), fleet, now)
+            send_alert(receiver, Notification(number=0, at=now, row=row), fleet, now)
             errors[name] = ""
         except Unreachable as error:
             errors[name] = str(error)

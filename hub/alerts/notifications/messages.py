@@ -15,14 +15,14 @@ from email.utils import format_datetime
 import msgspec
 
 from edge.text_utils import join_truncated, to_single_line
-from hub.alerts.notifications.outbox import AlertNotification
+from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Email
 
 EMAIL_SUBJECT_MAX_CHARS = 120
 NAMES_PER_NOTIFICATION_MAX = 20
 
 
-def webhook_body(notification: AlertNotification, fleet: str) -> bytes:
+def webhook_body(notification: Notification, fleet: str) -> bytes:
     """Return the JSON body of a webhook request."""
     payload = {
         "type": f"alert.{notification.began_or_ended}",
@@ -33,22 +33,20 @@ def webhook_body(notification: AlertNotification, fleet: str) -> bytes:
 
 
 def webhook_headers(
-    notification: AlertNotification, content: bytes, key: bytes, now: float
+    notification: Notification, content: bytes, key: bytes, now: float
 ) -> dict[str, str]:
     """Return the headers of a webhook request, signed if there is a key."""
-    fields = {
-        "Content-Type": "application/json",
-        "webhook-id": notification.idempotency_key,
-        "webhook-timestamp": f"{now:.0f}",
-    }
+    message_id = notification.idempotency_key
+    fields = {"Content-Type": "application/json", "webhook-id": message_id}
+    fields["webhook-timestamp"] = f"{now:.0f}"
     if key:
-        signed = f"{notification.idempotency_key}.{now:.0f}.".encode() + content
+        signed = f"{message_id}.{now:.0f}.".encode() + content
         signature = base64.b64encode(hmac.digest(key, signed, hashlib.sha256)).decode()
         fields["webhook-signature"] = f"v1,{signature}"
     return fields
 
 
-def build_email(notification: AlertNotification, fleet: str, receiver: Email) -> EmailMessage:
+def build_email(notification: Notification, fleet: str, receiver: Email) -> EmailMessage:
     """Build an alert's email; a resolved alert's email is a reply to the one that announced it."""
     row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"

@@ -3,7 +3,7 @@
 Each receiver has its own position in the queue. A new receiver starts at the end, and
 one that failed resumes where it stopped. Delivery is at least once: after a power cut a
 notification may be sent again, and receivers can deduplicate it by
-`AlertNotification.key`.
+`Notification.idempotency_key`.
 """
 
 from collections.abc import Iterable
@@ -15,14 +15,14 @@ from edge.api.alerts import AlertRow
 from edge.units import DAY, HOUR
 
 NOTIFICATIONS_MAX = 200
-"""Enough for a worst-case day (see `hub.alerts.lifecycle`); older ones are dropped."""
+"""Capacity of the notification queue, enough for a worst-case day. The oldest are dropped."""
 NOTIFICATION_MAX_AGE = 2 * DAY
 """Seconds after which a notification is too old to send."""
 RETRY_DELAY_MIN, RETRY_DELAY_MAX = 5.0, HOUR
 """Seconds before the first retry, and the longest time between retries."""
 
 
-class AlertNotification(msgspec.Struct, frozen=True, kw_only=True):
+class Notification(msgspec.Struct, frozen=True, kw_only=True):
     """A queued notification that an alert began or ended."""
 
     number: int
@@ -43,8 +43,8 @@ class AlertNotification(msgspec.Struct, frozen=True, kw_only=True):
 class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The notification queue, stored across hub restarts."""
 
-    notices: tuple[AlertNotification, ...] = ()
-    """Oldest first."""
+    notices: tuple[Notification, ...] = ()
+    """The queued notifications, oldest first."""
     number: int = 0
     """Sequence number of the newest notification ever queued."""
     told: dict[str, int] = {}
@@ -54,14 +54,11 @@ class Outbox(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 def add_notifications(outbox: Outbox, rows: Iterable[AlertRow], now: float) -> Outbox:
     """Append notifications, dropping the oldest if the outbox is full."""
     fresh = tuple(
-        AlertNotification(number=number, at=now, row=row)
+        Notification(number=number, at=now, row=row)
         for number, row in enumerate(rows, outbox.number + 1)
     )
-    return structs.replace(
-        outbox,
-        notices=(*outbox.notices, *fresh)[-NOTIFICATIONS_MAX:],
-        number=outbox.number + len(fresh),
-    )
+    notices = (*outbox.notices, *fresh)[-NOTIFICATIONS_MAX:]
+    return structs.replace(outbox, notices=notices, number=outbox.number + len(fresh))
 
 
 def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
@@ -70,14 +67,14 @@ def set_receivers(outbox: Outbox, receivers: Iterable[str]) -> Outbox:
     return structs.replace(outbox, told=positions)
 
 
-def next_notification(outbox: Outbox, receiver: str, now: float) -> AlertNotification | None:
+def next_notification(outbox: Outbox, receiver: str, now: float) -> Notification | None:
     """Return a receiver's next notification, or None."""
     after = outbox.told.get(receiver, outbox.number)
     waiting = (e for e in outbox.notices if e.number > after and now - e.at < NOTIFICATION_MAX_AGE)
     return next(waiting, None)
 
 
-def mark_delivered(outbox: Outbox, receiver: str, notification: AlertNotification) -> Outbox:
+def mark_delivered(outbox: Outbox, receiver: str, notification: Notification) -> Outbox:
     """Advance a receiver's position past a delivered notification."""
     return structs.replace(outbox, told={**outbox.told, receiver: notification.number})
 

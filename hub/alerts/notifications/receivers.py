@@ -43,7 +43,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     url: str
     secret: str = ""
     private: bool = False
-    """Whether its host name may resolve to a private address."""
+    """Whether the webhook's host name may resolve to a private IP address."""
 
     @property
     def signing_key(self) -> bytes:
@@ -64,7 +64,7 @@ class Email(
     password: str = ""
 
 
-AlertReceiver = Webhook | Email
+Receiver = Webhook | Email
 
 
 class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -72,7 +72,7 @@ class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     email: dict[Name, Email] = {}
 
 
-def parse_receivers(content: bytes, source: str) -> dict[str, AlertReceiver]:
+def parse_receivers(content: bytes, source: str) -> dict[str, Receiver]:
     """Return the receivers by name (``webhook.ops``); raise `ConfigError` if invalid.
 
     ``source`` names the file in errors. An empty file has no receivers.
@@ -87,7 +87,7 @@ def parse_receivers(content: bytes, source: str) -> dict[str, AlertReceiver]:
         file = msgspec.convert(table, _File)
     except msgspec.ValidationError as error:
         raise ConfigError(f"cannot use {source}: {error}") from error
-    receivers: dict[str, AlertReceiver] = {f"webhook.{key}": e for key, e in file.webhook.items()}
+    receivers: dict[str, Receiver] = {f"webhook.{key}": e for key, e in file.webhook.items()}
     receivers |= {f"email.{key}": each for key, each in file.email.items()}
     for name, receiver in receivers.items():
         for problem in _problems(receiver):
@@ -101,7 +101,7 @@ def split_url(url: str) -> tuple[SplitResult, int]:
     return parts, parts.port or DEFAULT_PORTS[parts.scheme]
 
 
-def _problems(receiver: AlertReceiver) -> Iterator[str]:
+def _problems(receiver: Receiver) -> Iterator[str]:
     match receiver:
         case Webhook():
             yield from _url_problems("url", receiver.url, ("https", "http"))
@@ -110,7 +110,7 @@ def _problems(receiver: AlertReceiver) -> Iterator[str]:
         case Email():
             yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
             if receiver.password and not receiver.user:
-                yield "password is set but user is not"
+                yield "`password` is set but `user` is not"
             for mailbox in (receiver.sender, *receiver.to):
                 if not _is_mailbox(mailbox):
                     yield f"{mailbox!r} is not an email address; use name@example.org"
@@ -125,7 +125,7 @@ def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]
     if not is_good or not url.isascii() or not url.isprintable() or " " in url:
         yield f"{key} is not a valid URL; use {schemes[0]}://host or {schemes[1]}://host"
     elif urlsplit(url).username is not None:
-        yield f"{key} must not contain a login: it would appear in logs"
+        yield f"{key} must not contain a login (user:password@), because URLs appear in logs"
 
 
 def _is_secret(text: str) -> bool:

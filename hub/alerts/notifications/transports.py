@@ -11,6 +11,7 @@ import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from email.message import EmailMessage
+from functools import partial
 
 from edge.debug_log import debug
 from edge.errors import Unreachable
@@ -30,11 +31,8 @@ def post_webhook(
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    with (
-        _errors(host),
-        _connect(host, port, webhook) as sock,
-        client.connection_deadline(sock, timeout),
-    ):
+    deadline = client.connection_deadline
+    with _errors(host), _connect(host, port, webhook) as sock, deadline(sock, timeout):
         connection = http.client.HTTPConnection(host, port)
         connection.sock = _wrap_tls(sock, host) if parts.scheme == "https" else sock
         try:
@@ -56,11 +54,8 @@ def send_email(receiver: Email, message: EmailMessage) -> None:
     host, context = parts.hostname or "", ssl.create_default_context()
     is_secure = parts.scheme == "smtps"
     with _errors(host):
-        server = (
-            smtplib.SMTP_SSL(host, port, timeout=SEND_TIMEOUT, context=context)
-            if is_secure
-            else smtplib.SMTP(host, port, timeout=SEND_TIMEOUT)
-        )
+        connect = partial(smtplib.SMTP_SSL, context=context) if is_secure else smtplib.SMTP
+        server = connect(host, port, timeout=SEND_TIMEOUT)
         assert server.sock is not None  # noqa: S101 - it has just been opened
         with server, client.connection_deadline(server.sock, SEND_TIMEOUT):
             if not is_secure:
@@ -69,7 +64,7 @@ def send_email(receiver: Email, message: EmailMessage) -> None:
                 server.login(receiver.user, receiver.password)
             refused = server.send_message(message)
     if refused:
-        raise Unreachable(f"cannot notify {', '.join(sorted(refused))}: {host} refused")
+        raise Unreachable(f"cannot notify {', '.join(sorted(refused))}: {host} refused the email")
 
 
 def _wrap_tls(sock: socket.socket, host: str) -> ssl.SSLSocket:
@@ -81,12 +76,8 @@ def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
     """Connect to the first address of a host that the webhook is allowed to reach."""
     records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     addresses = dict.fromkeys(str(each[4][0]) for each in records)
-    problems = {
-        each: address_policy.rejection_reason(
-            each, is_literal=each == host, allow_private=webhook.private
-        )
-        for each in addresses
-    }
+    check = partial(address_policy.rejection_reason, allow_private=webhook.private)
+    problems = {each: check(each, is_literal=each == host) for each in addresses}
     allowed = [each for each, problem in problems.items() if not problem]
     if not allowed:
         raise Unreachable(f"cannot notify {host}: {next(iter(problems.values()))}")

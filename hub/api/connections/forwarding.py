@@ -16,12 +16,13 @@ CHUNK_SIZE = 64 * 1024  # bytes
 StreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
-async def run_port_forwarding(
-    addresses: Sequence[HostPort], target: str, stop: asyncio.Event
-) -> None:
-    """Forward until the event is set; raise `ConfigError` if a port is in use."""
+async def forward_ports(ports: Sequence[HostPort], target: str, stop: asyncio.Event) -> None:
+    """Forward TCP connections to ``target`` until ``stop`` is set.
+
+    Raises `ConfigError` if a port is in use.
+    """
     async with AsyncExitStack() as servers:
-        for listen in addresses:
+        for listen in ports:
             server = await _serve(listen, target)
             servers.callback(server.close)
         await stop.wait()
@@ -46,7 +47,10 @@ async def _serve(listen: HostPort, target: str) -> asyncio.Server:
 
 
 async def pipe_streams(client: StreamPair, upstream: StreamPair) -> None:
-    """Copy both ways until the upstream closes; the client may never close."""
+    """Copy bytes in both directions until the upstream server closes its connection.
+
+    The client is not waited for, because it may never close.
+    """
     try:
         async with asyncio.TaskGroup() as group:
             upload = group.create_task(_copy(client[0], upstream[1]))

@@ -24,10 +24,10 @@ ACCEPT_RETRY_DELAY = 1.0
 """Seconds to wait when the process has run out of file descriptors."""
 
 ProtocolFactory = Callable[[asyncio.Event, str], asyncio.Protocol]
-"""Creates the protocol for a client address; it sets the event on disconnect."""
+"""Creates a connection's asyncio protocol from an event to set on close and the client's IP."""
 ConnectionHandler = Callable[[socket.socket, str], Coroutine[None, None, None]]
-HubAddressPredicate = Callable[[str], bool]
-"""Returns whether an address is a hub, which may forward other clients' connections."""
+IsHubAddress = Callable[[str], bool]
+"""Returns whether an IP address belongs to a hub. Only hubs may proxy clients' connections."""
 
 
 class TlsListener:
@@ -38,16 +38,16 @@ class TlsListener:
         context: ssl.SSLContext,
         limits: ConnectionLimits,
         counters: Counter[str],
-        is_hub: HubAddressPredicate | None,
+        is_hub: IsHubAddress | None,
     ) -> None:
-        """``counters`` counts the connections that exceed the limit."""
+        """Connections that are refused for exceeding ``limits`` are counted in ``counters``."""
         self._context = context
         self._is_hub = is_hub
         self._quotas = ResourceQuota(total_max=limits.open_max, sender_max=limits.address_max)
         self._timeout = limits.header_timeout
         self._counters = counters
 
-    async def run(self, listening: socket.socket, make_protocol: ProtocolFactory) -> None:
+    async def run(self, server: socket.socket, factory: ProtocolFactory) -> None:
         """Accept connections until cancelled, then stop listening.
 
         Open connections stay open: the server closes them after responding.
@@ -55,12 +55,12 @@ class TlsListener:
         # Every connection allocates this buffer at once. asyncio's 256 KiB would take a
         # gigabyte for 4,000 idle connections, and there is no other way to set it.
         asyncio.sslproto.SSLProtocol.max_size = READ_MAX_BYTES
-        with listening:
+        with server:
             async with asyncio.TaskGroup() as tasks:
-                await accept(listening, tasks, partial(self._handle, make_protocol))
+                await accept(server, tasks, partial(self._serve, factory))
 
-    async def _handle(
-        self, make_protocol: ProtocolFactory, connection: socket.socket, address: str
+    async def _serve(
+        self, factory: ProtocolFactory, connection: socket.socket, address: str
     ) -> None:
         try:
             if self._is_hub is not None and self._is_hub(address):
@@ -77,7 +77,7 @@ class TlsListener:
             closed = asyncio.Event()
             try:
                 await asyncio.get_running_loop().connect_accepted_socket(
-                    lambda: make_protocol(closed, address),
+                    lambda: factory(closed, address),
                     connection,
                     ssl=self._context,
                     ssl_handshake_timeout=self._timeout,
@@ -88,21 +88,24 @@ class TlsListener:
 
 
 async def accept(
-    listening: socket.socket, tasks: asyncio.TaskGroup, receive: ConnectionHandler
+    server: socket.socket, tasks: asyncio.TaskGroup, handle: ConnectionHandler
 ) -> None:
-    """Start a task for each connection until cancelled, without losing any."""
-    listening.settimeout(0)  # never block: asyncio waits
+    """Accept connections on a listening socket until cancelled, and start a task for each.
+
+    Cancellation never loses a connection that was already accepted.
+    """
+    server.settimeout(0)  # never block: asyncio waits
     while True:
-        await dial.wait_readable(listening)  # yields, so a flood cannot starve the loop
+        await dial.wait_readable(server)  # yields, so a flood cannot starve the loop
         try:
-            connection, address = listening.accept()
+            connection, address = server.accept()
         except (BlockingIOError, ConnectionError):
             continue
         except OSError:
             await asyncio.sleep(ACCEPT_RETRY_DELAY)
             continue
         connection.settimeout(0)
-        tasks.create_task(receive(connection, address[0]))
+        tasks.create_task(handle(connection, address[0]))
 
 
 async def _read_proxy_header(connection: socket.socket) -> str:

@@ -9,11 +9,11 @@ from ipaddress import IPv6Address, ip_address
 
 HEADER_START, HEADER_END, ACK = b"PROXY", b"\r\n", b"+"
 HEADER_MAX_BYTES = 107
-HEADER_FIELD_COUNT = 6
+FIELD_COUNT = 6
 
 
 def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
-    """Return the header that precedes the client's first byte."""
+    """Return the PROXY protocol header that is sent before a forwarded client's data."""
     source, target = normalise_address(client[0]), normalise_address(server[0])
     family = "TCP6" if ":" in source else "TCP4"
     fields = f" {family} {source} {target} {client[1]} {server[1]}"
@@ -23,11 +23,7 @@ def encode_header(client: tuple[str, int], server: tuple[str, int]) -> bytes:
 def parse_client_address(header: bytes) -> str:
     """Return the client address in a header; raise `ValueError` if it is invalid."""
     fields = header.split(b" ")
-    if (
-        len(fields) != HEADER_FIELD_COUNT
-        or fields[0] != HEADER_START
-        or not header.endswith(HEADER_END)
-    ):
+    if len(fields) != FIELD_COUNT or fields[0] != HEADER_START or not header.endswith(HEADER_END):
         raise ValueError("invalid PROXY protocol header")
     return normalise_address(fields[2].decode())
 

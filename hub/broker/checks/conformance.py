@@ -23,31 +23,31 @@ from edge.mqtt.connection import LastWill, MqttSettings
 from edge.names import FleetName, NodeName
 from edge.units import KIB
 from hub.broker.checks import probe_clients
-from hub.broker.checks.probe_clients import (
-    FORBIDDEN_MESSAGE_WAIT,
-    ProbeClient,
-    ReceivedTestMessages,
-)
+from hub.broker.checks.probe_clients import FORBIDDEN_MESSAGE_WAIT, ProbeClient, ProbeInbox
 from hub.broker.publisher import MessageSink
 from hub.keys.authority import BROKER_TEST_CN_PREFIX
 
-TEST_CLIENT_A, TEST_CLIENT_B = (
-    NodeName(f"{BROKER_TEST_CN_PREFIX}a"),
-    NodeName(f"{BROKER_TEST_CN_PREFIX}b"),
-)
+TEST_CLIENT_A = NodeName(f"{BROKER_TEST_CN_PREFIX}a")
+TEST_CLIENT_B = NodeName(f"{BROKER_TEST_CN_PREFIX}b")
 ANONYMOUS_TEST_CLIENT = NodeName(f"{BROKER_TEST_CN_PREFIX}c")
 """The name of the test client that connects without a certificate."""
+TEST_CLIENTS = (TEST_CLIENT_A, TEST_CLIENT_B, ANONYMOUS_TEST_CLIENT)
 LARGE_MESSAGE_BYTES = 1023 * KIB  # with its topic, the largest packet that devices accept
 MIN_TEST_MESSAGES, MAX_RETAINED_TEST_MESSAGES, MAX_QUEUED_TEST_MESSAGES = 50, 1200, 6000
-"""Limits on test messages: two per device, up to just above the brokers' usual limits."""
+"""Bounds on the number of test messages. A check sends two messages per device in the fleet.
+
+The maximums are just above the usual limits of MQTT brokers.
+"""
 PUBLISH_BATCH_SIZE = 10  # half of the hub's in-flight limit
 SESSION_EXPIRY = 120  # seconds
 TEST_PAYLOAD_BYTES = 16
 CLUSTER_SYNC_DELAY = 1.0
 """Seconds for a cluster to propagate a change to all its machines."""
 RECONNECT_DELAY = 1.0
-"""Seconds before a client connects to another machine: of two connections within one
-second, ejabberd may keep the older."""
+"""Seconds that a test client waits before it reconnects to another broker in a cluster.
+
+If a client connects twice within one second, ejabberd may keep the older connection.
+"""
 
 CheckOutcome = tuple[bool, str]
 """Whether the check passed, and a detail for the message."""
@@ -59,7 +59,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
     fleet: FleetName
     devices: frozenset[str]
     hub: MessageSink
-    inbox: ReceivedTestMessages
+    inbox: ProbeInbox
     """The probe messages that the hub received."""
     logins: Mapping[str, MqttSettings]
     addresses: Sequence[str]
@@ -72,13 +72,13 @@ class BrokerCheckSuite(Struct, kw_only=True):
         """Return the broker checks by name, in order; they run after the hub's login check."""
         return {
             "device-login": self._device_login,
-            "no-certificate": lambda: self._on_every_address(self._rejects_anonymous),
-            "own-topics": lambda: self._on_every_address(self._device_receives),
-            "other-topics": lambda: self._on_every_address(
+            "no-certificate": lambda: self._on_each_address(self._rejects_anonymous),
+            "own-topics": lambda: self._on_each_address(self._device_receives),
+            "other-topics": lambda: self._on_each_address(
                 partial(self._hides_topics, TEST_CLIENT_B)
             ),
-            "report": lambda: self._on_every_address(self._hub_receives),
-            "forged-report": lambda: self._on_every_address(self._drops_forgery),
+            "report": lambda: self._on_each_address(self._hub_receives),
+            "forged-report": lambda: self._on_each_address(self._drops_forgery),
             "second-connection": lambda: self._closes_first_connection(0),
             "second-machine": self._second_machine,
             "client-id": self._client_id,
@@ -122,7 +122,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
         async with self._connect(TEST_CLIENT_A, own, other, index=index) as client:
             await self.hub.publish(other, token := self._token())
             if not await self._reaches(client, own) and not await client.wait_closed(0):
-                raise Unreachable("a device receives no messages at all")
+                raise Unreachable("the test client receives no messages at all")
             return not await client.inbox.count(token, within=FORBIDDEN_MESSAGE_WAIT)
 
     async def _drops_forgery(self, index: int) -> bool:
@@ -195,14 +195,12 @@ class BrokerCheckSuite(Struct, kw_only=True):
             await self._publish([(each, b"") for each in messages], retain=True)
         detail = f"{max(counts)} of {len(tokens)} arrived"
         if min(counts) < max(counts):
-            detail += ", but not on every machine of the broker; the hub works around this"
+            detail += ", but not on every machine of the broker cluster; the hub works around this"
         return max(counts) == len(tokens), detail
 
     async def _queue(self) -> CheckOutcome:
-        tokens, topic = (
-            self._tokens(MAX_QUEUED_TEST_MESSAGES),
-            topics.desired(self.fleet, TEST_CLIENT_A),
-        )
+        tokens = self._tokens(MAX_QUEUED_TEST_MESSAGES)
+        topic = topics.desired(self.fleet, TEST_CLIENT_A)
         async with self._connect(TEST_CLIENT_A, topic, session_for=SESSION_EXPIRY):
             pass
         await self._publish([(topic, each) for each in tokens], retain=False)
@@ -211,7 +209,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
             count = await client.inbox.count(*tokens)
         return count == len(tokens), f"{count} of {len(tokens)} arrived"
 
-    async def _on_every_address(self, check: Callable[[int], Awaitable[bool]]) -> CheckOutcome:
+    async def _on_each_address(self, check: Callable[[int], Awaitable[bool]]) -> CheckOutcome:
         failed = [each for index, each in enumerate(self.addresses) if not await check(index)]
         return not failed, f"at {', '.join(failed)}" if failed else ""
 
@@ -237,9 +235,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
             await asyncio.sleep(RECONNECT_DELAY)
         self.last_address[name] = address
         login = replace(login, through=(address, login.port), **changes)
-        async with probe_clients.connect_test_client(
-            login, self.inbox.expected, *filters
-        ) as client:
+        async with probe_clients.connect_probe(login, self.inbox.expected, *filters) as client:
             yield client
 
     def _token(self, size: int = TEST_PAYLOAD_BYTES) -> bytes:

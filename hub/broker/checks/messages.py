@@ -69,7 +69,7 @@ MESSAGES: Mapping[str, CheckMessages] = {
     ),
     "second-machine": CheckMessages(
         "a client is connected to one broker machine at a time",
-        "a client can be on two broker nodes at once, so revoked devices cannot be evicted",
+        "a client can connect to two broker machines, so revoked devices cannot be disconnected",
         CLUSTER_ADVICE,
     ),
     "client-id": CheckMessages(
@@ -83,18 +83,18 @@ MESSAGES: Mapping[str, CheckMessages] = {
         "run `edgectl node revoke hub`, then enrol that device under another name",
     ),
     "large-message": CheckMessages(
-        "a message of 1 MiB arrives",
-        "a message of 1 MiB does not arrive, so large deployments will not either",
+        "the broker delivers a message of 1 MiB",
+        "a message of 1 MiB does not arrive, so large deployments cannot reach devices",
         "allow 2 MiB: max_packet_size (Mosquitto, EMQX), max_message_size (VerneMQ), "
         "max_payload_size (ejabberd), max-packet-size (HiveMQ)",
     ),
     "last-will": CheckMessages(
         "the hub is notified when a device's connection breaks",
         "the broker sends no MQTT last will, so disconnected devices still appear online",
-        f"allow last wills, and {INSTALL_ACL_ADVICE}",
+        f"allow MQTT last will messages, and {INSTALL_ACL_ADVICE}",
     ),
     "retained": CheckMessages(
-        "retained messages are kept",
+        "the broker keeps retained MQTT messages",
         "retained messages are missing, so new dashboards show incomplete data",
         "max_queued_messages (Mosquitto), retainer.enable (EMQX), max_online_messages "
         "(VerneMQ), match_retained_limit (ejabberd), retained-messages (HiveMQ)",

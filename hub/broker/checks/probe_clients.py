@@ -1,4 +1,4 @@
-"""Short-lived MQTT clients for the broker checks, with names no device can have."""
+"""Short-lived MQTT test clients for the broker checks. Their names never clash with devices."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -13,10 +13,13 @@ from edge.mqtt.dial import DialTarget
 
 RECEIVE_TIMEOUT = 5.0  # seconds to wait for an expected message
 FORBIDDEN_MESSAGE_WAIT = 0.3
-"""Seconds to wait for a message that must not arrive, once a later one has arrived."""
+"""Seconds to keep waiting for a test message that the broker should have blocked.
+
+The wait starts after a later, permitted message has arrived.
+"""
 
 
-class ReceivedTestMessages(Struct):
+class ProbeInbox(Struct):
     """Records which expected MQTT test payloads arrived, and ignores all others."""
 
     expected: set[bytes] = field(default_factory=set)
@@ -43,7 +46,7 @@ class ProbeClient(Struct, frozen=True):
     """An MQTT connection that never reconnects, and the messages it received."""
 
     connection: MqttConnection
-    inbox: ReceivedTestMessages
+    inbox: ProbeInbox
 
     async def publish(self, topic: str, payload: bytes) -> None:
         """Publish a message without retaining it."""
@@ -56,11 +59,11 @@ class ProbeClient(Struct, frozen=True):
 
 
 @asynccontextmanager
-async def connect_test_client(
+async def connect_probe(
     settings: MqttSettings, expected: set[bytes], *topics: str
 ) -> AsyncIterator[ProbeClient]:
     """Connect a test client and subscribe; raise `Unreachable` or `TrustError`."""
-    inbox, loop = ReceivedTestMessages(expected), asyncio.get_running_loop()
+    inbox, loop = ProbeInbox(expected), asyncio.get_running_loop()
 
     def receive(connection: MqttConnection, received: ReceivedPacket) -> bool:
         inbox.put(received.message.payload)
@@ -68,12 +71,9 @@ async def connect_test_client(
         return True
 
     route = DialTarget(*(settings.through or (settings.host, settings.port)))
+    tls, verify = settings.tls, settings.check_certificate
     stream = await dial.open_socket(
-        settings.host,
-        route,
-        tls=settings.tls,
-        check_certificate=settings.check_certificate,
-        within=RECEIVE_TIMEOUT,
+        settings.host, route, tls=tls, check_certificate=verify, within=RECEIVE_TIMEOUT
     )
     connection = MqttConnection(settings, stream, receive)
     try:

@@ -14,13 +14,8 @@ from edge.mqtt.connection import MqttSettings
 from edge.mqtt.events import Disconnected, MqttEvent, MqttMessage
 from edge.names import FleetName
 from hub.broker.checks import messages
-from hub.broker.checks.conformance import (
-    ANONYMOUS_TEST_CLIENT,
-    TEST_CLIENT_A,
-    TEST_CLIENT_B,
-    BrokerCheckSuite,
-)
-from hub.broker.checks.probe_clients import RECEIVE_TIMEOUT, ReceivedTestMessages
+from hub.broker.checks.conformance import ANONYMOUS_TEST_CLIENT, TEST_CLIENTS, BrokerCheckSuite
+from hub.broker.checks.probe_clients import RECEIVE_TIMEOUT, ProbeInbox
 from hub.intake.writer import StateWriter
 from hub.keys import authority
 from hub.keys.authority import BROKER_TEST_CN_PREFIX
@@ -29,12 +24,12 @@ MAX_BROKER_ADDRESSES = 8
 
 
 class CheckRunner(Struct):
-    """Runs the broker checks while the hub stays connected; ``settings`` are the hub's."""
+    """Runs the MQTT broker checks on request, using the hub's own connection and settings."""
 
     writer: StateWriter
     broker: MqttClient
     settings: MqttSettings
-    inbox: ReceivedTestMessages = field(default_factory=ReceivedTestMessages)
+    inbox: ProbeInbox = field(default_factory=ProbeInbox)
     disconnect_reason: str = ""
     """Why the hub last lost its connection."""
 
@@ -56,7 +51,7 @@ class CheckRunner(Struct):
             while True:
                 await queue.broker_check_due.wait()
                 results = [each async for each in self._run_checks()]
-                self.inbox = ReceivedTestMessages()
+                self.inbox = ProbeInbox()
                 queue.deliver_broker_check_results(BrokerChecks(checks=tuple(results)))
         finally:
             queue.can_check_broker = False
@@ -77,10 +72,7 @@ class CheckRunner(Struct):
             devices=frozenset(members),
             hub=self.broker,
             inbox=self.inbox,
-            logins={
-                name: self._login(name)
-                for name in (TEST_CLIENT_A, TEST_CLIENT_B, ANONYMOUS_TEST_CLIENT)
-            },
+            logins={name: self._login(name) for name in TEST_CLIENTS},
             addresses=await self._resolve_addresses(),
         )
         for name, check in suite.checks.items():

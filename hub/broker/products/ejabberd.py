@@ -9,7 +9,7 @@ from hub.broker.products.grants import ExternalBroker
 
 CONFIG_FILE, RULES_FILE = "ejabberd.yml", "tutti-rules.yml"
 ERLANG_NET_TICKTIME_SECONDS = 8
-"""Seconds until a cluster node counts as down; logins on the others block meanwhile."""
+"""Seconds until an unresponsive ejabberd node counts as down. Logins block until then."""
 
 CONFIG_TEMPLATE = """\
 hosts: [localhost]

@@ -23,10 +23,10 @@ class ExternalBroker(Struct, frozen=True, kw_only=True):
 
     fleet: FleetName
     folder: str
-    """Absolute, and without characters that would need quoting."""
+    """Absolute path of the broker's files. It has no characters that need quoting."""
     port: int
     viewers: tuple[str, ...] = ()
-    """Dashboard names, without the ``view.`` prefix."""
+    """Names of the read-only MQTT clients, without the ``view.`` prefix."""
 
 
 class TopicGrant(Struct, frozen=True, kw_only=True):
@@ -43,18 +43,14 @@ def list_topic_permissions(
     """Return all MQTT topic permissions; ``placeholder`` is the broker's user name variable."""
 
     def under(*leaves: str) -> tuple[str, ...]:
-        return tuple(
-            f"{topics.root(broker.fleet)}/{e.replace(USERNAME_PLACEHOLDER, placeholder)}"
-            for e in leaves
-        )
+        root = topics.root(broker.fleet)
+        return tuple(f"{root}/{e.replace(USERNAME_PLACEHOLDER, placeholder)}" for e in leaves)
 
     discovery = f"{topics.HOME_ASSISTANT}/#"
     viewer_topics = (*under(*DASHBOARD_READ_TOPICS), discovery)
+    viewers = (READ_ONLY_CLIENT_PREFIX + each for each in broker.viewers)
     return (
         TopicGrant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
-        *(
-            TopicGrant(user=READ_ONLY_CLIENT_PREFIX + each, reads=viewer_topics)
-            for each in broker.viewers
-        ),
+        *(TopicGrant(user=each, reads=viewer_topics) for each in viewers),
         TopicGrant(user="", reads=under(*DEVICE_READ_TOPICS), writes=under(*DEVICE_WRITE_TOPICS)),
     )

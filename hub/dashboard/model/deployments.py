@@ -42,7 +42,7 @@ class DeploymentSummary(Struct, frozen=True, kw_only=True):
     """Number of unhealthy replicas, by badge."""
     failover: str
     badge: Badge
-    """The badge of its rollout; ``state`` is the label."""
+    """The status badge of the deployment's rollout. Its label is in ``state``."""
     state: str
     issued_at: float
 
@@ -58,14 +58,12 @@ def summarise_deployments(
         if replica.row.deployment in owned:
             owned[replica.row.deployment].append(replica)
     return tuple(
-        _summarise(document, owned[name], current_rollout(document, rollouts))
+        _summarise(document, owned[name], latest_rollout(document, rollouts))
         for name, document in sorted(deployments.items())
     )
 
 
-def current_rollout(
-    newest: Deployment, rollouts: Mapping[str, RolloutState]
-) -> RolloutState | None:
+def latest_rollout(newest: Deployment, rollouts: Mapping[str, RolloutState]) -> RolloutState | None:
     """Return the rollout of the newest revision, or None if it has none."""
     rollout = rollouts.get(newest.name)
     is_current = rollout is not None and rollout.scope.version == newest.version
@@ -77,6 +75,7 @@ def _summarise(
 ) -> DeploymentSummary:
     badges = count_badges(each.badge for each in replicas)
     badge, state = _rollout_state(newest, replicas, rollout)
+    failover_modes = (FAILOVER_LABELS[each.failover] for each in newest.workloads)
     return DeploymentSummary(
         name=newest.name,
         version=rollout.target_revision if rollout else newest.version,
@@ -84,9 +83,7 @@ def _summarise(
         healthy=badges.pop("ok", 0),
         total=len(replicas),
         missing=badges,
-        failover=join_truncated(
-            dict.fromkeys(FAILOVER_LABELS[e.failover] for e in newest.workloads)
-        ),
+        failover=join_truncated(dict.fromkeys(failover_modes)),
         badge=badge,
         state=state,
         issued_at=newest.issued_at,
@@ -98,9 +95,8 @@ def _rollout_state(
 ) -> tuple[Badge, str]:
     """Return the badge and label for the newest revision's progress."""
     if rollout is None:
-        is_behind = any(
-            each.row.revision < newest.version and each.badge in {"ok", "busy"} for each in replicas
-        )
+        active = (each for each in replicas if each.badge in {"ok", "busy"})
+        is_behind = any(each.row.revision < newest.version for each in active)
         return ("busy", "updating") if is_behind else ("ok", "done")
     memory = rollout.step.memory
     badge, state = PHASE_LABELS[memory.phase]

@@ -17,7 +17,7 @@ from hub.store.state import FleetView
 
 DIGITS_PATTERN = re.compile(r"(\d+)")
 SORT_KEY_CACHE_SIZE = 65_536
-"""Sort keys to cache: all names are sorted again for every snapshot."""
+"""How many sort keys to cache, because every dashboard refresh sorts all device names."""
 DEVICE_STATE_EXPLANATIONS = {
     "pending": "awaiting approval",
     "drained": "drained by an operator",
@@ -33,17 +33,17 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
     site: str
     badge: Badge
     state: str
-    """The device's state, or ``down`` if it is healthy but a replica is not."""
+    """The device's state, or ``down`` if the device is healthy but one of its replicas is down."""
     reason: str
-    """The evidence for that state."""
+    """An explanation of why the device is in its current state."""
     since: float
-    """When the hub last heard from it, or learnt that it is gone."""
+    """When the hub last heard from the device, or learnt that it disconnected."""
     labels: Mapping[str, str]
     """The labels that the operator set."""
     replicas: tuple[ReplicaSummary, ...] = ()
-    """The replicas that are assigned to it, or were when it went down."""
+    """The replicas that are assigned to the device, or were assigned when it went down."""
     moved: tuple[ReplicaSummary, ...] = ()
-    """Its former replicas that now run on other devices."""
+    """The device's former replicas that now run on other devices."""
 
     @property
     def short_name(self) -> str:
@@ -76,7 +76,7 @@ class DeviceSummary(Struct, frozen=True, kw_only=True, gc=False):
         if self.down_replicas:
             first = self.down_replicas[0]
             why = f": {first.row.reason}" if first.row.reason else ""
-            return f"{first.name} {describe_container_exits(first.row)}{why}"
+            return f"{first.name} {describe_exits(first.row)}{why}"
         return DEVICE_STATE_EXPLANATIONS.get(self.state, self.reason)
 
 
@@ -91,10 +91,7 @@ def summarise_devices(
     for replica in replicas.values():
         assigned.setdefault(replica.row.node, []).append(replica)
     names = sorted(view.statuses, key=natural_sort_key)
-    return {
-        name: _summarise(view, name, states[name], assigned.get(name, ()), replicas)
-        for name in names
-    }
+    return {n: _summarise(view, n, states[n], assigned.get(n, ()), replicas) for n in names}
 
 
 def device_states(view: FleetView) -> dict[str, str]:
@@ -112,7 +109,7 @@ def natural_sort_key(name: str) -> tuple[str | int, ...]:
     return tuple(int(each) if i % 2 else each for i, each in enumerate(parts))
 
 
-def format_as_sentence(reason: str) -> str:
+def as_sentence(reason: str) -> str:
     """Format a status reason as a sentence; a name at its start is not capitalised."""
     first = reason.partition(" ")[0]
     is_name = "-" in first or any(each.isdigit() for each in first)
@@ -125,7 +122,7 @@ def strip_site_prefix(name: str, site: str) -> str:
     return name.removeprefix(f"{site}-") or name
 
 
-def describe_container_exits(row: ReplicaRow) -> str:
+def describe_exits(row: ReplicaRow) -> str:
     """Return "exited N times", or "is not running" if the replica never restarted."""
     if not row.restarts:
         return "is not running"
@@ -164,12 +161,10 @@ def _summarise(
     )
 
 
-def _moved(
-    device: DeviceStatus, replicas: Mapping[str, ReplicaSummary]
-) -> Iterator[ReplicaSummary]:
+def _moved(device: DeviceStatus, by_id: Mapping[str, ReplicaSummary]) -> Iterator[ReplicaSummary]:
     report = device.latest.report if device.latest else None
     for status in report.replicas if report else ():
-        current = replicas.get(status.slot)
+        current = by_id.get(status.slot)
         if current is not None and current.row.node not in {"", device.name}:
             yield current
 

@@ -11,9 +11,9 @@ from msgspec import Struct, field
 from edge.api.hub import Event
 
 FAILURE_DEDUPLICATION_WINDOW = 60.0
-"""Seconds within which reports from several devices describe one failure."""
+"""Reports that a device is dead count as one failure if they come within this many seconds."""
 FAILOVER_ATTRIBUTION_WINDOW = 600.0
-"""Seconds after a failure within which a takeover is attributed to it."""
+"""A failover is attributed to a device failure if it happens within this many seconds."""
 
 
 class ReplicaFailover(Struct, kw_only=True):
@@ -24,7 +24,7 @@ class ReplicaFailover(Struct, kw_only=True):
     term: int = 0
     taken_after: float = 0.0
     served_after: float = 0.0
-    """Seconds until it served again, or 0.0 if it does not yet."""
+    """Seconds from the device failure until the replica served again; 0.0 if it is still down."""
 
 
 class DeviceFailure(Struct, kw_only=True):
@@ -33,15 +33,15 @@ class DeviceFailure(Struct, kw_only=True):
     peer: str
     site: str
     at: float
-    """When it was last seen, by the hub's clock."""
+    """When the failed device was last seen, by the hub's clock."""
     dead_after: float
     reason: str
     reported_by: set[str] = field(default_factory=set)
-    """The neighbours that declared it dead."""
+    """The neighbouring devices that declared this device dead."""
     moves: dict[str, ReplicaFailover] = field(default_factory=dict)
-    """By slot."""
+    """Replica ID → that replica's failover to another device."""
     back_at: float = 0.0
-    """When a neighbour reached it again."""
+    """When a neighbouring device could reach the failed device again; 0.0 if none has."""
 
     @property
     def downtime(self) -> float:
@@ -76,7 +76,7 @@ def find_failures(events: Iterable[Event]) -> Sequence[DeviceFailure]:
 
 
 def _record_move(failure: DeviceFailure, event: Event) -> None:
-    """Add a replica's failover to the device failure, replacing another device's attempt."""
+    """Record a replica's failover under a device failure, replacing any earlier attempt."""
     if event.kind in {"takeover", "served"}:
         failure.moves[event.slot] = ReplicaFailover(
             slot=event.slot,

@@ -24,7 +24,7 @@ STATE_LABELS: Mapping[str, tuple[Badge, str]] = {
     "failed": ("down", "failed"),
     "done": ("ok", "done"),
 }
-TURN_LABELS: Mapping[str, tuple[Badge, str]] = {
+DEPENDENCY_STATE_LABELS: Mapping[str, tuple[Badge, str]] = {
     "waiting": ("wait", "waiting"),
     "passed over": ("wait", "not needed"),
 }
@@ -39,7 +39,7 @@ class JobOnDevice(Struct, frozen=True, kw_only=True, gc=False):
     state: str
     job: JobRow
     next_at: float
-    """Next run time, or 0.0 if unknown: an offline device's value may be stale."""
+    """Time of the job's next run; 0.0 if unknown, such as when the device is offline."""
 
 
 class JobSummary(Struct, frozen=True, kw_only=True):
@@ -49,13 +49,13 @@ class JobSummary(Struct, frozen=True, kw_only=True):
     name: str
     cause: str
     first: str
-    """The first job of its workflow, or the job itself if it depends on none."""
+    """The first job in this job's dependency chain, or this job if it has no dependencies."""
     places: Sequence[JobOnDevice]
     badges: Sequence[tuple[Badge, str]]
     """Badge and label for each state that occurs, worst first."""
     next_at: float
     last: JobRow
-    """The status from the device on which a run ended most recently."""
+    """The job's status on the device where a run ended most recently."""
 
 
 def summarise_jobs(
@@ -82,29 +82,24 @@ def group_into_workflows(jobs: Iterable[JobSummary]) -> list[list[JobSummary]]:
     return [steps for steps in by_first.values() if len(steps) > 1]
 
 
-def _summaries(
-    document: Deployment, places: Mapping[str, list[JobOnDevice]]
-) -> Iterator[JobSummary]:
-    workloads = {each.name: each for each in document.workloads}
-    runs = {each.name: each.run for each in document.workloads if each.run}
+def _summaries(spec: Deployment, places: Mapping[str, list[JobOnDevice]]) -> Iterator[JobSummary]:
+    workloads = {each.name: each for each in spec.workloads}
+    runs = {each.name: each.run for each in spec.workloads if each.run}
     first = {name: dependencies.first_job_of_workflow(name, workloads) for name in runs}
-    for name in sorted(
-        runs, key=lambda e: (first[e], dependencies.count_dependencies(workloads, e), e)
-    ):
-        devices = places[f"{document.name}/{name}"]
+    depth = {name: dependencies.count_dependencies(workloads, name) for name in runs}
+    for name in sorted(runs, key=lambda job: (first[job], depth[job], job)):
+        devices = places[f"{spec.name}/{name}"]
         worst = sorted(devices, key=lambda each: WORST_FIRST.index(each.badge))
         counts = Counter((each.badge, each.state) for each in worst)
+        is_one = len(devices) == 1
+        badges = [(b, state if is_one else f"{n} {state}") for (b, state), n in counts.items()]
         yield JobSummary(
-            deployment=document.name,
+            deployment=spec.name,
             name=name,
             cause=_trigger(runs[name], dependencies.job_dependencies(workloads[name], runs)),
             first=first[name],
             places=devices,
-            badges=[
-                (badge, f"{count} {state}" if len(devices) > 1 else state)
-                for (badge, state), count in counts.items()
-            ]
-            or [("wait", "on no device")],
+            badges=badges or [("wait", "on no device")],
             next_at=min((e.next_at for e in devices if e.next_at), default=0.0),
             last=max((e.job for e in devices), key=lambda e: e.ended_at, default=EMPTY_JOB_STATUS),
         )
@@ -120,19 +115,18 @@ def _on_device(replica: ReplicaSummary) -> JobOnDevice:
 def _run_state(replica: ReplicaSummary, job: JobRow) -> tuple[Badge, str]:
     state = replica.row.state
     if state == "waiting" and replica.row.node:
-        return TURN_LABELS["waiting"]
+        return DEPENDENCY_STATE_LABELS["waiting"]
     if state != "ready":
         return STATE_LABELS.get(state, (replica.badge, replica.state))
-    if job.turn in TURN_LABELS:
-        return TURN_LABELS[job.turn]
+    if job.turn in DEPENDENCY_STATE_LABELS:
+        return DEPENDENCY_STATE_LABELS[job.turn]
     return ("ok", "done") if job.outcome == "done" else ("wait", "ready")
 
 
 def _trigger(run: Run, before: Sequence[Dependency]) -> str:
     if before:
-        return "after " + " and ".join(
-            f"{name} failed" if outcome == "failed" else name for name, outcome in before
-        )
+        names = (f"{name} failed" if outcome == "failed" else name for name, outcome in before)
+        return "after " + " and ".join(names)
     if run.at:
         return f"at {run.at}, {run.zone}"
     if run.topic:

@@ -49,21 +49,21 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     fleet: str
     taken_at: float
     rollouts: rollout_rows.RolloutSnapshot
-    """The underlying state, for the pages of single devices and rollouts."""
+    """The full fleet and rollout state, for pages about a single device or deployment."""
     extras: ExtraDashboardData = field(default_factory=ExtraDashboardData)
     known_at: float = 0.0
-    """When the hub will know which devices are offline; 0.0 if it already does."""
+    """When a restarted hub will know which devices are offline; 0.0 if it already knows."""
     listens_since: float = 0.0
-    """When the hub started receiving from devices; infinite while it does not."""
+    """When the hub started to receive device messages; infinity while it is not receiving."""
     recovering: str = ""
-    """The data that a restored hub is recovering from the devices."""
+    """Describes the data that a hub restored from a backup is still recovering from devices."""
     devices: Mapping[str, DeviceSummary] = field(default_factory=dict)
     replicas: Mapping[str, ReplicaSummary] = field(default_factory=dict)
-    """By slot."""
+    """Replica ID → that replica's summary."""
     deployments: tuple[DeploymentSummary, ...] = ()
     jobs: tuple[JobSummary, ...] = ()
     failures: Sequence[DeviceFailure] = ()
-    """Device failures that neighbours handled, newest first."""
+    """Device failures that other devices at the same site detected, newest first."""
     tokens: tuple[VoucherRow, ...] = ()
     active_relay_ports: frozenset[int] = frozenset()
     """The UDP relay ports that carry traffic between two sites."""
@@ -79,7 +79,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
 def take_snapshot(state: HubState, extras: ExtraDashboardData, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_rollout_snapshot(state, now)
-    states = devices.device_states(view.fleet)
+    specs, states = state.ledger.deployments, devices.device_states(view.fleet)
     slots = replicas.summarise_replicas(rows.replica_rows(view.fleet), states)
     return DashboardSnapshot(
         fleet=state.ledger.fleet,
@@ -90,10 +90,8 @@ def take_snapshot(state: HubState, extras: ExtraDashboardData, now: float) -> Da
         recovering=state.recovery.summary,
         devices=devices.summarise_devices(view.fleet, states, slots),
         replicas=slots,
-        deployments=deployments.summarise_deployments(
-            state.ledger.deployments, slots.values(), state.rollout_states
-        ),
-        jobs=jobs.summarise_jobs(state.ledger.deployments, slots.values()),
+        deployments=deployments.summarise_deployments(specs, slots.values(), state.rollout_states),
+        jobs=jobs.summarise_jobs(specs, slots.values()),
         failures=failures.find_failures(extras.events),
         tokens=enrolment.join_token_rows(state.ledger),
         maintenance=state.ledger.quiet(now),

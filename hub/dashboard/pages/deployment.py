@@ -75,11 +75,10 @@ def build_page(
     limits = newest.rollout or rollout_rows.ALL_AT_ONCE_ROLLOUT
     is_staged = bool(newest.rollout and newest.fallback)
     revisions = rollout_rows.list_deployment_revisions(history, name)
-    before = newest.fallback or max(
-        (each.version for each in revisions if each.version < newest.version), default=0
-    )
+    older = (each.version for each in revisions if each.version < newest.version)
+    before = newest.fallback or max(older, default=0)
     replicas = [e for e in snapshot.replicas.values() if e.row.deployment == name]
-    pending = sorted(_pending_replicas(row, replicas), key=lambda e: WORST_FIRST.index(e.badge))
+    pending = sorted(_list_pending(row, replicas), key=lambda e: WORST_FIRST.index(e.badge))
     own_jobs = [each for each in snapshot.jobs if each.deployment == name]
     placed = [(job, place) for job in own_jobs for place in job.places]
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
@@ -142,9 +141,7 @@ def _limits(row: RolloutRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:
     yield "Strategy", row.strategy
 
 
-def _pending_replicas(
-    row: RolloutRow, replicas: Sequence[ReplicaSummary]
-) -> Iterator[PendingReplica]:
+def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterator[PendingReplica]:
     """Yield unhealthy replicas, and those in started waves that have yet to pass health checks."""
     units = {replica.slot: replica for replica in row.units}
     is_over = row.phase in {"done", "failed", "aborted", "idle"}
@@ -158,9 +155,8 @@ def _pending_replicas(
             badge, state, text = replica.badge, replica.state, replica.row.reason
         else:
             continue
-        yield PendingReplica(
-            slot=replica.name, node=replica.row.node, badge=badge, state=state, text=text
-        )
+        node = replica.row.node
+        yield PendingReplica(slot=replica.name, node=node, badge=badge, state=state, text=text)
 
 
 def _progress_text(row: RolloutRow, unit: UnitRow) -> str:
@@ -189,7 +185,7 @@ def _steps(row: RolloutRow) -> Iterator[SuggestedAction]:
         yield action("Resume", "continue the rollout", text)
     if row.phase in ACTIVE_ROLLOUT_PHASES and (row.wave < row.waves or row.phase == "promotable"):
         following = sum(each.wave == row.wave + 1 for each in row.units)
-        text = f"Starts wave {row.wave + 1} now: {following} more update without waiting."
+        text = f"Starts wave {row.wave + 1} now, updating {following} more without waiting."
         if row.phase == "promotable":
             text = f"Switches to revision {new} and stops revision {old}."
         yield action("Promote", f"continue the rollout before wave {row.wave} is verified", text)

@@ -13,7 +13,7 @@ from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.node import format_fingerprint
 from hub.dashboard.parts.times import TimeFormatter
 
-PENDING_DEVICES_SHOWN_MAX = 100
+PENDING_SHOWN_MAX = 100
 
 
 class PendingDevice(Struct, frozen=True, kw_only=True):
@@ -22,7 +22,7 @@ class PendingDevice(Struct, frozen=True, kw_only=True):
     name: str
     device: str
     groups: Sequence[str]
-    """Its fingerprint, grouped as on the device's own screen."""
+    """The device's key fingerprint, in groups of four characters as on its console."""
     text: str
     is_chosen: bool
 
@@ -33,7 +33,7 @@ class JoinTokenRow(Struct, frozen=True, kw_only=True):
     site: str
     used: str
     share: float
-    """Percentage of its uses that are spent."""
+    """Percentage of the join token's allowed uses that are used up."""
     is_full: bool
     text: str
 
@@ -54,16 +54,15 @@ def build_page(
 ) -> EnrolPage:
     """Build the device enrolment page; devices named in the URL are preselected."""
     waiting = snapshot.pending_devices
-    shown = waiting[:PENDING_DEVICES_SHOWN_MAX]
+    shown = waiting[:PENDING_SHOWN_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
     names = chosen or [each.name for each in shown]
     count = len(waiting)
     title = f"{pluralise(count, 'device')} awaiting approval."
+    text = "These devices run nothing and get no secrets until you approve them."
     return EnrolPage(
         title=title if count else "No devices awaiting approval.",
-        text="These devices run nothing and get no secrets until you approve them."
-        if waiting
-        else "Devices that need approval appear here.",
+        text=text if waiting else "Devices that need approval appear here.",
         sites=tuple(
             (site, tuple(_pending_device(snapshot, e.name, chosen, clock) for e in devices))
             for site, devices in group_by_site(shown)

@@ -45,10 +45,9 @@ class EventGroup(Struct, frozen=True, kw_only=True):
 
     @property
     def where(self) -> str:
-        """Return the object that these events are about; for a dead device, its site."""
-        return (
-            self.first.site if self.first.kind == "dead" and self.first.site else self.first.subject
-        )
+        """Return the name of the object that these events are about, or a dead device's site."""
+        first = self.first
+        return first.site if first.kind == "dead" and first.site else first.subject
 
 
 class EventGroupsOfDay(Struct, frozen=True, kw_only=True):
@@ -102,7 +101,7 @@ def group_events(events: Sequence[Event]) -> Iterator[EventGroup]:
             ordered.append(group)
         group.append(event)
     for group in reversed(ordered):
-        yield EventGroup(events=group, badge=worst_badge(map(event_log.event_status_badge, group)))
+        yield EventGroup(events=group, badge=worst_badge(map(event_log.event_badge, group)))
 
 
 def _topic(event: Event) -> str:
@@ -113,7 +112,7 @@ def _topic(event: Event) -> str:
 
 def _matches(event: Event, filters: PageFilters) -> bool:
     text = f"{event.subject} {event.kind} {event.text}".lower()
-    return not filters.is_filtered or filters.matches(text, event_log.event_status_badge(event))
+    return not filters.is_filtered or filters.matches(text, event_log.event_badge(event))
 
 
 def _day(at: float, clock: TimeFormatter) -> str:

@@ -15,13 +15,8 @@ PAGE_SIZE = 100
 """Rows of a list on one page."""
 SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
 NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
-LEGACY_STATE_FILTER_ALIASES = {
-    "look": "warning",
-    "silent": "offline",
-    "alone": "isolated",
-    "rest": "inactive",
-}
-"""Values of ``state`` in earlier releases, which bookmarks may still have → their badge."""
+LEGACY_STATES = {"look": "warning", "silent": "offline", "alone": "isolated", "rest": "inactive"}
+"""Old value of the ``state`` URL parameter → its current value, so that old bookmarks work."""
 
 RowT = TypeVar("RowT")
 
@@ -40,8 +35,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     before: int = 0
     """Show events older than this ID; 0 shows the newest."""
     after: int | None = None
-    """For live updates: the ID of the newest event already on the page, or 0 if the
-    page had none."""
+    """For live updates, the ID of the newest event on the page (0 if the page has no events)."""
 
     @property
     def search_terms(self) -> tuple[str, ...]:
@@ -100,9 +94,7 @@ def parse_page_filters(query: str) -> PageFilters:
         return PageFilters()
     return PageFilters(
         text=fields.get("q", [""])[-1][:SEARCH_TEXT_MAX].strip(),
-        badges=tuple(
-            dict.fromkeys(LEGACY_STATE_FILTER_ALIASES.get(e, e) for e in fields.get("state", []))
-        ),
+        badges=tuple(dict.fromkeys(LEGACY_STATES.get(e, e) for e in fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

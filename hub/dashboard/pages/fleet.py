@@ -19,10 +19,10 @@ from hub.dashboard.parts.recoveries import AutoRecovery
 from hub.dashboard.parts.times import TimeFormatter
 
 BADGES_PER_SITE_MAX = 24
-"""Devices per site that get a badge each; larger sites show counts."""
+"""The largest site that shows one status badge per device. Larger sites show only counts."""
 WIDE_TILE_DEVICE_THRESHOLD = 11
 SITES_SHOWN_MAX = 300
-"""Sites shown in full; with more, only those that have a problem are shown."""
+"""Maximum number of sites on the overview page. A larger fleet shows only unhealthy sites."""
 PROBLEMS_SHOWN_MAX = 30
 TILE_STYLES: dict[Badge, tuple[str, str]] = {
     "down": ("tint-down", "down"),
@@ -42,9 +42,9 @@ class SiteTile(Struct, frozen=True, kw_only=True):
     tint: str
     badge: Badge
     state: str
-    """The label next to its name: a problem count, or the number of devices."""
+    """The label next to the site's name: the number of unhealthy devices, or of all devices."""
     badges: Sequence[Badge]
-    """One per device; empty if there are too many devices."""
+    """One status badge per device, or none if the site has too many devices to show."""
     counts: Mapping[Badge, int]
 
     @property
@@ -61,7 +61,7 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     more_attention: int
     recoveries: Sequence[AutoRecovery]
     count_text: str
-    """The number of sites and devices, or of the matching sites."""
+    """Text that gives the number of sites and devices, or of the sites matching the filters."""
     facets: Mapping[Badge, str]
     """The badges to filter by, each with its label and number of devices."""
     tiles: Sequence[SiteTile]
@@ -122,14 +122,10 @@ def _under_maintenance(tile: SiteTile) -> SiteTile:
     """Return a tile on which every device that is not healthy shows as inactive."""
     badges = tuple[Badge, ...]("ok" if e == "ok" else "inactive" for e in tile.badges)
     online = tile.counts.get("ok", 0)
-    counts: dict[Badge, int] = {"inactive": sum(tile.counts.values()) - online}
+    counts: dict[Badge, int] = {"inactive": sum(tile.counts.values()) - online, "ok": online}
+    counts = {badge: n for badge, n in counts.items() if n}
     return replace(
-        tile,
-        tint="tint-muted",
-        badge="inactive",
-        state="maintenance",
-        badges=badges,
-        counts={badge: n for badge, n in {**counts, "ok": online}.items() if n},
+        tile, tint="tint-muted", badge="inactive", state="maintenance", badges=badges, counts=counts
     )
 
 
@@ -153,8 +149,5 @@ def _tile(site: str, devices: Sequence[DeviceSummary]) -> SiteTile:
 
 def _facets(devices: Iterable[DeviceSummary], filters: PageFilters) -> dict[Badge, str]:
     counts = count_badges(each.badge for each in devices)
-    return {
-        badge: f"{label} {counts.get(badge, 0)}"
-        for badge, label in DEVICE_FILTER_LABELS.items()
-        if badge in counts or badge in filters.badges
-    }
+    shown = [each for each in DEVICE_FILTER_LABELS if each in counts or each in filters.badges]
+    return {badge: f"{DEVICE_FILTER_LABELS[badge]} {counts.get(badge, 0)}" for badge in shown}

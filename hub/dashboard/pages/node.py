@@ -11,12 +11,7 @@ from edge.text_utils import join_truncated, pluralise
 from edge.units import GIB
 from hub.api import rows
 from hub.dashboard.model.badges import Badge, count_badges
-from hub.dashboard.model.devices import (
-    DeviceSummary,
-    format_as_sentence,
-    is_or_are,
-    strip_site_prefix,
-)
+from hub.dashboard.model.devices import DeviceSummary, as_sentence, is_or_are, strip_site_prefix
 from hub.dashboard.model.replicas import REPLICA_LABELS, ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts import attention, charts, event_log
@@ -49,12 +44,12 @@ class DeviceReplica(Struct, frozen=True, kw_only=True):
 
     replica: ReplicaSummary
     node: str
-    """The other device that runs it now, or ""."""
+    """The device that took over this replica, or "" if the replica has not moved."""
     where: str
     logs: str
-    """The command that shows its logs."""
+    """The `edgectl` command that shows the replica's logs."""
     downtime: str = ""
-    """How long it was or has been unavailable after the device went down."""
+    """How long the replica was unavailable after its device went down, or has been so far."""
 
 
 class NodePage(Struct, frozen=True, kw_only=True):
@@ -63,9 +58,9 @@ class NodePage(Struct, frozen=True, kw_only=True):
     device: DeviceSummary
     title: str
     text: Sequence[tuple[Badge, str]]
-    """Replica counts by state; the first is shown with its badge."""
+    """The number of replicas in each state, as a status badge and text, worst first."""
     reason: str
-    """The evidence for the device's state."""
+    """An explanation of why the device is in its current state."""
     attention: Sequence[AttentionItem]
     """Alerts and maintenance notices for the device."""
     replicas: Sequence[DeviceReplica]
@@ -88,7 +83,7 @@ def build_page(snapshot: DashboardSnapshot, name: str, clock: TimeFormatter) -> 
         device=device,
         title=f"{name} {DEVICE_STATE_HEADLINES.get(device.state, f'is {device.state}')}.",
         text=tuple(_replica_counts(device)),
-        reason=format_as_sentence(device.reason),
+        reason=as_sentence(device.reason),
         attention=attention.site_notices(snapshot, device.site, {name}),
         replicas=tuple(_replicas(device, _downtimes(snapshot, device), clock)),
         events=event_log.device_log(snapshot.extras.events, name, EVENTS_SHOWN_MAX),
@@ -159,16 +154,12 @@ def _steps(device: DeviceSummary, row: NodeRow) -> Iterator[SuggestedAction]:
         yield action("Cordon", "schedule no new replicas")
     if row.reporting and row.scheduling != "drained" and device.replicas:
         movable = pluralise(sum(not each.is_bound for each in device.replicas), "replica")
-        yield action(
-            "Drain",
-            "before repairs",
-            f"{movable} can move to other devices; the other replicas stop.",
-        )
+        text = f"{movable} can move to other devices; the other replicas stop."
+        yield action("Drain", "before repairs", text)
     secrets = pluralise(len(row.sealed), "secret")
     advice = f" Rotate the {secrets} that this device can read." if row.sealed else ""
-    yield action(
-        "Revoke", "the device is gone for good", f"The fleet stops trusting the device.{advice}"
-    )
+    text = f"The fleet stops trusting the device.{advice}"
+    yield action("Revoke", "if the device is gone for good", text)
 
 
 def _facts(row: NodeRow, clock: TimeFormatter) -> Iterator[tuple[str, str]]:

@@ -40,12 +40,9 @@ def render(template: str, values: Mapping[str, Any], status: int = HTTP_OK) -> R
 
 @cache
 def _environment() -> Environment:
+    loader = PackageLoader("hub.dashboard.pages")
     return Environment(
-        loader=PackageLoader("hub.dashboard.pages"),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=False,
-        finalize=_sanitise,
+        loader=loader, autoescape=True, undefined=StrictUndefined, finalize=_sanitise
     )
 
 

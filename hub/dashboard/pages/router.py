@@ -20,8 +20,8 @@ from hub.dashboard.parts.times import TimeFormatter
 
 LIVE_UPDATES_PATH_PREFIX = "/live"
 """Path prefix of a page's stream of live updates."""
-WALL_DISPLAY_ROLLOUTS_MAX = 3
-"""Rollouts that fit on the wall display."""
+WALL_ROLLOUTS_MAX = 3
+"""Maximum number of rollouts on the `/wall` page, the status view for wall-mounted screens."""
 NOT_FOUND_NAME_MAX_CHARS = 80
 """Characters of an unknown name that the "not found" page shows."""
 BADGE_LABELS = {**DEVICE_FILTER_LABELS, **REPLICA_LABELS}
@@ -52,9 +52,8 @@ def render_page(
     ``query`` is the part of the URL after the ``?``.
     """
     clock = TimeFormatter(now=now, zone=snapshot.extras.zone)
-    request = PageRequest(
-        snapshot=snapshot, filters=filters.parse_page_filters(query), clock=clock, path=path
-    )
+    page_filters = filters.parse_page_filters(query)
+    request = PageRequest(snapshot=snapshot, filters=page_filters, clock=clock, path=path)
     kind, _, name = path.removeprefix("/").partition("/")
     page = PAGES.get(kind if name else path)
     return page(request, name) if page else None
@@ -109,9 +108,7 @@ def _enrol(request: PageRequest, _name: str) -> RenderedPage:
 
 def _wall(request: PageRequest, _name: str) -> RenderedPage:
     page = fleet.build_page(request.snapshot, PageFilters(), request.clock)
-    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][
-        :WALL_DISPLAY_ROLLOUTS_MAX
-    ]
+    changing = [e for e in request.snapshot.deployments if e.badge != "ok"][:WALL_ROLLOUTS_MAX]
     values = {"title": f"Wall · {request.snapshot.fleet}", "page": page, "changing": changing}
     return _in_layout(request, "wall.html", "Wall", is_wall=True, **values)
 
@@ -139,7 +136,7 @@ def _in_layout(request: PageRequest, template: str, here: str, **values: object)
         "path": request.path,
         "here": here,
         "menu": _menu(snapshot),
-        "notices": headline.incomplete_data_banners(snapshot, request.clock.now),
+        "notices": headline.missing_data_banners(snapshot, request.clock.now),
         "stream": f"{LIVE_UPDATES_PATH_PREFIX}{request.path}{request.filters.query_string()}",
     }
     return render(template, {**layout, **values}, HTTP_OK if here else HTTP_NOT_FOUND)
@@ -167,4 +164,4 @@ PAGES: Mapping[str, Callable[[PageRequest, str], RenderedPage]] = {
     "nodes": _node,
     "sites": _site,
 }
-"""Path, or its first segment if a name follows → the function that renders it."""
+"""URL path → the function that renders its page. For `/nodes/NAME` the key is ``nodes``."""

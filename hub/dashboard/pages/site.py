@@ -7,7 +7,7 @@ from msgspec import Struct
 from edge.names import NodeName, Slot
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
-from hub.api.takeover_reasons import FailoverCandidates, FailoverEligibilityInput
+from hub.api.takeover_reasons import FailoverCandidates, FailoverInput
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
@@ -22,7 +22,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 FAILOVER_CHECK_DEVICES_MAX = 24
-"""The largest site for which the failure of each device is simulated."""
+"""The failover readiness check, which simulates each device's failure, skips larger sites."""
 
 
 class FailoverReadiness(Struct, frozen=True, kw_only=True):
@@ -62,15 +62,14 @@ def build_page(snapshot: DashboardSnapshot, name: str, filters: PageFilters) -> 
     badges = count_badges(each.badge for each in devices)
     worst, count = next(iter(badges.items()))
     online = sum(each.state not in {"dead", "offline", "pending"} for each in devices)
+    statuses = snapshot.rollouts.fleet.statuses
     return SitePage(
         name=name,
         title=_title(name, devices),
         text=_text(devices),
         tab="healthy" if worst == "ok" else f"{count} {worst}",
         attention=attention.site_notices(snapshot, name, {each.name for each in devices}),
-        mesh=mesh.build_mesh_diagram(
-            devices, snapshot.rollouts.fleet.statuses, _current_failure(snapshot, name)
-        ),
+        mesh=mesh.build_mesh_diagram(devices, statuses, _current_failure(snapshot, name)),
         timeline=_timeline(snapshot, name),
         outlook=_outlook(snapshot, name, devices),
         services=services.site_services(snapshot, devices),
@@ -135,7 +134,7 @@ def _outlook(
     ]
     if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None
-    inputs = FailoverEligibilityInput(
+    inputs = FailoverInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     moving = {each.name: _movable_slots(each, inputs) for each in online}
@@ -150,20 +149,16 @@ def _outlook(
     return FailoverReadiness(badge="ok", text=text, voters=voters)
 
 
-def _movable_slots(device: DeviceStatus, inputs: FailoverEligibilityInput) -> list[Slot]:
+def _movable_slots(device: DeviceStatus, inputs: FailoverInput) -> list[Slot]:
     """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
-    workloads = (
-        (slot, moves.workload_spec_for_replica(inputs.deployments, slot)) for slot in slots
-    )
-    return [slot for slot, owner in workloads if owner and moves.can_fail_over(owner[1], slot)]
+    specs = ((slot, moves.workload_spec_for_replica(inputs.deployments, slot)) for slot in slots)
+    return [slot for slot, owner in specs if owner and moves.can_fail_over(owner[1], slot)]
 
 
 def _failover_problems(
-    online: Sequence[DeviceStatus],
-    moving: Mapping[NodeName, list[Slot]],
-    inputs: FailoverEligibilityInput,
+    online: Sequence[DeviceStatus], moving: Mapping[NodeName, list[Slot]], inputs: FailoverInput
 ) -> Iterator[str]:
     """Yield a message for each replica that could not fail over if its device went down."""
     for lost in online:
@@ -174,7 +169,7 @@ def _failover_problems(
             if reasons or not others:
                 why = join_truncated((f"{n}: {why}" for n, why in reasons.items()), separator="; ")
                 because = why or "it has no neighbour"
-                yield f"Without {lost.name} no device could run {slot}: {because}."
+                yield f"If {lost.name} goes down, no device could run {slot}: {because}."
 
 
 def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -> str:
@@ -185,5 +180,5 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
     needed, total = len(document.voters) // 2 + 1, len(document.voters)
     present = [online[each] for each in document.voters if each in online]
     names = f": {join_truncated(present)}" if present else ""
-    quorum = f"Strict failover needs {needed} of {pluralise(total, 'voter')}."
+    quorum = f"Strict failover needs {needed} of {pluralise(total, 'quorum member')}."
     return f"{quorum} {len(present)} {is_or_are(len(present))} online{names}."

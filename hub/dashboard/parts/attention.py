@@ -16,8 +16,8 @@ from edge.text_utils import join_truncated, pluralise
 from hub.dashboard.model.badges import WORST_FIRST, Badge
 from hub.dashboard.model.devices import (
     DeviceSummary,
-    describe_container_exits,
-    format_as_sentence,
+    as_sentence,
+    describe_exits,
     group_by_site,
     is_or_are,
 )
@@ -29,7 +29,7 @@ SIMULTANEOUS_OFFLINE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
 DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
-"""Alert kinds that the snapshot already shows, sooner and with their impact."""
+"""Alert kinds that the "Needs attention" list omits, as it already shows the same problems."""
 DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
 """Alert kinds whose subject is a deployment or secret, not a device."""
 
@@ -41,16 +41,16 @@ class AttentionItem(Struct, frozen=True, kw_only=True):
     title: str
     href: str
     at: float = 0.0
-    """When it started, or 0.0 if that is unknown."""
+    """When the problem started, or 0.0 if that is unknown."""
     text: str
     brief: str = ""
-    """A shorter text for the wall display."""
+    """A shorter description of the problem, for the status view on wall-mounted screens."""
     advice: str = ""
-    """Advice, with commands in backticks; not shown on the wall display."""
+    """The suggested fix, with commands in backticks. Not shown on wall-mounted screens."""
     devices: frozenset[str] = frozenset()
     """The names of the affected devices."""
     covered_alerts: frozenset[tuple[str, str]] = frozenset()
-    """Kind and subject of the alerts that would duplicate this item."""
+    """The (kind, affected object) pairs of alerts that are hidden as duplicates of this item."""
 
 
 def find_problems(snapshot: DashboardSnapshot) -> tuple[AttentionItem, ...]:
@@ -79,7 +79,7 @@ def _names(devices: Iterable[DeviceSummary]) -> frozenset[str]:
 
 
 def _subject_and_link(site: str, group: Sequence[DeviceSummary]) -> tuple[str, str]:
-    """Return the name and the page of one device, or of several devices at a site."""
+    """Return a display name and URL: a single device's own, or for several devices their site's."""
     if len(group) == 1:
         return group[0].name, f"/nodes/{group[0].name}"
     return f"{len(group)} devices of {site}", f"/sites/{site}"
@@ -100,7 +100,7 @@ def _dead(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             brief = f"{outage}{also}."
         else:
             covered = "a neighbour took over" if moved else "the device had no replicas to run"
-            text, brief = f"No service is down: {covered}.", format_as_sentence(covered)
+            text, brief = f"No service is down: {covered}.", as_sentence(covered)
         yield AttentionItem(
             badge="down" if down else "warning",
             title=f"{subject} {is_or_are(len(group))} dead",
@@ -124,9 +124,10 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_one, row = len(failures) == 1, first.row
         is_one_site = len({each.site for each, _ in failures}) == 1
         place = f"in {device.site}" if is_one_site else f"on {len(failures)} devices"
-        ended = "failed" if row.job else describe_container_exits(row)
+        ended = "failed" if row.job else describe_exits(row)
         why = f"{'. Status' if row.job else ''}: {row.reason}" if row.reason else ""
         named = device.short_name if is_one_site else device.name
+        flapping = (("flapping", f"{each.row.slot} on {each.row.node}") for _, each in failures)
         yield AttentionItem(
             badge="down",
             title=f"{workload} is failing {place}",
@@ -135,9 +136,7 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             text=f"On {named} it {ended}{why}.",
             brief=f"It {ended} on {named}.",
             devices=_names(each for each, _ in failures),
-            covered_alerts=frozenset(
-                ("flapping", f"{each.row.slot} on {each.row.node}") for _, each in failures
-            ),
+            covered_alerts=frozenset(flapping),
         )
 
 
@@ -185,21 +184,14 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             text = brief = DEVICE_OFFLINE_TEXT
         elif len(group) == sizes[site]:
             title = f"{site} is offline"
-            text = (
-                f"All {len(group)} devices went offline{at_once}: most likely the "
-                "site's uplink is down. They keep running on their own."
-            )
+            cause = "most likely the site's uplink is down. They keep running on their own."
+            text = f"All {len(group)} devices went offline{at_once}: {cause}"
             brief = "Most likely the site's uplink is down."
         else:
             text = brief = "The devices are unreachable. They keep their last configuration."
+        at, names = max(times), _names(group)
         yield AttentionItem(
-            badge="offline",
-            title=title,
-            href=href,
-            at=max(times),
-            text=text,
-            brief=brief,
-            devices=_names(group),
+            badge="offline", title=title, href=href, at=at, text=text, brief=brief, devices=names
         )
 
 
@@ -209,7 +201,7 @@ def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
         is_parted = all(each.state == "partitioned" for each in group)
         subject, href = _subject_and_link(site, group)
         problem = "cannot reach neighbours" if is_parted else "cannot reach the hub"
-        reason = format_as_sentence(group[0].reason)
+        reason = as_sentence(group[0].reason)
         advice = "Check its network." if is_parted else "Check its uplink."
         yield AttentionItem(
             badge="isolated",
@@ -217,7 +209,7 @@ def _isolated(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
             href=href,
             at=max(each.since for each in group),
             text=f"{reason} {advice}".strip(),
-            brief=reason or "It keeps running.",
+            brief=reason or "The device keeps running.",
             devices=_names(group),
         )
 
@@ -237,13 +229,9 @@ def _blocked_rollouts(snapshot: DashboardSnapshot) -> Iterator[AttentionItem]:
             title, text = f"{what} was paused automatically", memory.paused
         else:
             continue
+        href, covered = f"/deployments/{name}", frozenset({("rollout-stuck", name)})
         yield AttentionItem(
-            badge=badge,
-            title=title,
-            href=f"/deployments/{name}",
-            at=memory.since,
-            text=text,
-            covered_alerts=frozenset({("rollout-stuck", name)}),
+            badge=badge, title=title, href=href, at=memory.since, text=text, covered_alerts=covered
         )
 
 
@@ -320,7 +308,7 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
         title=_capitalise(alert, title),
         href=_href(alert, snapshot),
         at=alert.began_at,
-        text=format_as_sentence(more),
+        text=as_sentence(more),
         advice=_format_advice(alert.advice),
     )
 
@@ -328,7 +316,7 @@ def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
 def _capitalise(alert: AlertRow, text: str) -> str:
     """Capitalise an alert's text, unless it starts with the name of an affected object."""
     is_name = text.startswith(alert.subjects)
-    return text if is_name else format_as_sentence(text).removesuffix(".")
+    return text if is_name else as_sentence(text).removesuffix(".")
 
 
 def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
@@ -344,7 +332,7 @@ def _href(alert: AlertRow, snapshot: DashboardSnapshot) -> str:
 def _format_advice(advice: str) -> str:
     """Put the `edgectl` command at the start of an alert's suggested fix in backticks."""
     if not advice.startswith("edgectl "):
-        return format_as_sentence(advice)
+        return as_sentence(advice)
     command, comma, where = advice.partition(", ")
     return f"`{command}`{comma}{where}"
 

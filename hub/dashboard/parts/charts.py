@@ -14,14 +14,14 @@ WIDTH, HEIGHT = 288, 40
 CPU_METRIC, MEMORY_METRIC, TEMPERATURE_METRIC = "cpu_percent", "mem_used_bytes", "temp_c"
 RX_BYTES_METRIC, TX_BYTES_METRIC = "net_rx_bytes", "net_tx_bytes"
 LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS = 900.0, 3
-"""A line breaks after this many seconds, and typical intervals, without a value."""
+"""A chart shows a gap where samples are over 900 s and over 3 median intervals apart."""
 PERCENT_AXIS_MAX = 100.0
-TEMPERATURE_AXIS_MAX = 100.0
+CELSIUS_AXIS_MAX = 100.0
 """Degrees at the top of the temperature chart; boards throttle well below it."""
 
 
 class Chart(Struct, frozen=True, kw_only=True):
-    """A chart: paths of an SVG that is `WIDTH` wide and `HEIGHT` high."""
+    """A chart of one device metric, as SVG paths for an image of `WIDTH` by `HEIGHT`."""
 
     name: str
     newest: str
@@ -44,20 +44,14 @@ def device_charts(history: MetricsHistory | None, node: str, now: float) -> tupl
     drawn = (
         _chart("CPU", day[CPU_METRIC], now, "{:.0f} %".format, PERCENT_AXIS_MAX),
         _chart("Memory", day[MEMORY_METRIC], now, lambda used: f"{used / MIB:,.0f} MiB", memory),
-        _chart(
-            "Temperature", day[TEMPERATURE_METRIC], now, "{:.0f} °C".format, TEMPERATURE_AXIS_MAX
-        ),
+        _chart("Temperature", day[TEMPERATURE_METRIC], now, "{:.0f} °C".format, CELSIUS_AXIS_MAX),
         _chart("Network", traffic, now, _speed),
     )
     return tuple(each for each in drawn if each is not None)
 
 
 def _chart(
-    name: str,
-    samples: Sequence[Point],
-    now: float,
-    format_value: Callable[[float], str],
-    top: float = 0.0,
+    name: str, samples: Sequence[Point], now: float, label: Callable[[float], str], top: float = 0.0
 ) -> Chart | None:
     """Return a chart scaled from 0 to ``top``, or to its highest value."""
     if not samples:
@@ -77,22 +71,18 @@ def _chart(
         band.append("M" + "L".join((*tops, *bottoms)) + "Z")
     return Chart(
         name=name,
-        newest=format_value(samples[-1].last),
-        lowest=format_value(low),
-        highest=format_value(high),
+        newest=label(samples[-1].last),
+        lowest=label(low),
+        highest=label(high),
         line="".join(line),
         band="".join(band),
     )
 
 
 def _segments(samples: Sequence[Point]) -> Iterator[Sequence[Point]]:
-    """Yield the runs of samples that have no gap."""
+    """Split a metric's samples at each gap in time, and yield the continuous parts."""
     steps = [after.at - before.at for before, after in pairwise(samples)]
-    gap = (
-        max(LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS * median(steps))
-        if steps
-        else LINE_BREAK_SECONDS
-    )
+    gap = max(LINE_BREAK_SECONDS, LINE_BREAK_INTERVALS * median(steps or [0.0]))
     begin = 0
     for i, (before, after) in enumerate(pairwise(samples), start=1):
         if after.at - before.at > gap:

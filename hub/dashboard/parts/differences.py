@@ -26,11 +26,9 @@ def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ..
     """Return the changes between two revisions, sorted by workload and field."""
     old = {each.name: each for each in before.workloads} if before else {}
     new = {each.name: each for each in after.workloads}
-    return tuple(
-        _shortened_row(name, field)
-        for name in sorted(old.keys() | new.keys())
-        for field in _changed_fields(old.get(name), new.get(name))
-    )
+    names = sorted(old.keys() | new.keys())
+    changes = {name: _changed_fields(old.get(name), new.get(name)) for name in names}
+    return tuple(_shortened_row(name, field) for name in names for field in changes[name])
 
 
 def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDiff]:

@@ -37,7 +37,7 @@ EVENT_BADGES: Mapping[str, Badge] = {
 """Event kind → badge. Kinds that are not listed are "ok"."""
 
 
-def event_status_badge(event: Event) -> Badge:
+def event_badge(event: Event) -> Badge:
     """Return the status badge of an event."""
     if event.kind == "run" and event.outcome != "done":
         return "warning"
@@ -62,10 +62,8 @@ def device_log(events: Iterable[Event], node: str, at_most: int) -> tuple[Device
             groups.setdefault(key, []).append(event)
     newest = sorted(groups.values(), key=lambda group: group[0].at)[-at_most:]
     return tuple(
-        DeviceLogEntry(
-            at=group[0].at, badge=event_status_badge(group[0]), text=_summarise(group, node)
-        )
-        for group in reversed(newest)
+        DeviceLogEntry(at=each[0].at, badge=event_badge(each[0]), text=_summarise(each, node))
+        for each in reversed(newest)
     )
 
 

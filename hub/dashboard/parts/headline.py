@@ -26,7 +26,7 @@ class FleetHeadline(Struct, frozen=True, kw_only=True):
         return f"{self.text.partition('. ')[0].rstrip('.')}."
 
 
-class IncompleteDataBanner(Struct, frozen=True, kw_only=True):
+class WarningBanner(Struct, frozen=True, kw_only=True):
     """A banner that explains why the hub's data is still incomplete."""
 
     badge: Badge
@@ -38,11 +38,8 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     """Summarise the fleet's health."""
     devices = [each for each in snapshot.devices.values() if each.state != "revoked"]
     if not devices:
-        return FleetHeadline(
-            title="No devices yet.",
-            text="Create a join file, put it on a device’s card and switch it on.",
-            tab="empty",
-        )
+        text = "Create a join file, copy it to a device’s SD card and switch the device on."
+        return FleetHeadline(title="No devices yet.", text=text, tab="empty")
     badges = count_badges(each.badge for each in snapshot.replicas.values())
     expected = sum(len(e.down_replicas) for e in devices if e.site in snapshot.maintenance)
     down = badges.get("down", 0)
@@ -61,19 +58,17 @@ def fleet_headline(snapshot: DashboardSnapshot) -> FleetHeadline:
     return FleetHeadline(title=title, text=text, tab="healthy")
 
 
-def incomplete_data_banners(
-    snapshot: DashboardSnapshot, now: float
-) -> tuple[IncompleteDataBanner, ...]:
+def missing_data_banners(snapshot: DashboardSnapshot, now: float) -> tuple[WarningBanner, ...]:
     """Return the warning banners to show after a hub restart or restore, while data is missing."""
     banners = []
     if snapshot.recovering:
         title = "The hub was restored from a backup."
-        text = "It makes no decisions until it has recovered the missing data from the devices."
-        banners.append(IncompleteDataBanner(badge="warning", title=title, text=text))
+        text = "Scheduling is paused until the hub has recovered the missing data from devices."
+        banners.append(WarningBanner(badge="warning", title=title, text=text))
     if now < snapshot.known_at and not isinf(snapshot.known_at):
         title = f"The hub started {format_duration(max(0.0, now - snapshot.listens_since))} ago."
-        text = f"All states are known in {format_duration(snapshot.known_at - now)}."
-        banners.append(IncompleteDataBanner(badge="busy", title=title, text=text))
+        text = f"Device states will be known in {format_duration(snapshot.known_at - now)}."
+        banners.append(WarningBanner(badge="busy", title=title, text=text))
     return tuple(banners)
 
 

@@ -26,7 +26,7 @@ MeshLinks = Mapping[tuple[str, str], str]
 """(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
 
 
-class MeshDiagramDevice(Struct, frozen=True, kw_only=True):
+class DeviceDot(Struct, frozen=True, kw_only=True):
     """A device's position and label in the diagram."""
 
     name: str
@@ -49,23 +49,26 @@ class FailoverArrow(Struct, frozen=True, kw_only=True):
     anchor: str
 
 
-class ReachabilityTableRow(Struct, frozen=True, kw_only=True):
+class ReachabilityRow(Struct, frozen=True, kw_only=True):
     """One device's row in the reachability table."""
 
     name: str
     cells: Sequence[str]
-    """``yes``, ``no``, ``through others``, ``?``, or "" for itself."""
+    """Whether this device reaches each peer: ``yes``, ``no``, ``through others`` or ``?``.
+
+    The cell for the device itself is "".
+    """
 
 
 class MeshDiagram(Struct, frozen=True, kw_only=True):
     """The mesh diagram, with its text description and its table."""
 
     description: str
-    dots: Sequence[MeshDiagramDevice]
-    lines: Sequence[tuple[MeshDiagramDevice, MeshDiagramDevice, bool]]
+    dots: Sequence[DeviceDot]
+    lines: Sequence[tuple[DeviceDot, DeviceDot, bool]]
     """Pairs of connected devices, and whether the link is only indirect."""
     arrows: Sequence[FailoverArrow]
-    rows: Sequence[ReachabilityTableRow]
+    rows: Sequence[ReachabilityRow]
 
 
 def build_mesh_diagram(
@@ -127,7 +130,7 @@ def _is_reachable(name: str, links: MeshLinks) -> bool:
     return bool(states & REACHABLE_LINK_STATES) or not states
 
 
-def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> MeshDiagramDevice:
+def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> DeviceDot:
     angle = 2 * pi * index / count
     right, up = sin(angle), cos(angle)
     x, y = CENTRE[0] + RADIUS * right, CENTRE[1] - RADIUS * up
@@ -137,7 +140,7 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     else:
         side = 1 if right > 0 else -1
         text, anchor = (x + LABEL_OFFSET_BESIDE * side, y + 5), "start" if side > 0 else "end"
-    return MeshDiagramDevice(
+    return DeviceDot(
         name=device.short_name,
         x=round(x),
         y=round(y),
@@ -148,9 +151,7 @@ def _dot(device: DeviceSummary, index: int, count: int, links: MeshLinks) -> Mes
     )
 
 
-def _arrows(
-    failure: DeviceFailure, dots: Mapping[str, MeshDiagramDevice]
-) -> Iterator[FailoverArrow]:
+def _arrows(failure: DeviceFailure, dots: Mapping[str, DeviceDot]) -> Iterator[FailoverArrow]:
     """Yield an arrow from the failed device to each device that took over one of its replicas."""
     taken: dict[str, list[str]] = {}
     for move in failure.moves.values():
@@ -160,18 +161,16 @@ def _arrows(
             yield _arrow(dots[failure.peer], dots[node], join_truncated(replicas))
 
 
-def _arrow(source: MeshDiagramDevice, target: MeshDiagramDevice, text: str) -> FailoverArrow:
+def _arrow(source: DeviceDot, target: DeviceDot, text: str) -> FailoverArrow:
     x, y = (source.x + target.x) / 2, (source.y + target.y) / 2
-    right, down = _unit(x - CENTRE[0], y - CENTRE[1])
+    right, down = _unit_vector(x - CENTRE[0], y - CENTRE[1])
     x, y = x + ARROW_BEND * right, y + ARROW_BEND * down
-    begin, end = _unit(x - source.x, y - source.y), _unit(x - target.x, y - target.y)
+    begin, end = _unit_vector(x - source.x, y - source.y), _unit_vector(x - target.x, y - target.y)
     from_x, from_y = (source.x + ARROW_MARGIN * begin[0], source.y + ARROW_MARGIN * begin[1])
     to_x, to_y = target.x + ARROW_MARGIN * end[0], target.y + ARROW_MARGIN * end[1]
     long, wide = ARROW_HEAD
     back = (to_x + long * end[0], to_y + long * end[1])
-    sides = [
-        f"{back[0] + side * end[1]:.0f} {back[1] - side * end[0]:.0f}" for side in (wide, -wide)
-    ]
+    sides = [f"{back[0] + w * end[1]:.0f} {back[1] - w * end[0]:.0f}" for w in (wide, -wide)]
     return FailoverArrow(
         text=text,
         line=f"M{from_x:.0f} {from_y:.0f}Q{x:.0f} {y:.0f} {to_x:.0f} {to_y:.0f}",
@@ -182,17 +181,16 @@ def _arrow(source: MeshDiagramDevice, target: MeshDiagramDevice, text: str) -> F
     )
 
 
-def _unit(x: float, y: float) -> tuple[float, float]:
-    """Return the unit vector of a direction."""
+def _unit_vector(x: float, y: float) -> tuple[float, float]:
     length = hypot(x, y)
     return (x / length, y / length) if length else (0.0, -1.0)
 
 
 def _row(
     device: DeviceSummary, devices: Sequence[DeviceSummary], links: MeshLinks
-) -> ReachabilityTableRow:
+) -> ReachabilityRow:
     cells = ("" if each is device else links.get((device.name, each.name), "?") for each in devices)
-    return ReachabilityTableRow(name=device.short_name, cells=tuple(cells))
+    return ReachabilityRow(name=device.short_name, cells=tuple(cells))
 
 
 def _describe(count: int, unreachable: Sequence[str]) -> str:

@@ -16,7 +16,7 @@ class SiteService(Struct, frozen=True, kw_only=True):
     """A service that runs at a site, with its health and allowed callers."""
 
     name: str
-    """``shop/db``."""
+    """The service's name as ``deployment/workload``, such as ``shop/db``."""
     deployment: str
     callers: str
     badge: Badge
@@ -28,7 +28,7 @@ class SiteTunnel(Struct, frozen=True, kw_only=True):
 
     site: str
     ends: str
-    """The gateway devices at its two ends."""
+    """The names of the gateway devices at the tunnel's two ends."""
     badge: Badge
     state: str
 
@@ -70,13 +70,12 @@ def site_services(
             callers = policy.allowed_callers(deployments, own, service.workload)
             others = [f"{owner}/{caller}" for owner, caller in callers if owner != own]
             badges = [each.badge for each in running]
-            services.append(
-                SiteService(
-                    name=service.name,
-                    deployment=own,
-                    callers=join_truncated([f"all of {own}", *others]),
-                    badge=min(badges, key=BADGES_HEALTHIEST_FIRST.index),
-                    state=f"{badges.count('ok')} of {len(badges)} healthy",
-                )
+            row = SiteService(
+                name=service.name,
+                deployment=own,
+                callers=join_truncated([f"all of {own}", *others]),
+                badge=min(badges, key=BADGES_HEALTHIEST_FIRST.index),
+                state=f"{badges.count('ok')} of {len(badges)} healthy",
             )
+            services.append(row)
     return services

@@ -20,7 +20,7 @@ SECONDS_BEFORE_FAILURE, SECONDS_AFTER_FAILURE_MIN = 2.0, 10.0
 LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
 """Pixels: a lane, the bar in it, and the space above a track's first bar."""
 LABEL_WIDTH = 20.0
-"""Percentage of the width that a short label needs."""
+"""Percentage of the timeline's width that a downtime bar needs to show its label."""
 MOVED_REPLICAS_SHOWN_MAX = 4
 """The most moved replicas that one timeline shows."""
 
@@ -32,13 +32,13 @@ class TimelineBar(Struct, frozen=True, kw_only=True):
     kind: str
     y: int
     begins: float
-    """A percentage of the timeline's width, like ``width``."""
+    """The bar's left edge, as a percentage of the timeline's width. ``width`` has the same unit."""
     width: float
     since: float | None = None
-    """Its start in seconds after the failure; None if it started before."""
+    """When the replica started, in seconds after the device failure; None if it ran before."""
 
 
-class TimelineDowntime(Struct, frozen=True, kw_only=True):
+class DowntimeBar(Struct, frozen=True, kw_only=True):
     """A replica's downtime in the timeline, with a line to the device that took it over."""
 
     y: int
@@ -48,7 +48,7 @@ class TimelineDowntime(Struct, frozen=True, kw_only=True):
     since: float = 0.0
 
 
-class TimelineDeviceRow(Struct, frozen=True, kw_only=True):
+class TimelineTrack(Struct, frozen=True, kw_only=True):
     """One device's row in the failover timeline; ``lanes`` is its number of replica bars."""
 
     name: str
@@ -75,9 +75,9 @@ class FailoverTimeline(Struct, frozen=True, kw_only=True):
     """Seconds after the failure at which the timeline ends."""
     failure_x: float
     height: int
-    tracks: Sequence[TimelineDeviceRow]
+    tracks: Sequence[TimelineTrack]
     bars: Sequence[TimelineBar]
-    gaps: Sequence[TimelineDowntime]
+    gaps: Sequence[DowntimeBar]
     steps: Sequence[TimelineStep]
 
 
@@ -103,7 +103,7 @@ class _TimelineBuilder:
     ) -> None:
         self._failure, self._moves, self._bound, self._until = failure, moves, bound, until
         self._y = 0
-        self._tracks: list[TimelineDeviceRow] = []
+        self._tracks: list[TimelineTrack] = []
         self._bars: list[TimelineBar] = []
 
     def build(self) -> FailoverTimeline:
@@ -143,30 +143,23 @@ class _TimelineBuilder:
         """Draw a replica's bar on the timeline's next line; return its vertical centre."""
         begins = 0.0 if since is None else self._position(since)
         on_track = sum(each.y >= self._y for each in self._bars)
-        y = self._y + TRACK_PADDING + LANE_HEIGHT * on_track
-        self._bars.append(
-            TimelineBar(text=text, kind=kind, y=y, begins=begins, width=ends - begins, since=since)
-        )
+        y, width = self._y + TRACK_PADDING + LANE_HEIGHT * on_track, ends - begins
+        bar = TimelineBar(text=text, kind=kind, y=y, begins=begins, width=width, since=since)
+        self._bars.append(bar)
         return y + BAR_HEIGHT // 2
 
     def _end_track(self, node: str, lanes: int, name: str = "") -> None:
         self._y += LANE_HEIGHT * lanes + 8
-        name, href = (
-            name or strip_site_prefix(node, self._failure.site),
-            f"/nodes/{node}" if node else "",
-        )
-        self._tracks.append(
-            TimelineDeviceRow(name=name, href=href, lanes=lanes, bottom=self._y - 0.5)
-        )
+        name = name or strip_site_prefix(node, self._failure.site)
+        href = f"/nodes/{node}" if node else ""
+        self._tracks.append(TimelineTrack(name=name, href=href, lanes=lanes, bottom=self._y - 0.5))
 
-    def _gaps(
-        self, failed_y: dict[str, int], moved_y: dict[str, int]
-    ) -> Iterator[TimelineDowntime]:
+    def _gaps(self, failed_y: dict[str, int], moved_y: dict[str, int]) -> Iterator[DowntimeBar]:
         for move in self._moves:
             text, since = replica_of(move.slot), move.served_after
             ends = self._position(since) if since else 100.0
             has_room = ends - self._position(0.0) > LABEL_WIDTH
-            yield TimelineDowntime(
+            yield DowntimeBar(
                 y=failed_y[text],
                 text=(format_seconds(since) if since else "still down") if has_room else "",
                 ends=ends,
@@ -175,7 +168,7 @@ class _TimelineBuilder:
             )
         if self._bound:
             text = f"down until {strip_site_prefix(self._failure.peer, self._failure.site)} is back"
-            yield TimelineDowntime(y=failed_y[self._bound], text=text, ends=100.0)
+            yield DowntimeBar(y=failed_y[self._bound], text=text, ends=100.0)
 
     def _steps(self) -> Iterator[TimelineStep]:
         failure = self._failure
@@ -197,6 +190,5 @@ class _TimelineBuilder:
 
     def _position(self, second: float) -> float:
         """Return the horizontal position of a time, in percent."""
-        return round(
-            100.0 * (second + SECONDS_BEFORE_FAILURE) / (self._until + SECONDS_BEFORE_FAILURE), 2
-        )
+        span = self._until + SECONDS_BEFORE_FAILURE
+        return round(100.0 * (second + SECONDS_BEFORE_FAILURE) / span, 2)

@@ -12,7 +12,7 @@ from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import is_or_are
 
 BADGES_PER_WAVE_MAX = 150
-"""Replicas per wave that get a badge each; larger waves show counts."""
+"""The largest rollout wave that shows one status badge per replica. Larger waves show counts."""
 BADGE_ORDER: tuple[Badge, ...] = ("ok", "down", "busy", "offline", "wait")
 
 

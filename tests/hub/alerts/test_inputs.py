@@ -1,10 +1,10 @@
 from hub.alerts import inputs
-from hub.alerts.inputs import FLAPPING_WINDOW_SECONDS, WindowedCounters
+from hub.alerts.inputs import FLAPPING_WINDOW, HourlyCounters
 
 
 def counted(*samples: tuple[float, int]) -> dict[str, int]:
     """Return the counts after these (time, value) samples of one counter."""
-    counters = WindowedCounters()
+    counters = HourlyCounters()
     for now, value in samples:
         counters = inputs.update_counters(counters, {"n1": value}, now)
     return counters.counts
@@ -20,6 +20,4 @@ def test_decrease_is_a_counter_reset() -> None:
 
 
 def test_only_the_last_hour_counts() -> None:
-    assert counted(
-        (0, 0), (1, 5), (FLAPPING_WINDOW_SECONDS, 6), (FLAPPING_WINDOW_SECONDS + 2, 6)
-    ) == {"n1": 1}
+    assert counted((0, 0), (1, 5), (FLAPPING_WINDOW, 6), (FLAPPING_WINDOW + 2, 6)) == {"n1": 1}

@@ -23,7 +23,7 @@ def run(steps: Iterable[tuple[float, list[DetectedProblem]]], state: AlertState 
     """Return the alert state after evaluating these findings at these times."""
     state = state or AlertState()
     for now, findings in steps:
-        state = lifecycle.next_alert_state(state, findings, now)
+        state = lifecycle.update_alerts(state, findings, now)
     return state
 
 
@@ -54,7 +54,7 @@ def test_simultaneous_findings_form_one_alert() -> None:
     state = AlertState()
     for at in range(1000):
         lost.append(gone(f"n{at}"))
-        state = lifecycle.next_alert_state(state, lost, at / 2)
+        state = lifecycle.update_alerts(state, lost, at / 2)
     (alert,) = open_alerts(state)
     assert len(alert.subjects) == 1000
     assert alert.text.startswith("1000 devices are down or")
@@ -95,7 +95,7 @@ def test_alert_continues_after_a_hub_restart() -> None:
 def test_no_subject_is_in_two_open_alerts(evaluations: list[set[str]]) -> None:
     state = AlertState()
     for at, names in enumerate(evaluations):
-        state = lifecycle.next_alert_state(state, [gone(each) for each in sorted(names)], at * 50.0)
+        state = lifecycle.update_alerts(state, [gone(each) for each in sorted(names)], at * 50.0)
         held = [name for each in open_alerts(state) for name in each.subjects]
         assert len(held) == len(set(held))
         assert names <= set(held)

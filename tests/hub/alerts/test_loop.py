@@ -6,10 +6,10 @@ from pathlib import Path
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.alerts import loop
 from hub.alerts.loop import (
+    ALERTS_DB_KEY,
     CLOCK_OFFSET_METRIC,
     EVALUATION_INTERVAL,
     STARTUP_GRACE,
-    STORED_ALERTS_DB_KEY,
     AlertEvaluator,
 )
 from hub.fleet.devices import DeviceOnlineState
@@ -75,7 +75,7 @@ async def test_waits_for_the_startup_grace_period(tmp_path: Path) -> None:
 async def test_corrupt_stored_alerts_are_reset_and_reported(tmp_path: Path) -> None:
     offline_hub.init_hub(tmp_path)
     async with offline_hub.open_writer(tmp_path) as writer:
-        await writer.database.commit(WriteBatch(meta={STORED_ALERTS_DB_KEY: '{"open": 7}'}))
+        await writer.database.commit(WriteBatch(meta={ALERTS_DB_KEY: '{"open": 7}'}))
     async with offline_hub.open_writer(tmp_path) as writer:
         AlertEvaluator(writer=writer).load_stored_alerts()
         assert writer.alerts.alerts == ()

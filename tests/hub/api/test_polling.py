@@ -101,5 +101,5 @@ def test_consecutive_pages_share_one_snapshot() -> None:
 
 def test_first_late_and_out_of_order_pages_take_a_new_snapshot() -> None:
     assert count_snapshots(("", 0), ("", 0)) == count_snapshots(("b", 0), ("", 0)) == 2
-    assert count_snapshots(("", 0), ("a", polling.PAGINATION_SNAPSHOT_TTL)) == 2
+    assert count_snapshots(("", 0), ("a", polling.PAGE_SNAPSHOT_TTL)) == 2
     assert count_snapshots(("", 0), ("b", 0)) == 2

@@ -15,11 +15,7 @@ def retry_times(reported_at: float, presence: DeviceOnlineState | None) -> list[
     )
     tracker = DeviceReplyTracker()
     tracker.expect_reply(["n1", "stranger"], 100)
-    times = [
-        t
-        for t in range(100, 2000, 5)
-        if tracker.devices_with_overdue_reply({"n1": "id"}, signals, t)
-    ]
+    times = [t for t in range(100, 2000, 5) if tracker.overdue_devices({"n1": "id"}, signals, t)]
     assert tracker == DeviceReplyTracker()
     return times
 

@@ -68,7 +68,7 @@ async def test_serves_the_certificate_on_the_dashboard_port(tmp_path: Path) -> N
 
     async with asyncio.TaskGroup() as tasks:
         serving = tasks.create_task(
-            certificate.serve_dashboard_over_tls(unused_app, settings, Counter(), logged.put_nowait)
+            certificate.serve_with_tls(unused_app, settings, Counter(), logged.put_nowait)
         )
         assert f"localhost:{port}" in await logged.get()
         trusting = ssl.create_default_context(cafile=str(chain))
@@ -84,7 +84,7 @@ async def test_logs_a_missing_certificate_once_and_keeps_waiting(tmp_path: Path)
     async def unused_app(_scope: object, _receive: object, _send: object) -> None:
         raise AssertionError
 
-    serving = certificate.serve_dashboard_over_tls(unused_app, settings, Counter(), logged.append)
+    serving = certificate.serve_with_tls(unused_app, settings, Counter(), logged.append)
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.2):
             await serving

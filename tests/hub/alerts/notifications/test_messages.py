@@ -7,7 +7,7 @@ from msgspec import structs
 
 from edge.api.alerts import AlertRow
 from hub.alerts.notifications import messages
-from hub.alerts.notifications.outbox import AlertNotification
+from hub.alerts.notifications.outbox import Notification
 from hub.alerts.notifications.receivers import Email
 from tests.support.builders import NOW
 
@@ -21,8 +21,8 @@ ROW = AlertRow(
     count=1,
     sites=("home",),
 )
-BEGAN = AlertNotification(number=1, at=NOW, row=ROW)
-ENDED = AlertNotification(number=2, at=NOW, row=structs.replace(ROW, ended_at=NOW + 60))
+BEGAN = Notification(number=1, at=NOW, row=ROW)
+ENDED = Notification(number=2, at=NOW, row=structs.replace(ROW, ended_at=NOW + 60))
 DUTY = Email(
     server="smtps://mail.example.org",
     sender="tutti@example.org",

@@ -25,7 +25,7 @@ async def test_forwards_both_directions_to_the_same_port_of_the_new_host() -> No
         new = await asyncio.start_server(echo_upper, NEW_HOST, 0)
         port = new.sockets[0].getsockname()[1]
         address = HostPort(host=OLD_HOST, port=port)
-        task = asyncio.create_task(forwarding.run_port_forwarding([address], NEW_HOST, stop))
+        task = asyncio.create_task(forwarding.forward_ports([address], NEW_HOST, stop))
         reader, writer = await connect(port)
         writer.write(b"hello")
         writer.write_eof()
@@ -52,7 +52,7 @@ async def test_closes_the_connection_if_the_new_host_is_down() -> None:
     stop = asyncio.Event()
     async with asyncio.timeout(TIMEOUT):
         address = HostPort(host=OLD_HOST, port=port)
-        task = asyncio.create_task(forwarding.run_port_forwarding([address], NEW_HOST, stop))
+        task = asyncio.create_task(forwarding.forward_ports([address], NEW_HOST, stop))
         reader, writer = await connect(port)
         assert await reader.read() == b""
         writer.close()
@@ -64,4 +64,4 @@ async def test_reports_a_port_that_is_in_use() -> None:
     with socket.create_server((OLD_HOST, 0)) as taken:
         address = HostPort(host=OLD_HOST, port=taken.getsockname()[1])
         with pytest.raises(ConfigError, match="stop the hub on this machine first"):
-            await forwarding.run_port_forwarding([address], NEW_HOST, asyncio.Event())
+            await forwarding.forward_ports([address], NEW_HOST, asyncio.Event())

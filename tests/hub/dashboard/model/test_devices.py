@@ -45,6 +45,6 @@ def test_sorts_names_that_start_with_a_digit_or_a_letter() -> None:
 
 
 def test_as_sentence_keeps_the_case_of_a_leading_name() -> None:
-    assert devices.format_as_sentence("dead, says n1") == "Dead, says n1."
-    assert devices.format_as_sentence("till-1 passed it on") == "till-1 passed it on."
-    assert devices.format_as_sentence("") == ""
+    assert devices.as_sentence("dead, says n1") == "Dead, says n1."
+    assert devices.as_sentence("till-1 passed it on") == "till-1 passed it on."
+    assert devices.as_sentence("") == ""

@@ -15,7 +15,7 @@ from edge.api.hub import HubRow
 from hub.dashboard.model.deployments import DeploymentSummary
 from hub.dashboard.pages import deployment, enrol, events, fleet, node, router, site
 from hub.dashboard.pages.filters import PageFilters
-from hub.dashboard.parts.headline import IncompleteDataBanner
+from hub.dashboard.parts.headline import WarningBanner
 from hub.dashboard.parts.times import TimeFormatter
 
 FOLDER = Path(router.__file__).with_name("templates")
@@ -37,7 +37,7 @@ SHARED_TYPES = {
     "hubs": Sequence[HubRow],
     "kinds": Mapping[str, str],
     "menu": Sequence[router.MenuEntry],
-    "notices": Sequence[IncompleteDataBanner],
+    "notices": Sequence[WarningBanner],
 }
 
 

@@ -30,5 +30,5 @@ def test_merges_the_same_event_from_several_neighbours() -> None:
 
 
 def test_unknown_event_kind_is_ok() -> None:
-    assert event_log.event_status_badge(event("n1", "dead")) == "down"
-    assert event_log.event_status_badge(event("n1", "of tomorrow")) == "ok"
+    assert event_log.event_badge(event("n1", "dead")) == "down"
+    assert event_log.event_badge(event("n1", "of tomorrow")) == "ok"

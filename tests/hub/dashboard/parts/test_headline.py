@@ -43,8 +43,8 @@ def test_text_accounts_for_every_replica() -> None:
 
 def test_shows_a_notice_while_a_restarted_hub_waits_for_devices() -> None:
     shops = corner_shops.healthy_fleet()
-    assert headline.incomplete_data_banners(snapshot_of(shops), shops.now) == ()
+    assert headline.missing_data_banners(snapshot_of(shops), shops.now) == ()
     shops.state.subscribed_since = shops.now - 20
-    (notice,) = headline.incomplete_data_banners(snapshot_of(shops), shops.now)
+    (notice,) = headline.missing_data_banners(snapshot_of(shops), shops.now)
     assert notice.title == "The hub started 20 s ago."
     assert notice.text == "All states are known in 40 s."
