@@ -250,8 +250,8 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
         options.file, sqlite, contents, config.database, revoke_at=revoke_at
     )
     if revoked:
-        why = "the backup cannot show which credentials were revoked after it was made"
-        advice = "recreate the revoked credentials below if needed, or restore with --keep-access"
+        why = "revoked the credentials below, in case they were revoked after the backup was made"
+        advice = "recreate any that you still need, or restore with --keep-access"
         print(f"warning: {why}; {advice}", *revoked, sep="\n  ", file=sys.stderr)
     message = f"restored the hub in {config.state}, for {config.url}"
     if config.database:
@@ -302,7 +302,7 @@ def _certificate(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _pass_on(options: argparse.Namespace, config: Settings) -> int:
-    """Listen on the hub's ports and forward every connection to its new machine."""
+    """Forward every connection on this machine's hub ports to the machine that the hub moved to."""
     from hub import daemon
 
     print(f"forwarding connections to {options.address}", file=sys.stderr)
@@ -312,7 +312,7 @@ def _pass_on(options: argparse.Namespace, config: Settings) -> int:
 
 @contextmanager
 def _open_database(config: Settings) -> Iterator["Database"]:
-    """Open the hub's database, even if read-only; reject another hub's database."""
+    """Open the hub's database for reading; raise an error if it belongs to another hub."""
     from hub.store import connect
 
     with closing(connect.open_database(config, writes=False)) as store:

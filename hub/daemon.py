@@ -64,9 +64,9 @@ A single client address could use up a shell's default of 1,024 (see
 `hub.fleet.rate_limits.ConnectionLimits`).
 """
 GC_THRESHOLD = 10_000
-"""Allocations between garbage collections.
+"""Number of allocations between garbage collections.
 
-At Python's default of 700, one scheduling decision scans a large fleet repeatedly.
+With Python's default of 700, one scheduler run on a large fleet triggers many slow collections.
 """
 REPORT_FLUSH_INTERVAL = 1.0
 """Seconds between writes of device reports to disk; devices resend lost ones."""
@@ -259,7 +259,7 @@ async def _flush_loop(writer: StateWriter) -> None:
 
 
 async def _decide_loop(writer: StateWriter) -> None:
-    """Run the scheduler on request and periodically, for at most a third of the time."""
+    """Run the scheduler on request and periodically, using at most a third of the hub's time."""
     loop = asyncio.get_running_loop()
     due = writer.queue.decision_due
     while True:

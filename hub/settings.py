@@ -55,10 +55,10 @@ class Settings:
     address.
     """
     listen: str = ""
-    """``address``, ``address:port`` or ``:port`` for the API.
+    """Where the API listens: ``address``, ``address:port`` or ``:port``.
 
-    Defaults to all addresses, port 8443. ``0.0.0.0`` means all IPv4 addresses, ``::``
-    all addresses.
+    Defaults to all addresses, port 8443. ``0.0.0.0`` means all IPv4 addresses, and ``::`` means all
+    IPv4 and IPv6 addresses.
     """
     broker: str = ""
     """The ``mqtts://host:port`` URL at which devices reach the MQTT broker.
@@ -72,9 +72,9 @@ class Settings:
     Defaults to Debian's Mosquitto.
     """
     broker_listen: str = ""
-    """``address``, ``address:port`` or ``:port`` for the built-in broker."""
+    """Where the built-in MQTT broker listens: ``address``, ``address:port`` or ``:port``."""
     database: str = ""
-    """``postgresql://user@host/name`` in libpq's format; several hubs may share it.
+    """URL of a PostgreSQL database (``postgresql://user@host/name``), which hubs may share.
 
     Defaults to SQLite in the state folder. Change it with `edge-hub move-database`.
     """
@@ -194,7 +194,7 @@ def format_edge_hub_command(verb: str, state: Path) -> str:
 
 
 def parse_host_port(text: str, port: int) -> HostPort:
-    """Parse ``address:port``; ``port`` is the default port."""
+    """Parse ``address``, ``address:port`` or ``:port``, using ``port`` if the text has none."""
     is_bare_ipv6 = text.count(":") > 1 and not text.startswith("[")
     host, number = _split_address(f"//[{text}]" if is_bare_ipv6 else f"//{text}", text)
     if number is not None and not 0 < number <= PORT_MAX:
@@ -239,7 +239,7 @@ def format_host_for_url(host: str) -> str:
 
 
 def _split_address(url: str, original: str) -> tuple[str, int | None]:
-    """Return the host and port of a URL; an error quotes ``original``."""
+    """Return the host and port of a URL. ``original`` is the user's input, for error messages."""
     try:
         parts = urlsplit(url)
         return parts.hostname or "", parts.port

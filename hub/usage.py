@@ -13,11 +13,11 @@ from edge import __version__, debug_log
 SETTING_FLAGS = {
     "state": "folder for the keys and database (default: /var/lib/tutti-hub)",
     "url": "https://host:port at which devices and operators reach the hub; prefer a DNS name",
-    "listen": "address, address:port or :port for the API (default: :8443)",
+    "listen": "where the API listens: ADDRESS, ADDRESS:PORT or :PORT (default: :8443)",
     "broker": "mqtts://host:port at which devices reach the MQTT broker "
     "(default: the built-in broker)",
-    "broker_listen": "address, address:port or :port for the built-in broker",
-    "database": "postgresql://USER@HOST/NAME (default: SQLite in the state folder)",
+    "broker_listen": "where the built-in MQTT broker listens: ADDRESS, ADDRESS:PORT or :PORT",
+    "database": "database URL, as postgresql://USER@HOST/NAME (default: SQLite)",
     "mosquitto": "command that starts the built-in broker (default: mosquitto)",
 }
 

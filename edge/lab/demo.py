@@ -58,7 +58,7 @@ secrets = { token = "/run/secrets/token" }
 
 
 EDGECTL_COMMAND = (sys.executable, "-Pm", "edge.ctl.main")
-T = TypeVar("T")
+ResultT = TypeVar("ResultT")
 
 
 class DemoError(Exception):
@@ -263,7 +263,7 @@ def _shop_device(demo: DemoSession) -> str:
     return nodes[0] if len(rows) == 1 and nodes else ""
 
 
-def _wait(probe: Callable[[], T], what: str, interval: float = POLL_INTERVAL) -> T:
+def _wait(probe: Callable[[], ResultT], what: str, interval: float = POLL_INTERVAL) -> ResultT:
     """Call ``probe`` until it returns a true value, and return that value."""
     deadline = time.monotonic() + STEP_TIMEOUT
     while not (result := probe()):

@@ -27,10 +27,10 @@ from edge.errors import LabError, LabMissing
 DEFAULT_LAB_NAME = "lab"
 DEFAULT_SUBNET = "10.90.0.0/24"
 SUBNET_POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
-"""Where to look for a free subnet.
+"""The IP ranges in which to look for a free subnet for a lab, in order.
 
-The last range is reserved for network benchmarks, so it is free even in companies that
-route all the others.
+The last range is reserved for network benchmarks, so it is free even in companies that route all
+the others.
 """
 DEFAULT_SITE = "lab"
 DEFAULT_NODE_COUNT = 3
@@ -47,7 +47,7 @@ HUB_IP_OCTET = 2
 BROKER_IP_OCTET = 3
 SWITCH_IP_OCTET = 4  # used only with guests, as the DHCP server's address
 OPTIONAL_SERVER_IP_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE_NAME: 7, "broker2": 8}
-"""Machines that a lab has only on request, with their last address octet."""
+"""Name of each optional lab server → the last octet of its IP address."""
 MAX_HUBS = 3
 FIRST_NODE_IP_OCTET = 11
 FIRST_VM_IP_OCTET = 231
@@ -119,7 +119,7 @@ class LabMachine:
 
     @property
     def podman_storage_dir(self) -> Path:
-        """Podman's ``--root``: images and containers."""
+        """The folder where Podman stores this machine's images and containers (``--root``)."""
         return self.folder / "containers"
 
     @property
@@ -134,7 +134,7 @@ class LabMachine:
 
     @property
     def podman_tmpdir(self) -> Path:
-        """Podman's ``--tmpdir``; conmon's exit files are in ``exits`` below it."""
+        """Podman's temporary folder (``--tmpdir``). conmon's exit files are in its ``exits``."""
         return self.run / "tmp"
 
     @property
@@ -186,7 +186,7 @@ class LabLayout:
 
     @property
     def switch_namespace(self) -> str:
-        """The name of the bridge's network namespace, and of the host's veth into it."""
+        """The name of the lab bridge's network namespace. The host's veth has the same name."""
         return f"{self.name}-{LAN}"
 
     @property
@@ -233,7 +233,7 @@ class LabLayout:
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
     def hub_or_broker_host(self, kind: str) -> str:
-        """Return the hub's or broker's address, or a host name if there are several."""
+        """Return the hub's or broker's IP address; with several of them, their shared host name."""
         first, *others = self.machines_of_kind(kind)
         return f"{kind}.{self.name}.tutti.test" if others else first.address
 
@@ -272,7 +272,7 @@ def build_lab_layout(
     """Validate a lab's definition and return its layout, or raise `LabError`."""
     check_lab_name(name)
     if not nodes:
-        raise LabError(f"cannot plan lab {name} without nodes: ask for at least one node")
+        raise LabError(f"cannot create lab {name} without nodes: ask for at least one node")
     network = _network(subnet)
     return LabLayout(name=name, subnet=network, node_specs=nodes, home=home, servers=servers)
 

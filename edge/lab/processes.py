@@ -96,7 +96,7 @@ def _stat_fields(pid: int) -> list[str]:
 
 
 def is_alive(process: ProcessRecord) -> bool:
-    """Return whether the recorded process still runs, and not another with its PID."""
+    """Return whether the recorded process is still running. A reused PID does not count."""
     return read_process_identity(process.pid) == process
 
 

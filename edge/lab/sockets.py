@@ -109,7 +109,7 @@ class SocketActivator:
         return signal.SIGTERM in signals
 
     def _sync_listeners(self) -> None:
-        """Drop the sockets of machines that lost power, and add missing ones."""
+        """Close the sockets of machines that lost power, and open one for each booted machine."""
         for name, listener in list(self._listeners.items()):
             if listener.is_socket_file_stale():
                 self._pause(listener)

@@ -20,7 +20,7 @@ from edge.units import KIB
 MAX_LAB_RECORD_BYTES = 64 * KIB  # 220 nodes with the longest site names fit three times
 NETNS_DIR = Path("/run/netns")
 # Size limit of /run/tutti/<lab>.home, which names the folder that owns a lab name.
-MAX_NAME_LOCK_FILE_BYTES = 4096
+MAX_OWNER_FILE_BYTES = 4096
 
 
 class LabRecord(
@@ -135,7 +135,7 @@ def reserve_lab_name(lab: LabLayout) -> None:
 
 def check_lab_name_available(lab: LabLayout) -> None:
     """Raise `LabError` if a lab in another state folder already uses this lab's name."""
-    owner = files.read(_claim_path(lab), at_most=MAX_NAME_LOCK_FILE_BYTES)
+    owner = files.read(_claim_path(lab), at_most=MAX_OWNER_FILE_BYTES)
     if owner is None or owner == bytes(lab.folder):
         return
     folder = Path(owner.decode(errors="replace"))

@@ -19,7 +19,7 @@ Devices start renewing when a third is left.
 """
 PROMOTION_ALERT_DELAY = DAY  # the operator may be asleep
 """Seconds that a rollout may wait for an operator to promote it before an alert is raised."""
-FLEET_ALERT_DELAY = 60.0
+DEFAULT_ALERT_DELAY = 60.0
 
 
 def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
@@ -37,7 +37,7 @@ def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
                 site=device.site,
                 text=f"{what} {format_expiry(left)}: not renewed",
                 advice=f"{where}: edge-node status, then journalctl -u edge-node",
-                delay=FLEET_ALERT_DELAY,
+                delay=DEFAULT_ALERT_DELAY,
                 only_sustains=not device.is_reporting,  # it renews when it is back
             )
     for subject in sorted(snapshot.view.issued):
@@ -75,7 +75,7 @@ def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         memory, stranded = rollout.step.memory, snapshot.stranded.get(name, ())
         what = f"revision {rollout.scope.version} of {name}"
         why = f": {memory.reason}" if memory.reason else ""
-        text, after = "", FLEET_ALERT_DELAY
+        text, after = "", DEFAULT_ALERT_DELAY
         if memory.phase == "paused" and memory.paused:
             text = f"{what} is paused{why}"
         elif memory.phase == "promotable":
@@ -109,7 +109,7 @@ def check_undecryptable_secrets(snapshot: AlertInput) -> Iterator[DetectedProble
                 subject=full,
                 text=text,
                 advice=advice,
-                delay=FLEET_ALERT_DELAY,
+                delay=DEFAULT_ALERT_DELAY,
             )
 
 

@@ -154,7 +154,7 @@ def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:
 
 
 def _event_fields(alert: Alert, state: HubState) -> EventFields:
-    """Return the site and device fields of an alert's event, if the alert affects only one."""
+    """Return the ``site`` and ``node`` fields for an alert's event, each only if unambiguous."""
     fields = EventFields()
     if len(alert.sites) == 1:
         fields["site"] = alert.sites[0]

@@ -62,7 +62,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def row(self) -> AlertRow:
-        """Return the alert in its API form."""
+        """Return the alert as it appears in API responses."""
         return AlertRow(
             id=self.id,
             kind=self.kind,

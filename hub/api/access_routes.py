@@ -98,7 +98,7 @@ class DashboardLinkRoutes(Struct):
 
 
 def require_fleet_wide_operator(request: Request, ledger: Ledger, action: str) -> str:
-    """Return the requesting operator's name; refuse one without fleet-wide permissions."""
+    """Return the requesting operator's name; raise 403 if they lack fleet-wide permissions."""
     key = request.state.operator
     if key not in readers.fleet_wide_operator_keys(ledger):
         problem = f"cannot {action}: only an operator with fleet-wide permissions may do that"
@@ -125,7 +125,7 @@ class CertificateRoutes(Struct):
     writer: StateWriter
 
     async def list(self, _request: Request) -> Response:
-        """Return the certificates that have not expired."""
+        """List the read-only MQTT certificates that have not expired."""
         async with self.writer.committed_state() as state:
             rows = state.viewers.rows(state.issued, state.ledger, self.writer.clock())
         return requests.as_json(Certificates(certificates=rows))

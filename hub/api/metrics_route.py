@@ -20,7 +20,7 @@ from hub.integrations.exposition import CONTENT_TYPE, PrometheusExposition
 from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 
 DEVICES_PER_RENDER_BATCH = 50
-"""Devices rendered before yielding to the event loop: about 5 ms."""
+"""How many devices' metrics are rendered (about 5 ms) before yielding to the event loop."""
 
 
 class MetricsRoutes(Struct):

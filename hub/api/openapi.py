@@ -1,8 +1,8 @@
 """The list of the hub's API routes, and the OpenAPI 3.1 description built from it.
 
 `hub.api.routes` serves exactly the routes in `ROUTES`, and requires an operator session for those
-whose `security` is `SESSION`. A description has a Python type from `edge.api` wherever a schema
-belongs; msgspec generates the schema.
+whose `security` is `SESSION_AUTH`. Wherever a schema belongs, a route names a Python type from
+`edge.api`, from which msgspec generates the schema.
 """
 
 from functools import cache
@@ -29,7 +29,7 @@ from edge.names import Counter
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS
 
 EnvelopeSchema = Annotated[
-    Envelope, Meta(description=f"DSSE v1, at most {envelope.ENVELOPE_MAX} bytes")
+    Envelope, Meta(description=f"a signed DSSE v1 envelope, at most {envelope.ENVELOPE_MAX} bytes")
 ]
 
 
@@ -40,7 +40,7 @@ class Bundle(msgspec.Struct):
 
 
 BundleSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
-SESSION: list[JsonObject] = [{"session": []}]
+SESSION_AUTH: list[JsonObject] = [{"session": []}]
 LONG_POLL_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
 
 
@@ -54,7 +54,7 @@ def openapi_document(version: str) -> JsonObject:
             "title": "Tutti hub",
             "version": version,
             "description": (
-                "One endpoint accepts signed documents; the others are views. Reading "
+                "Changes are submitted as signed documents to one endpoint. Reading "
                 "fleet data needs a session token, which an operator gets by signing "
                 "a challenge."
             ),
@@ -113,7 +113,7 @@ def _private(
     summary: str, schema: object, *parameters: JsonObject, errors: tuple[int, ...] = (400, 404)
 ) -> JsonObject:
     """Describe a route that requires an operator session."""
-    session = {"security": SESSION, **_responses(schema, *sorted((401, *errors)))}
+    session = {"security": SESSION_AUTH, **_responses(schema, *sorted((401, *errors)))}
     return _public(summary, schema, *parameters) | session
 
 
@@ -131,7 +131,10 @@ def _posted(summary: str, body: object, schema: object, *statuses: int) -> JsonO
 
 
 def _submission(summary: str, *statuses: int) -> JsonObject:
-    """Describe a route that accepts signed documents; its errors list a result per document."""
+    """Return the OpenAPI operation for a route that accepts signed documents.
+
+    Its error responses list one result per document.
+    """
     described = _posted(summary, BundleSchema, Results, 413)
     refused = _response("a document was refused", Results)
     described["responses"] |= {str(status): refused for status in statuses}
@@ -173,7 +176,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "Log in: exchange a signed challenge for a session token", EnvelopeSchema, Token, 400, 403
     ),
     ("get", "/v1/nodes", "list_devices"): _polled(
-        "Devices, by name", Nodes, LIMIT_PARAM, CURSOR_PARAM
+        "List devices, sorted by name", Nodes, LIMIT_PARAM, CURSOR_PARAM
     ),
     ("get", "/v1/nodes/{name}/telemetry", "get_device_metrics"): _polled(
         "A device's metrics",
@@ -182,7 +185,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("keys", str, "comma-separated metric names for which to include 24-hour history"),
     ),
     ("get", "/v1/telemetry", "latest_metrics"): _private(
-        "The latest metrics of devices, by name",
+        "The latest metrics of each device, sorted by device name",
         Figures,
         _query("keys", str, "only these metrics, comma-separated"),
         LIMIT_PARAM,
@@ -270,7 +273,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/links", "links.list"): _private("Read-only dashboard links", Links),
     ("post", "/v1/links", "links.create"): {
         **_posted("Create a dashboard link", LinkWish, LinkMade, 400, 401, 403, 409, 413),
-        "security": SESSION,
+        "security": SESSION_AUTH,
     },
     ("delete", "/v1/links/{name}", "links.revoke"): _private(
         "Revoke a dashboard link", Links, NAME_PARAM, errors=PERMISSION_ERRORS
@@ -288,10 +291,10 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "Integrations whose metrics token has been revoked", RevokedIntegrations
     ),
     ("get", "/v1/packages", "list_device_packages"): _public(
-        "Packages for devices, by file name", Packages
+        "The file names of the Debian packages for devices", Packages
     ),
     ("get", "/v1/packages/{name}", "download_device_package"): {
-        "summary": "Download a package; verify its digest",
+        "summary": "Download a Debian package for devices; the client must verify its digest",
         "parameters": [NAME_PARAM],
         "responses": {
             "200": _raw("the file", "application/vnd.debian.binary-package"),

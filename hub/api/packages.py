@@ -11,7 +11,7 @@ from pathlib import Path
 
 PACKAGE_NAME_PATTERN = re.compile(r"tutti-node_[\w.+~-]{1,64}_[a-z0-9]{1,16}\.deb", re.ASCII)
 PACKAGES_FOLDER = "packages"
-"""Folder in the hub's state folder for packages added by its administrator."""
+"""Subfolder of the hub's state folder where an administrator can add device packages."""
 BUNDLED_PACKAGES_FOLDER = Path(sys.prefix) / "share" / "packages"
 """Folder with the device packages that ship inside the hub's own package."""
 

@@ -29,7 +29,7 @@ PAUSE_TO_RENDER_TIME_RATIO = 10.0
 """The pause after building a response, as a multiple of the time that building it took."""
 SLEEP_MAX_SECONDS = 1.0
 """The longest single sleep of a long poll, so that the hub can shut down within two seconds."""
-RENDER_QUEUE_WAIT_MAX_SECONDS = 3.0
+RENDER_WAIT_MAX_SECONDS = 3.0
 """The longest that a long poll waits for its turn to build a response, in seconds.
 
 That is enough to build ten responses for a fleet of 10,000 devices.
@@ -89,9 +89,9 @@ class LongPoller(Struct, kw_only=True):
     async def wait_for_change(
         self, render: Callable[[], object], etag: str, wait: float
     ) -> BodyWithEtag:
-        """Return the rendered value as soon as its ETag differs from the known one.
+        """Call ``render`` until its result no longer matches ``etag``, then return that result.
 
-        Waits at most ``wait`` seconds. Exceptions from rendering propagate.
+        Waits at most ``wait`` seconds. Exceptions from ``render`` propagate.
         """
         loop = asyncio.get_running_loop()
         ends_at = loop.time() + min(wait, MAX_LONG_POLL_SECONDS)
@@ -108,7 +108,7 @@ class LongPoller(Struct, kw_only=True):
     async def _wait_for_turn(self) -> None:
         """Wait until this long poll may build its response; polls are spaced out in time."""
         clock = asyncio.get_running_loop().time
-        begins_at = min(max(clock(), self._next_at), clock() + RENDER_QUEUE_WAIT_MAX_SECONDS)
+        begins_at = min(max(clock(), self._next_at), clock() + RENDER_WAIT_MAX_SECONDS)
         self._next_at = begins_at + self._pause
         while not self.is_closing:
             await asyncio.sleep(min(begins_at - clock(), SLEEP_MAX_SECONDS))

@@ -100,13 +100,13 @@ async def read_body(request: Request, limit: int, quota: QuotaReservation) -> by
             async for part in request.stream():
                 content += part
                 if len(content) > limit:
-                    problem = f"the body is larger than {limit} bytes"
+                    problem = f"the request body is larger than {limit} bytes"
                     raise RequestError(HTTP_TOO_LARGE, "too-large", problem)
                 if len(content) > QUOTA_EXEMPT_BODY_BYTES and not quota.try_reserve_more(len(part)):
                     problem = "too many uploads are in progress; try again in a moment"
                     raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
-        problem = f"the body did not arrive within {BODY_TIMEOUT:g} s"
+        problem = f"the request body did not arrive within {BODY_TIMEOUT:g} s"
         raise RequestError(HTTP_REQUEST_TIMEOUT, "too-slow", problem) from error
     return bytes(content)
 

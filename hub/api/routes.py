@@ -51,9 +51,10 @@ from hub.keys import authority, enrolment
 from hub.store.state import FleetView
 
 RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
-"""Limit on rejected, repeated and unauthenticated requests per address.
+"""Rate limit on rejected, duplicate and unauthenticated requests, per client address.
 
-It lets 100 devices behind one router enrol at once, and again after a power cut.
+It is high enough for 100 devices behind one router to enrol at once, and to retry after a power
+cut.
 """
 TOTAL_BODY_BYTES_MAX, CLIENT_BODY_BYTES_MAX = 64 * envelope.BUNDLE_MAX, 16 * envelope.BUNDLE_MAX
 """Bytes of request bodies in memory, in total and per address.
@@ -119,7 +120,7 @@ class Api:
         )
         for (method, path, handler), operation in openapi.ROUTES.items():
             endpoint = attrgetter(handler)(self)
-            if operation.get("security") == openapi.SESSION:
+            if operation.get("security") == openapi.SESSION_AUTH:
                 endpoint = self.require_session(endpoint)
             self.app.router.add_route(path, endpoint, methods=[method])
 
@@ -241,7 +242,7 @@ class Api:
         return await self._poll(request, render)
 
     async def latest_metrics(self, request: Request) -> Response:
-        """Return the latest metrics of devices, by name."""
+        """Return one page of devices with their latest metrics, sorted by device name."""
         after, keys = (requests.get_query_param(request, name) for name in ("after", "keys"))
         history, limit = self._writer.history, _page_size(request)
 
@@ -390,7 +391,7 @@ class Api:
         address = requests.client_rate_limit_key(request)
         if not self._rate_limits.take(address, asyncio.get_running_loop().time()):
             self._writer.backlog.counters["request: too-many"] += 1
-            problem = "too many requests were refused recently; wait a moment"
+            problem = "too many rejected requests from this address; wait a moment"
             raise RequestError(requests.HTTP_TOO_MANY_REQUESTS, "too-many", problem)
         return address
 

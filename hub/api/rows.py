@@ -58,7 +58,7 @@ def paginate_devices(view: FleetView, after: str, limit: int) -> Nodes:
 
 
 def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
-    """Return the API row of a device."""
+    """Return a device's entry in the API's device list."""
     report = device.latest.report if device.latest else None
     facts = device.latest.facts if device.latest else None
     member = view.ledger.members[device.device]
@@ -211,7 +211,7 @@ def _is_unreachable(device: DeviceStatus, link: Connectivity) -> bool:
 
 
 def device_state(device: DeviceStatus, link: Connectivity) -> str:
-    """Return a device's state: revoked or pending approval, or else its connection state."""
+    """Return a device's displayed state. "revoked" and "pending" override its connection state."""
     own = device.state
     is_settled = link.state == "heard" or own in {"revoked", "pending"}
     return own if is_settled else link.state
@@ -307,7 +307,7 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
         is_online = device.is_reporting and not device.is_revoked
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
-    inputs = takeover_reasons.FailoverInput(
+    inputs = takeover_reasons.FailoverCheckInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     return {site: FailoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
@@ -361,5 +361,6 @@ def _unplaced_row(failure: Unplaced | Unmatched) -> UnplacedRow:
         slot, workload = failure.slot, workload_of(failure.slot)
     else:
         slot, workload = Slot(""), failure.workload
-    reasons, problem = dict(sorted(failure.reasons.items())), placement.explain(failure)
+    reasons: dict[str, str] = dict(sorted(failure.reasons.items()))
+    problem = placement.explain(failure)
     return UnplacedRow(slot=slot, workload=workload, reasons=reasons, problem=problem)

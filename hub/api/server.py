@@ -26,7 +26,7 @@ from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from edge.debug_log import debug
 from edge.errors import ConfigError
-from hub.api.connections.listener import IsHubAddress, TlsListener
+from hub.api.connections.listener import HubAddressCheck, TlsListener
 from hub.api.requests import BODY_TIMEOUT
 from hub.fleet.rate_limits import ConnectionLimits
 
@@ -125,7 +125,7 @@ async def _log_responses(application: AsgiApplication, scope: Any, receive: Any,
 def bind(address: str, port: int) -> socket.socket:
     """Return a listening socket; raise `ConfigError` if the address is in use.
 
-    "" means all addresses, both IPv4 and IPv6 if the kernel supports both.
+    An empty ``address`` means all addresses, both IPv4 and IPv6 if the kernel supports both.
     """
     is_dual = not address and socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if is_dual or ":" in address else socket.AF_INET
@@ -151,7 +151,7 @@ async def serve_https(  # noqa: PLR0913 - the application, its socket and its li
     counters: Counter[str],
     limits: ConnectionLimits = DEFAULT_CONNECTION_LIMITS,
     *,
-    is_hub: IsHubAddress | None = None,
+    is_hub: HubAddressCheck | None = None,
 ) -> AsyncIterator[None]:
     """Serve HTTPS until the ``async with`` block ends; ``counters`` counts refused connections."""
     config = uvicorn.Config(

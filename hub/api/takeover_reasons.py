@@ -18,7 +18,7 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 
-class FailoverInput(Struct, frozen=True, kw_only=True):
+class FailoverCheckInput(Struct, frozen=True, kw_only=True):
     """The deployments, replica placements and secrets that decide whether failover is possible."""
 
     deployments: Mapping[str, Deployment]
@@ -34,7 +34,7 @@ class FailoverCandidates:
     Results are cached per workload, to stay fast in large fleets.
     """
 
-    def __init__(self, neighbours: Iterable[DeviceStatus], inputs: FailoverInput) -> None:
+    def __init__(self, neighbours: Iterable[DeviceStatus], inputs: FailoverCheckInput) -> None:
         """Collect the replicas and resource load of each candidate device."""
         self._inputs = inputs
         self._held: set[Slot] = set()
@@ -75,7 +75,7 @@ class FailoverCandidates:
         return reasons
 
 
-def _slots_on(device: DeviceStatus, inputs: FailoverInput) -> frozenset[Slot]:
+def _slots_on(device: DeviceStatus, inputs: FailoverCheckInput) -> frozenset[Slot]:
     """Return the IDs of the replicas that a device runs or is assigned."""
     assignment = inputs.assignments.get(device.device)
     report = device.latest.report if device.latest else None
@@ -84,7 +84,7 @@ def _slots_on(device: DeviceStatus, inputs: FailoverInput) -> frozenset[Slot]:
     return frozenset(map(Slot, assigned + running))
 
 
-def _load(held: Iterable[Slot], inputs: FailoverInput) -> Load:
+def _load(held: Iterable[Slot], inputs: FailoverCheckInput) -> Load:
     load = Load()
     for slot in sorted(held):
         workload = moves.workload_spec_for_replica(inputs.deployments, slot)

@@ -16,7 +16,10 @@ SERIES_PER_RESPONSE_MAX = 32
 
 
 def device_metrics(history: MetricsHistory, node: str, keys: str) -> Telemetry:
-    """Return a device's latest metrics, and 24 hours of those in the comma-separated ``keys``."""
+    """Return a device's latest metrics, plus a 24-hour history of the metrics named in ``keys``.
+
+    ``keys`` is a comma-separated list.
+    """
     requested = dict.fromkeys(key for key in keys.split(",") if key)
     series = history.points_of_last_day(node, list(requested)[:SERIES_PER_RESPONSE_MAX])
     return Telemetry(

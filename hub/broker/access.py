@@ -43,7 +43,7 @@ CRL_FILE = "crl.pem"
 
 
 class BrokerEndpoint(Struct, frozen=True, kw_only=True):
-    """How the hub reaches the broker; ``mosquitto`` is set for the built-in one."""
+    """The MQTT broker's address and certificate check, plus its process if it is built in."""
 
     host: str
     port: int
@@ -92,7 +92,7 @@ class AccessController(Struct, kw_only=True):
     """The inputs of the broker's last credential update, used to skip an unchanged update."""
 
     async def run(self) -> None:
-        """Update broker access after each revocation or new dashboard, and periodically."""
+        """Update the broker's CRL and ACL periodically, and when a client is added or revoked."""
         due = self.writer.queue.access_due
         due.set()
         interval = CRL_RENEW_INTERVAL if self.endpoint.mosquitto else REVOKED_CLIENT_EVICT_INTERVAL
@@ -104,7 +104,7 @@ class AccessController(Struct, kw_only=True):
             await asyncio.sleep(DISCONNECT_RETRY_DELAY if due.is_set() else 0)
 
     async def enforce_revocations(self) -> frozenset[str]:
-        """Update the CRL and disconnect revoked clients; return the names where that failed."""
+        """Update the CRL and disconnect revoked clients; return those not yet disconnected."""
         intruders, self.writer.queue.revoked_online = self.writer.queue.revoked_online, set()
         self.evicted -= intruders
         for name in intruders:  # its cluster node may lack the revocation

@@ -41,7 +41,7 @@ def find_program(program: str) -> str:
     return executable
 
 
-def wrap_to_die_with_parent(argv: tuple[str, ...], account: str = "") -> tuple[str, ...]:
+def with_parent_death_signal(argv: tuple[str, ...], account: str = "") -> tuple[str, ...]:
     """Wrap ``argv`` in ``setpriv`` so that it is killed when this process exits.
 
     ``account`` is the user to run as; empty keeps the current user.
@@ -55,17 +55,17 @@ def wrap_to_die_with_parent(argv: tuple[str, ...], account: str = "") -> tuple[s
 
 
 def can_run_as_account(account: str, folder: Path) -> bool:
-    """Return whether we can switch to ``account`` and it can access ``folder``."""
+    """Return whether this process can switch to the user ``account``, who can reach ``folder``."""
     if os.geteuid() != 0 or account not in {entry.pw_name for entry in pwd.getpwall()}:
         return False
     parents = (parent for parent in folder.parents if parent.exists())
     return all(parent.stat().st_mode & 0o001 for parent in parents)
 
 
-def grant_path_to_account(path: Path, account: str, *, as_owner: bool) -> None:
-    """Set the group of ``path`` to the account's, and optionally the owner too.
+def chown_to_account(path: Path, account: str, *, as_owner: bool) -> None:
+    """Give ``path`` to a user's group, and with ``as_owner`` also make that user its owner.
 
-    An empty account changes nothing. Symlinks are not followed.
+    An empty ``account`` changes nothing. Symlinks are not followed.
     """
     if account:
         entry = pwd.getpwnam(account)

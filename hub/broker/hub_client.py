@@ -42,7 +42,7 @@ because each ping costs them traffic.
 SESSION_EXPIRY = 3600
 """Seconds for which the broker queues device messages while the hub is down."""
 MAX_UNACKED_MESSAGES = 128
-"""Unacknowledged messages the broker may send; each takes the hub about 0.3 ms."""
+"""How many unacknowledged messages the broker may send to the hub. Each takes about 0.3 ms."""
 PODMAN_PREWARM_INTERVAL = 3.0
 """Minimum seconds between messages that ask devices to start Podman ahead of a deploy.
 

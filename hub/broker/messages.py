@@ -106,12 +106,12 @@ def messages_for_device(
     assignment: Assignment | None,
     evidence: HealthReportsForDevice = NO_HEALTH_REPORTS,
 ) -> tuple[RetainedMessage, ...]:
-    """Return the retained messages for one device's topics."""
+    """Return the retained MQTT messages with a device's secrets and desired state."""
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
         return tuple(RetainedMessage(topic=topic, rank=PUBLISH_ORDER_FIRST) for topic in cleared)
     report = status.latest.report if status.latest else None
-    held = documents_on_device(report)
+    held = reported_documents(report)
     assigned = {place.deployment for place in assignment.replicas} if assignment else ()
     streams = _needed_streams(status.device, sorted(assigned), report)
     owners = (_owner(stream) for stream in sorted(held) if stream.startswith("secret/"))
@@ -132,7 +132,7 @@ def messages_for_device(
     return _secrets(fleet, cache, status, set(assigned), held), desired
 
 
-def documents_on_device(report: Report | None) -> dict[str, Held]:
+def reported_documents(report: Report | None) -> dict[str, Held]:
     """Return the documents that a device's status report lists as stored, by document name."""
     return {each.stream: each for each in report.held} if report else {}
 

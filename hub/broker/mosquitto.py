@@ -61,9 +61,9 @@ class SupervisorConfig(Struct, frozen=True, kw_only=True):
     config: BrokerSettings
     fleet: FleetName
     command: tuple[str, ...] = ("mosquitto",)
-    """The program and any leading arguments.
+    """The command that starts Mosquitto, without the ``-c FILE`` argument.
 
-    A wrapper must ``exec`` the broker, or the broker is never stopped.
+    A wrapper script must ``exec`` Mosquitto, or the hub cannot stop it.
     """
 
 
@@ -171,7 +171,7 @@ class Mosquitto:
             try:
                 self._move_database()
             except (OSError, StoreError) as error:
-                self._log_line(f"cannot move the broker database aside: {error}")
+                self._log_line(f"cannot rename the corrupt broker database: {error}")
 
     async def _start(self) -> asyncio.subprocess.Process:
         program, *arguments = self._settings.command
@@ -179,7 +179,7 @@ class Mosquitto:
         argv = (child_process.find_program(program), *arguments, "-c", config_file)
         try:
             process = await asyncio.create_subprocess_exec(
-                *child_process.wrap_to_die_with_parent(argv, self._account),
+                *child_process.with_parent_death_signal(argv, self._account),
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.DEVNULL,
                 stderr=asyncio.subprocess.PIPE,
@@ -247,12 +247,12 @@ class Mosquitto:
             folder.mkdir(mode=PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
             folder.chmod(mode)
             is_state = folder.name == STATE_FOLDER
-            child_process.grant_path_to_account(folder, self._account, as_owner=is_state)
+            child_process.chown_to_account(folder, self._account, as_owner=is_state)
 
     def _write(self, path: Path, content: bytes) -> None:
         if files.read(path, at_most=MAX_FILE_BYTES) != content:
             files.write(path, content, mode=GROUP_FILE_MODE if self._account else PRIVATE_FILE_MODE)
-        child_process.grant_path_to_account(path, self._account, as_owner=False)
+        child_process.chown_to_account(path, self._account, as_owner=False)
 
     def _is_database_failure(self, code: int) -> bool:
         """Return whether a corrupt database probably caused Mosquitto to exit during start-up."""
@@ -260,7 +260,7 @@ class Mosquitto:
         return crashed or any(DATABASE_ERROR_LOG_TEXT in line for line in self.lines)
 
     def _move_database(self) -> None:
-        """Move the unloadable database aside, keeping the newest few for diagnosis."""
+        """Rename a corrupt Mosquitto database, keeping the newest few such files for diagnosis."""
         database = self._folder / STATE_FOLDER / DATABASE_FILE
         if not database.exists():
             return

@@ -109,7 +109,7 @@ class BrokerLimits(Struct, frozen=True, kw_only=True):
     """
     queued_bytes_max: int = 128 * MIB
     memory_max: int = 512 * MIB
-    """Total bytes of messages; above this, a client that publishes is disconnected."""
+    """Memory limit for all messages, in bytes. Above it, publishing clients are disconnected."""
     save_interval: int = 300
     """Seconds between saves of the retained messages.
 
@@ -176,6 +176,6 @@ def _check_name(name: str, kind: str) -> FleetName:
 
 def _check_single_line(value: str, kind: str) -> str:
     if not value.isprintable() or value != value.strip():
-        problem = f"cannot give the broker {kind} {value!r}"
+        problem = f"cannot use the {kind} {value!r} in mosquitto.conf"
         raise ConfigError(f"{problem}: use printable characters and no leading or trailing spaces")
     return value

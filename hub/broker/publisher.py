@@ -54,7 +54,7 @@ class Publisher:
     def __init__(
         self, writer: StateWriter, client: MessageSink, *, is_builtin: bool = True
     ) -> None:
-        """``is_builtin`` is true if the broker is the hub's own Mosquitto."""
+        """Create the publisher. ``is_builtin`` is true if the broker is the hub's own Mosquitto."""
         self.published: dict[str, tuple[str, ...]] = {}
         """Topic → digests of the signed documents retained there. Omitted if unknown."""
         self._partly_retained: set[str] = set()

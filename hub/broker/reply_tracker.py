@@ -46,9 +46,9 @@ class DeviceReplyTracker(Struct):
 
 
 def _is_settled(device: str, signals: DeviceLivenessData, asked_at: float) -> bool:
-    """Return whether a device is offline or has replied since the hub asked.
+    """Return whether the hub can stop waiting for a device, because it replied or is offline.
 
-    A retained message may be old, so it is no reply.
+    A retained MQTT message may be old, so it does not count as a reply.
     """
     latest, presence = signals.reports.get(device), signals.presence.get(device)
     if presence is None:

@@ -25,7 +25,7 @@ from hub.keys import links
 from hub.keys.links import DashboardShareLink
 
 GUEST_COOKIE_NAME = "__Host-tutti"
-"""Browsers accept a ``__Host-`` cookie only from this exact host, and over TLS."""
+"""The cookie that holds a share link's secret. ``__Host-`` limits it to this host and HTTPS."""
 ERROR_PAGE_TITLES = {
     requests.HTTP_UNAUTHORISED: "A dashboard link is required",
     requests.HTTP_FORBIDDEN: "Access denied",
@@ -44,7 +44,7 @@ class SharedDashboardApp:
         rate_limits: RateLimiter,
         monotonic: Callable[[], float],
     ) -> None:
-        """``rate_limits`` throttles requests with an invalid share link, per client address."""
+        """Set up the routes. ``rate_limits`` throttles clients that use invalid share links."""
         self._writer = writer
         self._rate_limits = rate_limits
         self._monotonic = monotonic

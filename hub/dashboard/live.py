@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from hub.api.polling import LONG_POLL_REFRESH_INTERVAL, PAUSE_TO_RENDER_TIME_RATIO, LongPoller
 
 RENDER_INTERVAL_MIN = 1.0
-"""Seconds between two renders of a page; people cannot read faster."""
+"""Minimum seconds between two live updates of a page."""
 SUBSCRIBERS_MAX = 500
 """Maximum number of browsers that receive live updates at once.
 
@@ -24,10 +24,10 @@ KEEPALIVE_EVENT = b": nothing new\n\n"
 """A server-sent comment, sent periodically so that hub and browser notice a dead connection."""
 
 PAGE_DELETED_SSE_EVENT = b"event: gone\ndata: the page\n\n"
-"""The final event when a page no longer exists, such as a deleted deployment's."""
+"""The server-sent event that tells a browser that the object on its page was deleted."""
 
 HtmlByElementId = Mapping[str, str]
-"""Element ID → its HTML; empty if the page no longer exists."""
+"""HTML element ID → the element's markup. An empty mapping means that the page is gone."""
 LiveElementRenderer = Callable[[str, str], Awaitable[HtmlByElementId]]
 """Renders the live parts of the page for a path and query."""
 
@@ -76,7 +76,7 @@ class LiveUpdates:
     """Streams updates for all pages that are open in a browser."""
 
     def __init__(self, poll: LongPoller, render: LiveElementRenderer) -> None:
-        """``poll`` is the long poller that signals fleet changes and the hub's shutdown."""
+        """Start with no subscribers. ``poll`` signals fleet changes and the hub's shutdown."""
         self._poll = poll
         self._render = render
         self._views: dict[tuple[str, str], LivePage] = {}

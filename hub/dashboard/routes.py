@@ -43,7 +43,7 @@ AuthDecorator = Callable[[Endpoint], Endpoint]
 
 
 PageRenderer = Callable[[str, str, Any, float], RenderedPage | None]
-"""Renders the page for a path and query, from a snapshot, at a given time."""
+"""A function that renders a page from its path, query string, fleet snapshot and the time."""
 SnapshotT = TypeVar("SnapshotT")
 
 

@@ -34,7 +34,7 @@ def test_rejects_a_folder_that_needs_quoting():
     """Unless no generated file contains the path."""
     odd = replace(BROKER, folder='/a "b')
     assert set(export.render_config("", odd)) == {"acl"}
-    with pytest.raises(ConfigError, match="choose one of letters"):
+    with pytest.raises(ConfigError, match="use only letters"):
         export.render_config("emqx", odd)
 
 

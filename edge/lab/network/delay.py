@@ -76,7 +76,7 @@ def _splice(lab: LabLayout, machine: LabMachine) -> None:
 
 
 def _link_state(lab: LabLayout, machine: LabMachine) -> str:
-    """Return "up" or "down", so that a disconnected link stays disconnected."""
+    """Return whether a machine's bridge port is "up" or "down", as an ``ip link`` argument."""
     return "up" if switch.port_states(lab).get(machine.port) else "down"
 
 

@@ -16,7 +16,7 @@ from edge.lab import programs
 from edge.lab.layout import LabLayout, LabMachine
 from edge.lab.state import NETNS_DIR
 
-LOSS_STEPS = 10_000  # loss is set in hundredths of a per cent
+LOSS_RESOLUTION = 10_000  # loss is set in hundredths of a per cent
 PACKET_LOSS_RULE_PATTERN = re.compile(r'iifname "(\w+)" (?:numgen random mod \d+ < (\d+) )?drop')
 NFT_CHAIN_TEMPLATE = "{ type filter hook %s priority 0; policy accept; }"
 PARTITION_TABLE = "partition"
@@ -31,9 +31,9 @@ def set_packet_loss(lab: LabLayout, machine: LabMachine, percent: float) -> None
     table = f"loss_{machine.port}"
     rules = _delete_table(table)
     if percent > 0:
-        steps = round(percent * LOSS_STEPS / 100)
+        steps = round(percent * LOSS_RESOLUTION / 100)
         # nft refuses a condition that is always true.
-        chance = f"numgen random mod {LOSS_STEPS} < {steps}" if steps < LOSS_STEPS else ""
+        chance = f"numgen random mod {LOSS_RESOLUTION} < {steps}" if steps < LOSS_RESOLUTION else ""
         rules += [*_drop(table, machine, "out", chance), *_drop(table, machine, "in", chance)]
     _nft(lab, rules)
 
@@ -42,7 +42,7 @@ def packet_loss_by_machine(lab: LabLayout) -> dict[str, float]:
     """Return the packet loss in per cent of each machine that has any."""
     rules = (rule for table, rule in _ruleset_lines(lab) if table.startswith("loss_"))
     return {
-        port: int(steps or LOSS_STEPS) * 100 / LOSS_STEPS
+        port: int(steps or LOSS_RESOLUTION) * 100 / LOSS_RESOLUTION
         for rule in rules
         for port, steps in PACKET_LOSS_RULE_PATTERN.findall(rule)
     }

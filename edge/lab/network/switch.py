@@ -97,7 +97,7 @@ def set_machine_link_state(lab: LabLayout, machine: LabMachine, *, up: bool) -> 
 
 
 def port_states(lab: LabLayout) -> dict[str, bool]:
-    """Return whether each of the switch's machine ports is up."""
+    """Return the name of each machine's port on the lab's bridge, and whether the port is up."""
     skip = ("lo", BRIDGE_NAME, HOST_BRIDGE_PORT)
     links = link_states(lab)
     return {name: up for name, up in links.items() if name not in skip and "." not in name}

@@ -21,4 +21,4 @@ def rejection_reason(text: str, *, is_literal: bool, allow_private: bool) -> str
         return f"{address} is not allowed: it is link-local, multicast or unspecified"
     if address.is_global or is_literal or allow_private:
         return ""
-    return f"the host resolves to {address}, in a private network; allow with `private = true`"
+    return f"the host resolves to {address}, in a private network; set `private = true` to allow"

@@ -20,7 +20,7 @@ from hub.alerts.notifications import address_policy, receivers
 from hub.alerts.notifications.receivers import Email, Webhook
 
 SEND_TIMEOUT = 20.0
-"""Seconds for each step, and for the whole exchange once connected."""
+"""Timeout in seconds for connecting to a webhook or mail server, and again for sending."""
 SUCCESS_STATUSES = range(200, 300)
 
 

@@ -26,19 +26,19 @@ ACCEPT_RETRY_DELAY = 1.0
 ProtocolFactory = Callable[[asyncio.Event, str], asyncio.Protocol]
 """Creates a connection's asyncio protocol from an event to set on close and the client's IP."""
 ConnectionHandler = Callable[[socket.socket, str], Coroutine[None, None, None]]
-IsHubAddress = Callable[[str], bool]
+HubAddressCheck = Callable[[str], bool]
 """Returns whether an IP address belongs to a hub. Only hubs may proxy clients' connections."""
 
 
 class TlsListener:
-    """Accepts TLS connections and counts them until they close."""
+    """Accepts the API's TLS connections, and limits how many are open per client and in total."""
 
     def __init__(
         self,
         context: ssl.SSLContext,
         limits: ConnectionLimits,
         counters: Counter[str],
-        is_hub: IsHubAddress | None,
+        is_hub: HubAddressCheck | None,
     ) -> None:
         """Connections that are refused for exceeding ``limits`` are counted in ``counters``."""
         self._context = context

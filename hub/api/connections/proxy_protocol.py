@@ -29,6 +29,6 @@ def parse_client_address(header: bytes) -> str:
 
 
 def normalise_address(address: str) -> str:
-    """Return an IP address without its zone, and an IPv4-mapped one as IPv4."""
+    """Remove the ``%zone`` suffix from an IP address, and turn IPv4-mapped IPv6 into IPv4."""
     parsed = ip_address(address.partition("%")[0])
     return str((parsed.ipv4_mapped or parsed) if isinstance(parsed, IPv6Address) else parsed)

@@ -63,7 +63,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
     """The probe messages that the hub received."""
     logins: Mapping[str, MqttSettings]
     addresses: Sequence[str]
-    """The broker's addresses; after the first check, those that accepted a login."""
+    """The broker's IP addresses. The login check removes any that refuse the login."""
     last_address: dict[str, str] = field(default_factory=dict)
     """The address that each probe client used last."""
 
@@ -239,7 +239,7 @@ class BrokerCheckSuite(Struct, kw_only=True):
             yield client
 
     def _token(self, size: int = TEST_PAYLOAD_BYTES) -> bytes:
-        """Return a random payload that no earlier check can have left behind."""
+        """Return a random test payload, and register it as an expected message."""
         self.inbox.expected.add(token := os.urandom(size))
         return token
 

@@ -19,7 +19,7 @@ DEVICE_FILTER_LABELS: dict[Badge, str] = {
     "inactive": "inactive",
     "ok": "online",
 }
-"""The badges that devices can be filtered by, with their labels."""
+"""Status badge → its label in the dashboard's device filter."""
 DEVICE_BADGES: dict[str, Badge] = {
     "dead": "warning",
     "not ready": "warning",

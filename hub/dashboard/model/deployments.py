@@ -34,7 +34,7 @@ class DeploymentSummary(Struct, frozen=True, kw_only=True):
 
     name: str
     version: int
-    """The revision that all replicas are currently heading for."""
+    """The revision that the deployment's replicas are being updated or rolled back to."""
     where: str
     healthy: int
     total: int

@@ -68,7 +68,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     active_relay_ports: frozenset[int] = frozenset()
     """The UDP relay ports that carry traffic between two sites."""
     maintenance: Mapping[str, float] = field(default_factory=dict)
-    """Site under maintenance → end time."""
+    """Name of each site under maintenance → the time at which its maintenance ends."""
 
     @property
     def pending_devices(self) -> tuple[DeviceSummary, ...]:

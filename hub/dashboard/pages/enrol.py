@@ -13,7 +13,7 @@ from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.node import format_fingerprint
 from hub.dashboard.parts.times import TimeFormatter
 
-PENDING_SHOWN_MAX = 100
+PENDING_DEVICES_SHOWN_MAX = 100
 
 
 class PendingDevice(Struct, frozen=True, kw_only=True):
@@ -28,7 +28,7 @@ class PendingDevice(Struct, frozen=True, kw_only=True):
 
 
 class JoinTokenRow(Struct, frozen=True, kw_only=True):
-    """A join token that is still valid or expired today."""
+    """A row in the enrolment page's table of join tokens: those still valid or expired today."""
 
     site: str
     used: str
@@ -54,7 +54,7 @@ def build_page(
 ) -> EnrolPage:
     """Build the device enrolment page; devices named in the URL are preselected."""
     waiting = snapshot.pending_devices
-    shown = waiting[:PENDING_SHOWN_MAX]
+    shown = waiting[:PENDING_DEVICES_SHOWN_MAX]
     chosen = [e.name for e in shown if e.name in filters.devices]
     names = chosen or [each.name for each in shown]
     count = len(waiting)

@@ -50,7 +50,7 @@ class EventGroup(Struct, frozen=True, kw_only=True):
         return first.site if first.kind == "dead" and first.site else first.subject
 
 
-class EventGroupsOfDay(Struct, frozen=True, kw_only=True):
+class DailyEvents(Struct, frozen=True, kw_only=True):
     """The event groups of one day, newest first."""
 
     name: str
@@ -61,7 +61,7 @@ class EventGroupsOfDay(Struct, frozen=True, kw_only=True):
 class EventsPage(Struct, frozen=True, kw_only=True):
     """The data of the events page."""
 
-    days: Sequence[EventGroupsOfDay]
+    days: Sequence[DailyEvents]
     newest: int
     """The ID of the newest event."""
     new: int
@@ -80,7 +80,7 @@ def build_page(events: Sequence[Event], filters: PageFilters, clock: TimeFormatt
     for _, same_day in groupby(shown, key=lambda each: clock.short_date(each.first.at)):
         of_day = tuple(same_day)
         at = of_day[0].first.at
-        days.append(EventGroupsOfDay(name=_day(at, clock), date=clock.long_date(at), groups=of_day))
+        days.append(DailyEvents(name=_day(at, clock), date=clock.long_date(at), groups=of_day))
     return EventsPage(
         days=days,
         newest=events[-1].id if events else 0,

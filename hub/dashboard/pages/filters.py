@@ -15,7 +15,12 @@ PAGE_SIZE = 100
 """Rows of a list on one page."""
 SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
 NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
-LEGACY_STATES = {"look": "warning", "silent": "offline", "alone": "isolated", "rest": "inactive"}
+OLD_STATE_ALIASES = {
+    "look": "warning",
+    "silent": "offline",
+    "alone": "isolated",
+    "rest": "inactive",
+}
 """Old value of the ``state`` URL parameter → its current value, so that old bookmarks work."""
 
 RowT = TypeVar("RowT")
@@ -31,7 +36,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     """Whether to show devices as a list instead of a map."""
     page: int = 1
     devices: tuple[str, ...] = ()
-    """The devices whose checkbox is ticked."""
+    """Names of the devices that are selected for approval on the enrolment page."""
     before: int = 0
     """Show events older than this ID; 0 shows the newest."""
     after: int | None = None
@@ -69,7 +74,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         return replace(self, after=event if self.after is None else self.after).query_string()
 
     def query_string(self, page: int = 1) -> str:
-        """Return the query string with the same filters for a page number."""
+        """Return the URL query string that shows page number ``page`` with the current filters."""
         fields = [("q", self.text)] if self.text else []
         fields += [("state", each) for each in self.badges]
         fields += [("view", "list")] if self.is_list else []
@@ -94,7 +99,7 @@ def parse_page_filters(query: str) -> PageFilters:
         return PageFilters()
     return PageFilters(
         text=fields.get("q", [""])[-1][:SEARCH_TEXT_MAX].strip(),
-        badges=tuple(dict.fromkeys(LEGACY_STATES.get(e, e) for e in fields.get("state", []))),
+        badges=tuple(dict.fromkeys(OLD_STATE_ALIASES.get(e, e) for e in fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

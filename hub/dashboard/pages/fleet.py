@@ -20,7 +20,7 @@ from hub.dashboard.parts.times import TimeFormatter
 
 BADGES_PER_SITE_MAX = 24
 """The largest site that shows one status badge per device. Larger sites show only counts."""
-WIDE_TILE_DEVICE_THRESHOLD = 11
+WIDE_TILE_MIN_DEVICES = 11
 SITES_SHOWN_MAX = 300
 """Maximum number of sites on the overview page. A larger fleet shows only unhealthy sites."""
 PROBLEMS_SHOWN_MAX = 30
@@ -50,7 +50,7 @@ class SiteTile(Struct, frozen=True, kw_only=True):
     @property
     def is_wide(self) -> bool:
         """Return whether the tile spans two columns."""
-        return len(self.badges) >= WIDE_TILE_DEVICE_THRESHOLD or not self.badges
+        return len(self.badges) >= WIDE_TILE_MIN_DEVICES or not self.badges
 
 
 class FleetPage(Struct, frozen=True, kw_only=True):
@@ -63,7 +63,7 @@ class FleetPage(Struct, frozen=True, kw_only=True):
     count_text: str
     """Text that gives the number of sites and devices, or of the sites matching the filters."""
     facets: Mapping[Badge, str]
-    """The badges to filter by, each with its label and number of devices."""
+    """Status badge → the text of its filter button: a label and the number of devices."""
     tiles: Sequence[SiteTile]
     more_sites: int
     """Number of sites that are not shown."""

@@ -23,7 +23,7 @@ LIVE_UPDATES_PATH_PREFIX = "/live"
 WALL_ROLLOUTS_MAX = 3
 """Maximum number of rollouts on the `/wall` page, the status view for wall-mounted screens."""
 NOT_FOUND_NAME_MAX_CHARS = 80
-"""Characters of an unknown name that the "not found" page shows."""
+"""The "not found" page truncates the requested name to this many characters."""
 BADGE_LABELS = {**DEVICE_FILTER_LABELS, **REPLICA_LABELS}
 
 
@@ -122,7 +122,10 @@ def _missing(request: PageRequest, name: str, known: Iterable[str], kind: str) -
 
 
 def _in_layout(request: PageRequest, template: str, here: str, **values: object) -> RenderedPage:
-    """Render a template; ``here`` is the page's menu entry, or "" for the "not found" page."""
+    """Render a template inside the shared page layout.
+
+    ``here`` names the menu entry to highlight. It is empty for the "not found" page.
+    """
     snapshot = request.snapshot
     layout = {
         "badge_labels": BADGE_LABELS,

@@ -7,7 +7,7 @@ from msgspec import Struct
 from edge.names import NodeName, Slot
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
-from hub.api.takeover_reasons import FailoverCandidates, FailoverInput
+from hub.api.takeover_reasons import FailoverCandidates, FailoverCheckInput
 from hub.dashboard.model.badges import Badge, count_badges
 from hub.dashboard.model.devices import DeviceSummary, is_or_are
 from hub.dashboard.model.failures import DeviceFailure
@@ -134,7 +134,7 @@ def _outlook(
     ]
     if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None
-    inputs = FailoverInput(
+    inputs = FailoverCheckInput(
         deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
     )
     moving = {each.name: _movable_slots(each, inputs) for each in online}
@@ -149,7 +149,7 @@ def _outlook(
     return FailoverReadiness(badge="ok", text=text, voters=voters)
 
 
-def _movable_slots(device: DeviceStatus, inputs: FailoverInput) -> list[Slot]:
+def _movable_slots(device: DeviceStatus, inputs: FailoverCheckInput) -> list[Slot]:
     """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
@@ -158,7 +158,9 @@ def _movable_slots(device: DeviceStatus, inputs: FailoverInput) -> list[Slot]:
 
 
 def _failover_problems(
-    online: Sequence[DeviceStatus], moving: Mapping[NodeName, list[Slot]], inputs: FailoverInput
+    online: Sequence[DeviceStatus],
+    moving: Mapping[NodeName, list[Slot]],
+    inputs: FailoverCheckInput,
 ) -> Iterator[str]:
     """Yield a message for each replica that could not fail over if its device went down."""
     for lost in online:
@@ -180,5 +182,7 @@ def _voters(snapshot: DashboardSnapshot, site: str, online: Mapping[str, str]) -
     needed, total = len(document.voters) // 2 + 1, len(document.voters)
     present = [online[each] for each in document.voters if each in online]
     names = f": {join_truncated(present)}" if present else ""
-    quorum = f"Strict failover needs {needed} of {pluralise(total, 'quorum member')}."
+    quorum = (
+        f"At-most-once (strict) failover needs {needed} of {pluralise(total, 'quorum member')}."
+    )
     return f"{quorum} {len(present)} {is_or_are(len(present))} online{names}."

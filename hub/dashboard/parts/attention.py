@@ -25,7 +25,7 @@ from hub.dashboard.model.replicas import ReplicaSummary
 from hub.dashboard.model.snapshot import DashboardSnapshot
 from hub.dashboard.parts.times import TimeFormatter
 
-SIMULTANEOUS_OFFLINE_WINDOW = 2.0
+SITE_OUTAGE_WINDOW = 2.0
 """Seconds within which a site's devices count as having gone offline together."""
 DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
@@ -177,7 +177,7 @@ def _offline(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     offline = (each for each in devices if each.state == "offline")
     for site, group in group_by_site(offline):
         times = [each.since for each in group]
-        at_once = " at once" if max(times) - min(times) < SIMULTANEOUS_OFFLINE_WINDOW else ""
+        at_once = " at once" if max(times) - min(times) < SITE_OUTAGE_WINDOW else ""
         subject, href = _subject_and_link(site, group)
         title = f"{subject} {is_or_are(len(group))} offline"
         if len(group) == 1:
@@ -295,7 +295,7 @@ def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
 
 
 def _devices(alert: AlertRow) -> set[str]:
-    """Return the devices that an alert affects, also from subjects like "web/web.1 on n1"."""
+    """Return the names of the devices that an alert affects, such as n1 for "web/web.1 on n1"."""
     if alert.kind in DEPLOYMENT_ALERT_KINDS:
         return set()
     return {each.rpartition(" on ")[2] for each in alert.subjects}
@@ -338,7 +338,7 @@ def _format_advice(advice: str) -> str:
 
 
 class SuggestedAction(Struct, frozen=True):
-    """A suggested fix: its effect, and a command to copy, because the dashboard is read-only."""
+    """An action that the dashboard suggests to an operator: its effect and the command to run."""
 
     name: str
     hint: str

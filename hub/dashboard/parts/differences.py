@@ -10,7 +10,7 @@ from edge.text_utils import to_single_line
 
 VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20
-"""Characters of a long value that are shown before the first changed one."""
+"""How many unchanged characters to show before the first difference in a long value."""
 
 
 class DiffRow(Struct, frozen=True, kw_only=True):
@@ -32,7 +32,7 @@ def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ..
 
 
 def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDiff]:
-    """Return the changes; for an added or removed workload, its non-default fields."""
+    """Return a workload's changed fields, or all non-default ones if it was added or removed."""
     fields = revision_diff.diff_fields(old, new, is_verbatim=True)
     if (workload := old or new) is None or (old and new):
         return list(fields)

@@ -19,11 +19,14 @@ CENTRE, RADIUS = (210.0, 168.0), 112.0
 LABEL_OFFSET_BESIDE, LABEL_OFFSET_ABOVE, LABEL_OFFSET_BELOW = 15.0, 20.0, 27.0
 """Pixels between a device's dot and its label."""
 ARROW_BEND, ARROW_MARGIN, ARROW_HEAD = 26.0, 14.0, (9.0, 4.0)
-"""Pixels: an arrow's outward bend, its distance from the dots, its head's size."""
+"""A failover arrow's curvature, distance from the device dots, and head size, in pixels."""
 REACHABLE_LINK_STATES = frozenset({"yes", "through others"})
 
 MeshLinks = Mapping[tuple[str, str], str]
-"""(Device, peer) → ``yes``, ``no`` or ``through others``; absent if unreported."""
+"""(Device, peer) → whether the device reaches the peer: ``yes``, ``no``, ``through others``.
+
+Pairs that were not reported are absent.
+"""
 
 
 class DeviceDot(Struct, frozen=True, kw_only=True):
@@ -76,9 +79,9 @@ def build_mesh_diagram(
     statuses: Mapping[NodeName, DeviceStatus],
     failure: DeviceFailure | None = None,
 ) -> MeshDiagram | None:
-    """Return the site's mesh, or None if it has too few or too many devices.
+    """Return a site's connectivity diagram, or None if it has too few or too many devices.
 
-    ``failure`` is the failure of a device that is still down.
+    If a device is still down, pass its ``failure`` to draw where its replicas moved.
     """
     if not 1 < len(devices) <= DIAGRAM_DEVICES_MAX:
         return None

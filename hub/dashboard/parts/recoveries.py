@@ -10,7 +10,7 @@ from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 
 RECOVERIES_SHOWN_MAX = 5
-SHOW_TENTHS_BELOW_SECONDS = 100.0
+DECIMAL_SECONDS_MAX = 100.0
 """Durations below this many seconds are shown with tenths."""
 
 
@@ -33,7 +33,7 @@ def todays_recoveries(
 
 def format_seconds(seconds: float) -> str:
     """Format a downtime, with tenths of a second if it is short."""
-    return f"{seconds:.1f} s" if seconds < SHOW_TENTHS_BELOW_SECONDS else format_duration(seconds)
+    return f"{seconds:.1f} s" if seconds < DECIMAL_SECONDS_MAX else format_duration(seconds)
 
 
 def _failovers(failures: Iterable[DeviceFailure]) -> Iterator[AutoRecovery]:

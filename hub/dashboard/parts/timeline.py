@@ -18,7 +18,7 @@ from hub.dashboard.parts.recoveries import format_seconds
 SECONDS_BEFORE_FAILURE, SECONDS_AFTER_FAILURE_MIN = 2.0, 10.0
 """Seconds shown before the failure, and the minimum shown after it."""
 LANE_HEIGHT, BAR_HEIGHT, TRACK_PADDING = 24, 18, 7
-"""Pixels: a lane, the bar in it, and the space above a track's first bar."""
+"""Heights in pixels: one replica's line, its bar, and the padding above a device's first bar."""
 LABEL_WIDTH = 20.0
 """Percentage of the timeline's width that a downtime bar needs to show its label."""
 MOVED_REPLICAS_SHOWN_MAX = 4

@@ -7,7 +7,7 @@ from msgspec import Struct
 from edge.units import DAY, HOUR, MINUTE
 
 SHOW_AS_SECONDS_BELOW = 120.0
-"""Durations below this are shown in seconds."""
+"""Durations shorter than this many seconds are shown in seconds instead of minutes."""
 
 
 class TimeFormatter(Struct, frozen=True, kw_only=True):

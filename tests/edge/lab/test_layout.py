@@ -103,7 +103,7 @@ def test_rejects_a_subnet_that_is_not_a_private_24(subnet: str) -> None:
 
 
 def test_rejects_a_lab_without_nodes() -> None:
-    with pytest.raises(LabError, match="cannot plan lab lab without nodes"):
+    with pytest.raises(LabError, match="cannot create lab lab without nodes"):
         layout.build_lab_layout("lab", layout.DEFAULT_SUBNET, (), HOME)
 
 

@@ -32,7 +32,7 @@ def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, s
         for each in (N1, N2)
     }
     statuses = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
-    inputs = takeover_reasons.FailoverInput(
+    inputs = takeover_reasons.FailoverCheckInput(
         deployments=ledger.deployments, assignments={}, sealed={}
     )
     return dict(takeover_reasons.FailoverCandidates(statuses.values(), inputs).reasons(SLOT))

@@ -49,14 +49,14 @@ def test_missing_program_error_names_it():
 
 
 def test_child_gets_a_death_signal_and_drops_privileges():
-    argv = child_process.wrap_to_die_with_parent(("prog", "-c", "x"), "nobody")
+    argv = child_process.with_parent_death_signal(("prog", "-c", "x"), "nobody")
     assert argv[1:3] == ("--pdeathsig", "KILL")
     assert "--no-new-privs" in argv
     assert argv[-4:] == ("--", "prog", "-c", "x")
 
 
 def test_child_keeps_the_current_user_without_an_account():
-    assert child_process.wrap_to_die_with_parent(("prog",))[1:] == (
+    assert child_process.with_parent_death_signal(("prog",))[1:] == (
         "--pdeathsig",
         "KILL",
         "--",
@@ -83,7 +83,7 @@ def test_grant_access_does_not_follow_symlinks(tmp_path):
     """Otherwise write access to the folder would be enough to take over any file."""
     link = tmp_path / "link"
     link.symlink_to(tmp_path / "nothing")  # following it would fail
-    child_process.grant_path_to_account(link, pwd.getpwuid(os.getuid()).pw_name, as_owner=True)
+    child_process.chown_to_account(link, pwd.getpwuid(os.getuid()).pw_name, as_owner=True)
     assert link.lstat().st_uid == os.getuid()
 
 

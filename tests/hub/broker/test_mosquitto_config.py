@@ -85,7 +85,7 @@ def test_keeps_running_as_root_only_if_configured(keeps_root, account):
 @pytest.mark.parametrize("bad", ["/a\nallow_anonymous true", "/a ", "\t/a", "/a\x00"])
 @pytest.mark.parametrize("part", ["folder", "address"])
 def test_rejects_values_that_could_inject_another_line(bad, part):
-    with pytest.raises(ConfigError, match=f"cannot give the broker {part}"):
+    with pytest.raises(ConfigError, match=f"cannot use the {part}"):
         mosquitto_config.render_config(BrokerSettings(**{"folder": "/x", part: bad}))
 
 

@@ -38,7 +38,7 @@ def test_parses_receivers_named_after_their_tables() -> None:
         ('["duty@example.org"]', "[]", "length >= 1"),
         ("duty@example.org", "a@b\\nBcc: c@d", "is not an email address"),
         ("[email.duty]", "[email.duty", "cannot use alerts.toml"),
-        ("server =", 'password = "hunter2"\nserver =', "password is set but user is not"),
+        ("server =", 'password = "hunter2"\nserver =', "`password` is set but `user` is not"),
     ],
 )
 def test_errors_name_the_file_and_leak_no_secrets(before: str, after: str, problem: str) -> None:

@@ -50,7 +50,7 @@ def test_actions_describe_their_effect() -> None:
     texts = [each.text for each in page(rollout_hub.rolling()).steps]
     assert texts == [
         "Started updates finish. 2 replicas stay on revision 1 until you resume.",
-        "Starts wave 2 now: 2 more update without waiting.",
+        "Starts wave 2 now, updating 2 more without waiting.",
         "1 replica rolls back to revision 1. This cannot be undone.",
     ]
 

@@ -55,7 +55,7 @@ def test_outlook_predicts_whether_failover_would_work() -> None:
     outlook = page(lone.settle(), "kiosk").outlook
     assert (outlook.badge, outlook.text) == (
         "warning",
-        ("Without kiosk-till-1 no device could run prices/prices.1: it has no neighbour."),
+        ("If kiosk-till-1 goes down, no device could run prices/prices.1: it has no neighbour."),
     )
 
 
@@ -66,7 +66,8 @@ def test_outlook_lists_the_online_voters() -> None:
     shops.add_document(builders.voters(site="store-1", voters=ids))
     shops.silence("store-1-till-3", at("14:00"))
     assert page(shops, "store-1").outlook.voters == (
-        "Strict failover needs 2 of 3 voters. 2 are online: store-1-till-1, store-1-till-2."
+        "At-most-once (strict) failover needs 2 of 3 quorum members. "
+        "2 are online: store-1-till-1, store-1-till-2."
     )
 
 

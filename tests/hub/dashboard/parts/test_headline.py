@@ -47,4 +47,4 @@ def test_shows_a_notice_while_a_restarted_hub_waits_for_devices() -> None:
     shops.state.subscribed_since = shops.now - 20
     (notice,) = headline.missing_data_banners(snapshot_of(shops), shops.now)
     assert notice.title == "The hub started 20 s ago."
-    assert notice.text == "All states are known in 40 s."
+    assert notice.text == "Device states will be known in 40 s."
