@@ -27,10 +27,10 @@ from edge.errors import LabError, LabMissing
 DEFAULT_LAB_NAME = "lab"
 DEFAULT_SUBNET = "10.90.0.0/24"
 SUBNET_POOLS = ("10.90.0.0/16", "172.30.0.0/16", "192.168.0.0/16", "198.18.0.0/15")
-"""Where to look for a free subnet.
+"""The IP ranges in which to look for a free subnet for a lab, in order.
 
-The last range is reserved for network benchmarks, so it is free even in companies that
-route all the others.
+The last range is reserved for network benchmarks, so it is free even in companies that route all
+the others.
 """
 DEFAULT_SITE = "lab"
 DEFAULT_NODE_COUNT = 3
@@ -47,7 +47,7 @@ HUB_IP_OCTET = 2
 BROKER_IP_OCTET = 3
 SWITCH_IP_OCTET = 4  # used only with guests, as the DHCP server's address
 OPTIONAL_SERVER_IP_OCTETS = {"hub2": 5, "hub3": 6, DATABASE_MACHINE_NAME: 7, "broker2": 8}
-"""Machines that a lab has only on request, with their last address octet."""
+"""Name of each optional lab server → the last octet of its IP address."""
 MAX_HUBS = 3
 FIRST_NODE_IP_OCTET = 11
 FIRST_VM_IP_OCTET = 231
@@ -114,12 +114,12 @@ class LabMachine:
 
     @property
     def runtime(self) -> Path:
-        """The machine's own OCI runtime command (runc or crun with its own root)."""
+        """The path of this machine's wrapper script for the OCI runtime (runc or crun)."""
         return self.podman_config_dir / "runtime"
 
     @property
     def podman_storage_dir(self) -> Path:
-        """Podman's ``--root``: images and containers."""
+        """The folder where Podman stores this machine's images and containers (``--root``)."""
         return self.folder / "containers"
 
     @property
@@ -129,12 +129,12 @@ class LabMachine:
 
     @property
     def podman_runroot(self) -> Path:
-        """Podman's ``--runroot``."""
+        """The folder for Podman's temporary container state (``--runroot``)."""
         return self.run / "run"
 
     @property
     def podman_tmpdir(self) -> Path:
-        """Podman's ``--tmpdir``; conmon's exit files are in ``exits`` below it."""
+        """Podman's temporary folder (``--tmpdir``). conmon's exit files are in its ``exits``."""
         return self.run / "tmp"
 
     @property
@@ -145,14 +145,14 @@ class LabMachine:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LabLayout:
-    """The names, addresses and paths of a lab. Create it with `plan_lab`."""
+    """The names, addresses and paths of a lab. Create it with `build_lab_layout`."""
 
     name: str
     subnet: IPv4Network
     node_specs: tuple[NodeSpec, ...]
     home: Path
     servers: tuple[str, ...] = ()
-    """The `OPTIONAL_SERVER_IP_OCTETS` that this lab has."""
+    """Names of this lab's optional server machines, such as ``hub2`` or ``db``."""
 
     @property
     def folder(self) -> Path:
@@ -186,7 +186,7 @@ class LabLayout:
 
     @property
     def switch_namespace(self) -> str:
-        """The name of the bridge's network namespace, and of the host's veth into it."""
+        """The name of the lab bridge's network namespace. The host's veth has the same name."""
         return f"{self.name}-{LAN}"
 
     @property
@@ -233,7 +233,7 @@ class LabLayout:
         return tuple(each for each in self.machines if each.name.startswith(kind))
 
     def hub_or_broker_host(self, kind: str) -> str:
-        """Return the hub's or broker's address, or a host name if there are several."""
+        """Return the hub's or broker's IP address; with several of them, their shared host name."""
         first, *others = self.machines_of_kind(kind)
         return f"{kind}.{self.name}.tutti.test" if others else first.address
 
@@ -272,17 +272,16 @@ def build_lab_layout(
     """Validate a lab's definition and return its layout, or raise `LabError`."""
     check_lab_name(name)
     if not nodes:
-        raise LabError(f"cannot plan lab {name} without nodes: ask for at least one node")
-    return LabLayout(
-        name=name, subnet=_network(subnet), node_specs=nodes, home=home, servers=servers
-    )
+        raise LabError(f"cannot create lab {name} without nodes: ask for at least one node")
+    network = _network(subnet)
+    return LabLayout(name=name, subnet=network, node_specs=nodes, home=home, servers=servers)
 
 
 def check_lab_name(name: str) -> None:
     """Raise `LabError` unless ``name`` is a valid lab name."""
     if not LAB_NAME_PATTERN.fullmatch(name) or name in RESERVED_LAB_NAMES:
-        rule = "a letter, then at most 10 letters or digits, all lower-case"
-        raise LabError(f"cannot name a lab {name!r}: use {rule}")
+        rule = "use a letter, then at most 10 letters or digits, all lower-case"
+        raise LabError(f"cannot name a lab {name!r}: {rule}")
 
 
 def find_free_subnet(taken: Collection[IPv4Network]) -> str:
@@ -291,9 +290,7 @@ def find_free_subnet(taken: Collection[IPv4Network]) -> str:
         for subnet in IPv4Network(pool).subnets(new_prefix=SUBNET_PREFIX_LENGTH):
             if not any(subnet.overlaps(other) for other in taken):
                 return str(subnet)
-    raise LabError(
-        "cannot find a free subnet for the lab: all private ranges are in use on this host"
-    )
+    raise LabError("cannot find a free subnet for the lab: this host uses all private ranges")
 
 
 def labs_dir(environ: Mapping[str, str]) -> Path:
@@ -306,9 +303,7 @@ def labs_dir(environ: Mapping[str, str]) -> Path:
     else:
         home = Path(environ.get("XDG_STATE_HOME") or "/var/lib") / "tutti" / "labs"
     if not home.is_absolute():
-        raise LabError(
-            f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute, starting with /"
-        )
+        raise LabError(f"cannot keep labs in {home}: EDGE_LAB_HOME must be absolute")
     return home
 
 
@@ -324,17 +319,15 @@ def parse_nodes(count: int | None, sites: str | None) -> tuple[NodeSpec, ...]:
         problem = f"cannot create {count} nodes: --site {sites} adds up to {total}"
         raise LabError(f"{problem}; pass only --nodes or only --site")
     if not 1 <= total <= MAX_NODES:
-        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES}")
+        raise LabError(f"cannot create {total} nodes: a lab has 1 to {MAX_NODES} nodes")
     node_sites = [site for site, size in sizes.items() for _ in range(size)]
-    return tuple(
-        NodeSpec(name=f"n{number}", site=site) for number, site in enumerate(node_sites, start=1)
-    )
+    return tuple(NodeSpec(name=f"n{i}", site=site) for i, site in enumerate(node_sites, start=1))
 
 
 def parse_server_options(hubs: int, database: str | None, broker: str | None) -> tuple[str, ...]:
     """Return the extra servers for ``--hubs``, ``--database`` and ``--broker``."""
     if not 1 <= hubs <= MAX_HUBS:
-        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS}")
+        raise LabError(f"cannot create {hubs} hubs: a lab has 1 to {MAX_HUBS} hubs")
     if hubs > 1 and database == "sqlite":
         raise LabError("cannot share SQLite among hubs: use --database postgresql")
     return (

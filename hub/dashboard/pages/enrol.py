@@ -22,18 +22,18 @@ class PendingDevice(Struct, frozen=True, kw_only=True):
     name: str
     device: str
     groups: Sequence[str]
-    """Its fingerprint, grouped as on the device's own screen."""
+    """The device's key fingerprint, in groups of four characters as on its console."""
     text: str
     is_chosen: bool
 
 
 class JoinTokenRow(Struct, frozen=True, kw_only=True):
-    """A join token that is still valid or expired today."""
+    """A row in the enrolment page's table of join tokens: those still valid or expired today."""
 
     site: str
     used: str
     share: float
-    """Percentage of its uses that are spent."""
+    """Percentage of the join token's allowed uses that are used up."""
     is_full: bool
     text: str
 
@@ -59,11 +59,10 @@ def build_page(
     names = chosen or [each.name for each in shown]
     count = len(waiting)
     title = f"{pluralise(count, 'device')} awaiting approval."
+    text = "These devices run nothing and get no secrets until you approve them."
     return EnrolPage(
         title=title if count else "No devices awaiting approval.",
-        text="These devices run nothing and get no secrets until you approve them."
-        if waiting
-        else "Devices that need approval appear here.",
+        text=text if waiting else "Devices that need approval appear here.",
         sites=tuple(
             (site, tuple(_pending_device(snapshot, e.name, chosen, clock) for e in devices))
             for site, devices in group_by_site(shown)

@@ -15,13 +15,13 @@ PAGE_SIZE = 100
 """Rows of a list on one page."""
 SEARCH_TEXT_MAX, SEARCH_WORDS_MAX, QUERY_FIELDS_MAX = 200, 8, 32
 NUMBER_PATTERN = re.compile(r"0|[1-9][0-9]{0,14}")
-LEGACY_STATE_FILTER_ALIASES = {
+OLD_STATE_ALIASES = {
     "look": "warning",
     "silent": "offline",
     "alone": "isolated",
     "rest": "inactive",
 }
-"""Values of ``state`` in earlier releases, which bookmarks may still have → their badge."""
+"""Old value of the ``state`` URL parameter → its current value, so that old bookmarks work."""
 
 RowT = TypeVar("RowT")
 
@@ -36,12 +36,11 @@ class PageFilters(Struct, frozen=True, kw_only=True):
     """Whether to show devices as a list instead of a map."""
     page: int = 1
     devices: tuple[str, ...] = ()
-    """The devices whose checkbox is ticked."""
+    """Names of the devices that are selected for approval on the enrolment page."""
     before: int = 0
     """Show events older than this ID; 0 shows the newest."""
     after: int | None = None
-    """For live updates: the ID of the newest event already on the page, or 0 if the
-    page had none."""
+    """For live updates, the ID of the newest event on the page (0 if the page has no events)."""
 
     @property
     def search_terms(self) -> tuple[str, ...]:
@@ -75,7 +74,7 @@ class PageFilters(Struct, frozen=True, kw_only=True):
         return replace(self, after=event if self.after is None else self.after).query_string()
 
     def query_string(self, page: int = 1) -> str:
-        """Return the query string with the same filters for a page number."""
+        """Return the URL query string that shows page number ``page`` with the current filters."""
         fields = [("q", self.text)] if self.text else []
         fields += [("state", each) for each in self.badges]
         fields += [("view", "list")] if self.is_list else []
@@ -100,9 +99,7 @@ def parse_page_filters(query: str) -> PageFilters:
         return PageFilters()
     return PageFilters(
         text=fields.get("q", [""])[-1][:SEARCH_TEXT_MAX].strip(),
-        badges=tuple(
-            dict.fromkeys(LEGACY_STATE_FILTER_ALIASES.get(e, e) for e in fields.get("state", []))
-        ),
+        badges=tuple(dict.fromkeys(OLD_STATE_ALIASES.get(e, e) for e in fields.get("state", []))),
         is_list=fields.get("view", [""])[-1] == "list",
         page=_number(fields, "page") or 1,
         devices=tuple(dict.fromkeys(fields.get("device", []))),

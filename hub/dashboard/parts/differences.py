@@ -10,7 +10,7 @@ from edge.text_utils import to_single_line
 
 VALUE_MAX_CHARS = 120
 CONTEXT_CHARS = 20
-"""Characters of a long value that are shown before the first changed one."""
+"""How many unchanged characters to show before the first difference in a long value."""
 
 
 class DiffRow(Struct, frozen=True, kw_only=True):
@@ -26,15 +26,13 @@ def diff_rows(before: Deployment | None, after: Deployment) -> tuple[DiffRow, ..
     """Return the changes between two revisions, sorted by workload and field."""
     old = {each.name: each for each in before.workloads} if before else {}
     new = {each.name: each for each in after.workloads}
-    return tuple(
-        _shortened_row(name, field)
-        for name in sorted(old.keys() | new.keys())
-        for field in _changed_fields(old.get(name), new.get(name))
-    )
+    names = sorted(old.keys() | new.keys())
+    changes = {name: _changed_fields(old.get(name), new.get(name)) for name in names}
+    return tuple(_shortened_row(name, field) for name in names for field in changes[name])
 
 
 def _changed_fields(old: Workload | None, new: Workload | None) -> list[FieldDiff]:
-    """Return the changes; for an added or removed workload, its non-default fields."""
+    """Return a workload's changed fields, or all non-default ones if it was added or removed."""
     fields = revision_diff.diff_fields(old, new, is_verbatim=True)
     if (workload := old or new) is None or (old and new):
         return list(fields)
