@@ -15,7 +15,7 @@ from edge.sim.network import BROKER, SimNetwork
 KEEPALIVE_TIMEOUT = (4.0, 22.0)
 """Range of seconds until a silent connection is dropped. The keep-alive is 15 s."""
 CONNECTION_POLL_INTERVAL = 1.0
-"""Seconds between checks of a client's link."""
+"""Seconds between checks whether a client can reach the simulated broker."""
 MessageHandler = Callable[[str, bytes, bool], None]
 """Called with the topic, the payload and whether the message was retained."""
 
@@ -34,7 +34,7 @@ class MqttSession:
     timeout_at: float | None = None
     """When the connection will time out, or None while the link is up."""
     pending: list[Callable[[], None]] = field(default_factory=list)
-    """Deliveries that wait for the link to come back."""
+    """Messages that are delivered when the client's network connection comes back."""
     last_delivery_at: float = 0.0
     epoch: int = 0
 
@@ -50,7 +50,7 @@ class SimBroker:
     sessions: dict[str, MqttSession] = field(default_factory=dict)
 
     def join(self, session: MqttSession) -> None:
-        """Keep trying to connect a client until `leave` is called."""
+        """Keep trying to connect a client until `drop_client` is called."""
         self.sessions[session.client] = session
         epoch = session.epoch
 
@@ -110,7 +110,7 @@ class SimBroker:
         session.on_connection(True)  # noqa: FBT003 - a callback
         for topic, payload in sorted(self.retained.items()):
             if _is_subscribed(session, topic):
-                self._deliver(session, topic, payload, is_retained=True)
+                self._deliver(session, topic, payload, retained=True)
 
     def _disconnect(self, session: MqttSession) -> None:
         if session.is_up:
@@ -130,12 +130,10 @@ class SimBroker:
             self.retained.pop(topic, None)
         for _, session in sorted(self.sessions.items()):
             if session.is_up and _is_subscribed(session, topic):
-                self._deliver(session, topic, payload, is_retained=False)
+                self._deliver(session, topic, payload, retained=False)
 
-    def _deliver(
-        self, session: MqttSession, topic: str, payload: bytes, *, is_retained: bool
-    ) -> None:
-        self._transmit(session, lambda: session.receive(topic, payload, is_retained))
+    def _deliver(self, session: MqttSession, topic: str, payload: bytes, *, retained: bool) -> None:
+        self._transmit(session, lambda: session.receive(topic, payload, retained))
 
     def _transmit(self, session: MqttSession, arrive: Callable[[], None]) -> None:
         """Deliver over a client's link in order, or queue while the link is down."""

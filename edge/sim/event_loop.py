@@ -41,7 +41,7 @@ class SimEventLoop:
             action()
         self.now = until
 
-    def random_generator_for(self, purpose: str) -> Random:
+    def seeded_rng(self, purpose: str) -> Random:
         """Return a separate random generator per purpose, so draws stay independent."""
         return Random(f"{self.seed} {purpose}")  # noqa: S311 - not for security
 

@@ -15,7 +15,7 @@ from edge.sim.scenario.faults import SimFault
 from node.failover.state_store import STATE_FILE
 
 DISK_BACKUP_TIMES = (3.0, 14.0)
-"""When disks are backed up, for faults that restore one: before and after the deploy."""
+"""The simulated times at which disks are backed up, so that a later fault can restore them."""
 CORRUPT_FILE_CONTENT = b"\0damaged"
 BOOT_SECONDS = (2.0, 6.0)
 """Range of seconds from a device's power-on to the start of its daemon."""
@@ -23,7 +23,7 @@ CPU_STALL_INTERVAL = 0.5
 """Mean seconds between stalls on a device with a busy CPU."""
 MAX_CPU_STALL_SECONDS = 0.3
 ADDRESS_CHANGE_STEP, ADDRESS_POOL_SIZE = 120, 240
-"""An address change adds the step modulo the count, so a second one undoes it."""
+"""An address fault adds the step to a device's last IP octet, modulo the pool size."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -38,7 +38,7 @@ class SimFaultInjector:
     link_quality: LinkQuality
     """The quality of the network while no fault affects it."""
     log: Callable[[str, str, str], None]
-    """Adds a kind, a device name and a text to the timeline."""
+    """Adds an event to the simulation's timeline, given its kind, device name and text."""
 
     def schedule_faults(self, faults: Iterable[SimFault], busy: Iterable[str]) -> None:
         """Schedule the faults, CPU stalls on the ``busy`` devices, and disk backups."""
@@ -91,9 +91,8 @@ class SimFaultInjector:
             case "restart":
                 self.operator.hub.restart()
             case _:
-                self.operator.toggle_quorum_member(
-                    self._nodes[fault.names[0]].spec.site, fault.names[0]
-                )
+                name = fault.names[0]
+                self.operator.toggle_quorum_member(self._nodes[name].spec.site, name)
 
     def _end(self, fault: SimFault) -> None:
         node = self._nodes.get(fault.node)
@@ -126,9 +125,7 @@ class SimFaultInjector:
     def _damage_disk(self, node: SimDevice) -> None:
         """Restore an old backup, or corrupt the failover state on the disk."""
         choices = [*node.backups, None]
-        backup = self.kernel.random_generator_for(f"spoil {node.name} {node.starts}").choice(
-            choices
-        )
+        backup = self.kernel.seeded_rng(f"spoil {node.name} {node.starts}").choice(choices)
         if backup is None:
             node.disk.content.files[STATE_FILE] = CORRUPT_FILE_CONTENT
             node.log("old-disk", "the device's failover state file is corrupted")
@@ -137,7 +134,7 @@ class SimFaultInjector:
             node.log("old-disk", "the device's disk is restored from an old backup")
 
     def _boot(self, node: SimDevice) -> None:
-        rng = self.kernel.random_generator_for(f"boot {node.name} {node.starts}")
+        rng = self.kernel.seeded_rng(f"boot {node.name} {node.starts}")
         self.kernel.after(rng.uniform(*BOOT_SECONDS), node.boot)
 
     def _suspend(self, node: SimDevice, until: float) -> None:
@@ -161,7 +158,7 @@ class SimFaultInjector:
             node.backups.append(node.disk.snapshot())
 
     def _stall(self, node: SimDevice) -> None:
-        rng = self.kernel.random_generator_for(f"busy {node.name}")
+        rng = self.kernel.seeded_rng(f"busy {node.name}")
 
         def stall() -> None:
             node.freeze_daemon(self.kernel.now + rng.random() * MAX_CPU_STALL_SECONDS)

@@ -19,9 +19,9 @@ from edge.units import DAY, GIB
 FLEET_NAME = "simulated"
 SIM_START_UNIX_TIME = 1_800_000_000.0
 """The wall clock time at which a simulation starts: January 2027."""
-YEAR = 365 * DAY
+SECONDS_PER_YEAR = 365 * DAY
 MESH_PORT = 7946
-"""The simulated mesh's UDP port. Any number would do."""
+"""The UDP port of the simulated gossip protocol. Its value is arbitrary."""
 
 
 @functools.cache
@@ -115,16 +115,13 @@ def device_specs(
 @functools.cache
 def signed_trust_document() -> bytes:
     """Return the fleet's signed list of trusted keys, with one operator and one hub."""
-    hub = documents.HubSite(
-        key=signing_key("hub").public,
-        url="https://hub.example:8443",
-        broker="mqtts://hub.example:8883",
-    )
+    url, broker = "https://hub.example:8443", "mqtts://hub.example:8883"
+    hub = documents.HubSite(key=signing_key("hub").public, url=url, broker=broker)
     operator = documents.Operator(
         name="operator",
         key=signing_key("operator").public,
         seal=decryption_key("operator").public,
-        expires_at=SIM_START_UNIX_TIME + YEAR,
+        expires_at=SIM_START_UNIX_TIME + SECONDS_PER_YEAR,
     )
     document = documents.Trust(
         fleet=FLEET_NAME,
@@ -146,8 +143,8 @@ def signed_join_token(site: str) -> bytes:
         key=signing_key(f"join {site}").public,
         site=site,
         uses=1000,
-        opens_at=SIM_START_UNIX_TIME - YEAR,
-        closes_at=SIM_START_UNIX_TIME + YEAR,
+        opens_at=SIM_START_UNIX_TIME - SECONDS_PER_YEAR,
+        closes_at=SIM_START_UNIX_TIME + SECONDS_PER_YEAR,
         issued_at=SIM_START_UNIX_TIME,
     )
     return sign_as_operator(document)
@@ -156,16 +153,11 @@ def signed_join_token(site: str) -> bytes:
 @functools.cache
 def signed_enrolment_record(name: str, site: str) -> tuple[Member, bytes]:
     """Return a device's enrolment record, both as an object and as signed bytes."""
-    document = Member(
-        fleet=FLEET_NAME,
-        device=_device(name),
-        name=name,
-        version=1,
-        voucher=f"v-{site}",
-        keys=_keys(name),
+    device, keys = _device(name), _keys(name)
+    member = Member(
+        fleet=FLEET_NAME, device=device, name=name, version=1, voucher=f"v-{site}", keys=keys
     )
-    data = documents.sign(document, signing_key(f"join {site}"), signing_key(name))
-    return document, data
+    return member, documents.sign(member, signing_key(f"join {site}"), signing_key(name))
 
 
 def signed_device_approval(spec: DeviceSpec) -> bytes:
@@ -191,7 +183,7 @@ def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> b
 
 @functools.cache
 def signed_quorum_member_list(site: str, names: tuple[str, ...], version: int = 1) -> bytes:
-    """Return the signed list of the devices that form a site's quorum for leases."""
+    """Return the signed list of a site's quorum members, which grant at-most-once leases."""
     document = documents.Voters(
         fleet=FLEET_NAME,
         site=site,
@@ -220,20 +212,16 @@ def signed_deployment(
 @functools.cache
 def signed_secret(name: str, device: str) -> bytes:
     """Return a signed dummy secret called ``name``, encrypted for one device."""
+    recipient, text = _device(device), sealing.to_text(b"invented")
     value = documents.SecretValue(
-        fleet=FLEET_NAME,
-        name=name,
-        version=1,
-        recipient=_device(device),
-        value=sealing.to_text(b"invented"),
+        fleet=FLEET_NAME, name=name, version=1, recipient=recipient, value=text
     )
-    inside = documents.sign(value, signing_key("operator"))
-    box = sealing.to_text(sealing.seal(decryption_key(device).public, inside))
+    box = sealing.to_text(sealing.seal(decryption_key(device).public, sign_as_operator(value)))
     document = documents.Secret(
         fleet=FLEET_NAME,
         name=name,
         version=1,
-        recipient=_device(device),
+        recipient=recipient,
         box=box,
         issued_at=SIM_START_UNIX_TIME,
     )

@@ -40,7 +40,7 @@ class SimHub:
     session: MqttSession = field(init=False)
     published: dict[str, tuple[str, ...]] = field(default_factory=dict)
     _partly_retained: set[str] = field(default_factory=set)
-    """Topics for which the broker retains only the last part of the documents."""
+    """MQTT topics whose content was too large for the broker to retain in full."""
     _intake: MessageHandler = field(default_factory=lambda: MessageHandler(counters=Counter()))
     _is_due: bool = False
     _wakes_at: float | None = None

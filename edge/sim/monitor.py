@@ -14,11 +14,11 @@ from node.failover import owners
 from node.failover.state_store import STATE_FILE
 
 MAX_STORED_DOCUMENTS = 200
-"""Limit on the documents on one disk, for a fleet this small."""
+"""The most signed documents that a simulated device may store before it counts as a leak."""
 MAX_PENDING_GOSSIP_PINGS = 400
-"""Limit on the pings that await a reply: a few seconds' worth."""
+"""The most unanswered gossip pings that a device may track before it counts as a leak."""
 GOSSIP_ENTRIES_MAX = 64
-"""Limit on gossip entries per device: its replicas, its heartbeat and its departure."""
+"""The most gossip entries that may be stored about one device before it counts as a leak."""
 
 
 @dataclass(slots=True)
@@ -52,10 +52,7 @@ class InvariantMonitor:
         for stream, head in daemon.agent.ledger.heads.items():
             before = seen.get(stream)
             if before is not None and head.counter < before:
-                self._report(
-                    node,
-                    f"the version of document {stream} decreased from {before} to {head.counter}",
-                )
+                self._report(node, f"the version of {stream} fell from {before} to {head.counter}")
             seen[stream] = head.counter
 
     def _check_terms(self, node: SimDevice) -> None:
@@ -67,16 +64,13 @@ class InvariantMonitor:
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
             if owner.term < seen.get(slot, 0):
-                self._report(
-                    node, f"the failover count of replica {slot} decreased to {owner.term}"
-                )
+                self._report(node, f"the failover count of replica {slot} fell to {owner.term}")
             seen[slot] = owner.term
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:
         membership = daemon.mesh.membership
-        counts = (
-            len(tuple(membership.gossip.entries_of_device(each))) for each in membership.neighbours
-        )
+        entries = map(membership.gossip.entries_of_device, membership.neighbours)
+        counts = (len(tuple(each)) for each in entries)
         sizes = {
             "streams": (len(node.disk.content.envelopes), MAX_STORED_DOCUMENTS),
             "pending pings": (len(membership.prober.pending), MAX_PENDING_GOSSIP_PINGS),
@@ -85,7 +79,7 @@ class InvariantMonitor:
         }
         for name, (size, limit) in sizes.items():
             if size > limit:
-                self._report(node, f"{size} {name}, but the limit is {limit}")
+                self._report(node, f"the device has {size} {name}, but the limit is {limit}")
 
     def _report(self, node: SimDevice, text: str) -> None:
         now = node.environment.kernel.now

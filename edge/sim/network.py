@@ -17,7 +17,7 @@ DirectedLink = tuple[str, str]
 RETRANSMIT_DELAY = 0.25
 """Seconds before TCP resends a lost segment. It doubles with each attempt."""
 MAX_RETRANSMITS = 6
-"""After this many losses of one segment, the stream is effectively cut."""
+"""The maximum number of times that a simulated TCP segment is lost and resent."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +29,7 @@ class LinkQuality:
     delay: float = 0.0004
     """One-way delay in seconds. The default is that of a LAN."""
     jitter: float = 0.0004
-    """Maximum extra delay in seconds, drawn uniformly. Large values reorder."""
+    """The maximum random extra delay in seconds. Large values reorder datagrams."""
 
 
 GOOD_LAN_QUALITY = LinkQuality()
@@ -42,7 +42,7 @@ class SimNetwork:
     rng: Random
     link_quality: LinkQuality = GOOD_LAN_QUALITY
     cuts: Counter[DirectedLink] = field(default_factory=Counter)
-    """The number of faults that cut each link. It works again when all are healed."""
+    """How many active faults block each network link. A link works again when none is left."""
     sent: Counter[str] = field(default_factory=Counter)
     """Datagram bytes sent, by host."""
 
@@ -52,7 +52,7 @@ class SimNetwork:
             self.cuts[pair] += 1
 
     def restore_links(self, pairs: Iterable[DirectedLink]) -> None:
-        """Undo one earlier `cut` of the same links."""
+        """Undo one earlier `cut_links` call for the same network links."""
         for pair in pairs:
             self.cuts[pair] -= 1
             if self.cuts[pair] <= 0:
@@ -96,10 +96,8 @@ def links_of_host(host: str, others: Iterable[str]) -> tuple[DirectedLink, ...]:
 
 def links_between_groups(*groups: Iterable[str]) -> tuple[DirectedLink, ...]:
     """Return the links between the groups, but not those within a group."""
-    sides = [tuple(group) for group in groups]
-    return tuple(
-        sorted((a, b) for one, other in permutations(sides, 2) for a in one for b in other)
-    )
+    sides = permutations(map(tuple, groups), 2)
+    return tuple(sorted((a, b) for one, other in sides for a in one for b in other))
 
 
 def partition_into_halves(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
@@ -125,7 +123,7 @@ def partition_with_bridge_node(nodes: list[str], rng: Random) -> tuple[DirectedL
 
 
 def partition_into_star(nodes: list[str], rng: Random) -> tuple[DirectedLink, ...]:
-    """Return the links to cut so that only those of one central device remain."""
+    """Return the network links to cut so that devices reach only one central device."""
     centre = rng.choice(nodes)
     return tuple(each for each in permutations(sorted(nodes), 2) if centre not in each)
 

@@ -1,4 +1,4 @@
-"""The simulated operator, who creates the fleet, deploys and picks the lease quorum."""
+"""The simulated operator, who creates the fleet, deploys and chooses the quorum members."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ from edge.sim.hub import SimHub
 from edge.sim.scenario.scenario import Scenario
 
 DEPLOY_TIME = 4.0
-"""The simulated second of the deploy. All devices are online by then."""
+"""The simulated time in seconds at which the operator deploys. All devices are online by then."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -22,7 +22,7 @@ class SimOperator:
     hub: SimHub
     nodes: Mapping[str, SimDevice]
     _voters: dict[str, int] = field(default_factory=dict)
-    """For each site, the version of the list of devices that form its lease quorum."""
+    """The version of each site's list of quorum members."""
 
     def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
@@ -58,10 +58,10 @@ class SimOperator:
         self._post(fleet.signed_quorum_member_list(site, names, version))
 
     def toggle_quorum_member(self, site: str, name: str) -> None:
-        """Add a device to a site's lease quorum (its voters), or remove it if it is in.
+        """Add a device to a site's quorum members, or remove it if it is one already.
 
-        As with `edgectl site voters`, nothing changes unless a majority of the voters has the
-        current voter list.
+        As with `edgectl site voters`, nothing changes unless a majority of the members has the
+        current member list.
         """
         current = self.hub.state.ledger.voters[site]
         names_of = {each.spec.id: name for name, each in self.nodes.items()}
@@ -71,12 +71,10 @@ class SimOperator:
             self._set_voters(site, tuple(sorted(names)))
 
     def _has_voter_list(self, device: str, version: int) -> bool:
-        """Return whether a device has reported this version of the lease quorum's list."""
+        """Return whether a device reports having this version of the list of quorum members."""
         latest = self.hub.state.reports.get(device)
-        streams = latest.report.held if latest else ()
-        return any(
-            each.stream.startswith("voters/") and each.version >= version for each in streams
-        )
+        held = latest.report.held if latest else ()
+        return any(each.stream.startswith("voters/") and each.version >= version for each in held)
 
     def _post(self, data: bytes) -> None:
         problem = self.hub.submit(data)

@@ -45,16 +45,16 @@ class Simulation:
         scenario = self.scenario
         self.kernel = SimEventLoop(seed=scenario.seed)
         self.network = SimNetwork(
-            rng=self.kernel.random_generator_for("network"), link_quality=scenario.link_quality
+            rng=self.kernel.seeded_rng("network"), link_quality=scenario.link_quality
         )
         self.broker = SimBroker(
-            kernel=self.kernel, network=self.network, rng=self.kernel.random_generator_for("broker")
+            kernel=self.kernel, network=self.network, rng=self.kernel.seeded_rng("broker")
         )
         self.hub = SimHub(kernel=self.kernel, broker=self.broker, trace=self.trace)
         self._build()
         operator = SimOperator(scenario=scenario, hub=self.hub, nodes=self.nodes)
         operator.set_up_fleet(self.monitor.signed)
-        rng = self.kernel.random_generator_for("world")
+        rng = self.kernel.seeded_rng("world")
         for _, node in sorted(self.nodes.items()):
             self.kernel.at(rng.random() * BOOT_JITTER_SECONDS, node.boot)
         injector = SimFaultInjector(

@@ -28,15 +28,18 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
     workload: Workload
     tracker: LoadTracker
     highest_slot: int
-    """Highest assigned replica number; above `previous` while a wider-ranged revision runs."""
+    """The highest replica number that is assigned to a device.
+
+    It exceeds `previous` while a revision with a higher maximum replica count still runs.
+    """
     previous: int
     size: int
     obstacle: str = ""
-    """Why no device can run another replica."""
+    """Why an additional replica cannot be scheduled, or "" if nothing prevents it."""
 
     @property
     def replicas_to_place(self) -> int:
-        """Return how many replicas to schedule, before a revision's min-max range applies."""
+        """Return how many replicas to schedule; the caller still clamps it to the min-max range."""
         return self.highest_slot if self.size == self.previous else self.size
 
     def format_scale_summary(self, now: float) -> str:
@@ -47,7 +50,7 @@ class AutoscalerStatus(Struct, frozen=True, kw_only=True):
         return f"{text}; {self.obstacle}" if self.obstacle else text
 
 
-AutoscalerStatusByWorkload = Mapping[str, AutoscalerStatus]
+AutoscalerStatuses = Mapping[str, AutoscalerStatus]
 """The autoscaler's status for each workload, keyed by ``deployment/workload``."""
 
 
@@ -76,7 +79,7 @@ class _Replica(Struct, frozen=True, gc=False):
 
 
 def decide_replica_counts(
-    inputs: AutoscalerInput, before: AutoscalerStatusByWorkload, now: float
+    inputs: AutoscalerInput, before: AutoscalerStatuses, now: float
 ) -> dict[str, AutoscalerStatus]:
     """Return the new replica count of every autoscaled workload."""
     ranged = {
@@ -94,9 +97,7 @@ def decide_replica_counts(
         is_changing = deployment.name in inputs.rolling or any(
             each.place.version != deployment.version for each in replicas if each.node.is_reporting
         )
-        change = (
-            0 if is_changing else _allowed_change(tracker.recommended_replica_change(now), replicas)
-        )
+        change = 0 if is_changing else _allowed_change(tracker.recommended_change(now), replicas)
         size = replica_counts.clamp_replicas(workload, previous + change)
         decisions[name] = AutoscalerStatus(
             workload=workload, tracker=tracker, highest_slot=highest, previous=previous, size=size
@@ -105,8 +106,8 @@ def decide_replica_counts(
 
 
 def drop_unschedulable_replicas(
-    scales: AutoscalerStatusByWorkload, placed: Placement
-) -> tuple[AutoscalerStatusByWorkload, Placement]:
+    scales: AutoscalerStatuses, placed: Placement
+) -> tuple[AutoscalerStatuses, Placement]:
     """Drop the replicas that the autoscaler added but that fit on no device.
 
     Returns the updated autoscaler statuses and placement.
@@ -124,7 +125,7 @@ def drop_unschedulable_replicas(
 
 
 def scaling_events(
-    before: AutoscalerStatusByWorkload, after: AutoscalerStatusByWorkload, now: float
+    before: AutoscalerStatuses, after: AutoscalerStatuses, now: float
 ) -> Iterator[tuple[str, str]]:
     """Yield (workload, event text) for each workload that scales or cannot scale."""
     for name, scaling in after.items():
@@ -152,7 +153,7 @@ def _assigned_replicas(inputs: AutoscalerInput, names: Iterable[str]) -> dict[st
 def _tracker_for(
     before: AutoscalerStatus | None, workload: Workload, scale: Scale, replicas: list[_Replica]
 ) -> LoadTracker:
-    """Return a workload's CPU load tracker; a new one if its replicas have changed."""
+    """Return a workload's CPU load tracker, or a new tracker if its replicas have changed."""
     online = Counter(str(each.node.name) for each in replicas if each.node.is_reporting)
     is_same = before and (before.workload, before.tracker.replicas) == (workload, online)
     if before and is_same and before.size == before.previous:
@@ -161,7 +162,10 @@ def _tracker_for(
 
 
 def _allowed_change(change: int, replicas: list[_Replica]) -> int:
-    """Return the recommended change in replica count, or 0 if replica states forbid it."""
+    """Return the recommended change in replica count, or 0 if it is not safe yet.
+
+    Scaling up needs every online replica to be running. Scaling down needs all to be healthy.
+    """
     if change > 0:
         online = (each.status for each in replicas if each.node.is_reporting)
         return change if all(each and each.state == "running" for each in online) else 0

@@ -16,9 +16,12 @@ from msgspec import Struct, field
 SCALE_UP_DELAY = 90.0
 SCALE_DOWN_DELAY = 1800.0
 SCALE_DOWN_TARGET_FRACTION = 0.8
-"""Fraction of the target to stay below, so that scaling down is not undone at once."""
+"""Scale down only if CPU usage would then stay below this fraction of the target.
+
+The margin prevents the workload from scaling up again at once.
+"""
 SAMPLE_MAX_AGE = 1500.0
-"""Seconds for which a sample counts; a ``wan`` device reports every ten minutes."""
+"""Seconds until a CPU sample is stale. Devices on a WAN uplink report only every 10 minutes."""
 
 
 class CpuSample(Struct, frozen=True, gc=False):
@@ -32,13 +35,13 @@ class LoadTracker(Struct, kw_only=True):
     """Collects a workload's CPU samples and recommends a change in replica count."""
 
     replicas: Mapping[str, int]
-    """Online device → number of replicas assigned to it."""
+    """The number of replicas assigned to each online device, by device name."""
     cpus: float
     """Cores that one replica may use."""
     target: float
-    """Target utilisation, as a fraction of ``cpus``."""
+    """Target CPU utilisation, as a fraction of the cores that a replica may use."""
     _samples: dict[str, CpuSample] = field(default_factory=dict)
-    """The latest sample of each device, oldest first."""
+    """The latest CPU sample of each device, oldest first."""
     _cores: float = 0.0
     _trend: int = 0
     _since: float = 0.0
@@ -48,10 +51,8 @@ class LoadTracker(Struct, kw_only=True):
         """Record a device's CPU usage; return whether there is a new recommendation."""
         if node not in self.replicas:
             return False
-        previous, was_known = (
-            self.recommended_replica_change(now),
-            self.cpu_utilisation(now) is not None,
-        )
+        previous = self.recommended_change(now)
+        was_known = self.cpu_utilisation(now) is not None
         sample = CpuSample(now, min(max(cores, 0.0), self.replicas[node] * self.cpus))
         self._cores += sample.cores - self._samples.pop(node, CpuSample(0.0, 0.0)).cores
         self._samples[node] = sample
@@ -61,7 +62,7 @@ class LoadTracker(Struct, kw_only=True):
         elif trend != self._trend:
             self._since = self._until  # a sample averages the time before it
         self._trend, self._until = trend, now
-        return self.recommended_replica_change(now) not in {0, previous}
+        return self.recommended_change(now) not in {0, previous}
 
     def cpu_utilisation(self, now: float) -> float | None:
         """Return the fraction of CPU in use; None unless all devices have reported."""
@@ -71,7 +72,7 @@ class LoadTracker(Struct, kw_only=True):
             return None
         return max(self._cores, 0.0) / (sum(self.replicas.values()) * self.cpus)
 
-    def recommended_replica_change(self, now: float) -> int:
+    def recommended_change(self, now: float) -> int:
         """Return 1 to add a replica, -1 to remove one, or 0."""
         delay = SCALE_UP_DELAY if self._trend > 0 else SCALE_DOWN_DELAY
         is_due = self._until - self._since >= delay

@@ -12,23 +12,23 @@ from dataclasses import dataclass, field
 from edge.errors import RequestError
 from edge.remote import frames
 
-CONCURRENT_REMOTE_CALLS_MAX = 1024
-"""Concurrent calls of all operators.
+REMOTE_CALLS_MAX = 1024
+"""The maximum number of remote calls (exec, logs, cp) that may be open at once.
 
-Full mailboxes take 512 MiB in total; ones that are being read take a few MiB.
+If all their reply buffers were full, they would take 512 MiB. In normal use they take a few MiB.
 """
 REPLY_BUFFER_MAX_BYTES = 512 * 1024
-"""Bytes per mailbox: more than a device may have in flight."""
+"""The size limit of one remote call's reply buffer. Flow control keeps a device below it."""
 REMOTE_CALL_IDLE_TIMEOUT = 90.0
-"""Seconds without a fetch until a call is abandoned; a poll waits at most 60."""
-DEVICE_RECONNECT_GRACE = 3.0
+"""Seconds until a remote call that `edgectl` no longer polls is closed. A poll lasts up to 60 s."""
+RECONNECT_GRACE_SECONDS = 3.0
 """Maximum seconds between a device connecting and announcing that it is online."""
 OUTGOING_QUEUE_MAX = 64
 HTTP_NOT_FOUND, HTTP_UNAVAILABLE = 404, 503
 
 
 @dataclass(slots=True, kw_only=True)
-class RemoteCallReplyBuffer:
+class ReplyBuffer:
     """The buffer of a device's unacknowledged reply frames for one remote call (exec, logs)."""
 
     node: str
@@ -36,7 +36,7 @@ class RemoteCallReplyBuffer:
     fetched_at: float
     waiting: deque[bytes] = field(default_factory=deque)
     last: int = 0
-    """The sequence number of the newest frame."""
+    """The sequence number of the newest reply frame in the buffer."""
     size: int = 0
     has_frames: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -49,29 +49,26 @@ class OutgoingRemoteCallFrame:
     frame: bytes
 
 
-class RemoteCallReplyBuffers:
+class ReplyBuffers:
     """The reply buffers of all remote calls (exec, logs) that this hub relays to devices."""
 
     def __init__(self) -> None:
-        self.boxes: dict[bytes, RemoteCallReplyBuffer] = {}
+        self.boxes: dict[bytes, ReplyBuffer] = {}
         self.to_devices: asyncio.Queue[OutgoingRemoteCallFrame] = asyncio.Queue(OUTGOING_QUEUE_MAX)
 
     def open(self, call: bytes, node: str, now: float) -> None:
         """Create a remote call's reply buffer; raise `RequestError` if too many calls are open."""
-        abandoned = [k for k, mailbox in self.boxes.items() if _is_abandoned(mailbox, now)]
-        for call_id in abandoned:
-            self.close_buffer(call_id)
-        if len(self.boxes) >= CONCURRENT_REMOTE_CALLS_MAX:
-            problem = (
-                f"{CONCURRENT_REMOTE_CALLS_MAX} remote calls are already open; try again later"
-            )
+        for call_id, mailbox in list(self.boxes.items()):
+            if not 0.0 <= now - mailbox.fetched_at < REMOTE_CALL_IDLE_TIMEOUT:
+                self.close_buffer(call_id)
+        if len(self.boxes) >= REMOTE_CALLS_MAX:
+            problem = f"{REMOTE_CALLS_MAX} remote calls are already open; try again later"
             raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
-        self.boxes.setdefault(call, RemoteCallReplyBuffer(node=node, opened_at=now, fetched_at=now))
+        self.boxes.setdefault(call, ReplyBuffer(node=node, opened_at=now, fetched_at=now))
 
     def close_buffer(self, call: bytes) -> None:
         """Remove a remote call's reply buffer, and wake any request that waits on it."""
-        mailbox = self.boxes.pop(call, None)
-        if mailbox is not None:
+        if mailbox := self.boxes.pop(call, None):
             mailbox.has_frames.set()
 
     def close_device_calls(self, node: str, now: float) -> None:
@@ -81,10 +78,10 @@ class RemoteCallReplyBuffers:
         the new connection.
         """
         for call, mailbox in list(self.boxes.items()):
-            if mailbox.node == node and now - mailbox.opened_at > DEVICE_RECONNECT_GRACE:
+            if mailbox.node == node and now - mailbox.opened_at > RECONNECT_GRACE_SECONDS:
                 self.close_buffer(call)
 
-    def find(self, call: bytes, node: str) -> RemoteCallReplyBuffer:
+    def find(self, call: bytes, node: str) -> ReplyBuffer:
         """Return a remote call's reply buffer; raise `RequestError` if there is none."""
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
@@ -107,7 +104,7 @@ class RemoteCallReplyBuffers:
         mailbox.has_frames.set()
         return True
 
-    def fetch(self, mailbox: RemoteCallReplyBuffer, after: int, now: float) -> tuple[bytes, ...]:
+    def fetch(self, mailbox: ReplyBuffer, after: int, now: float) -> tuple[bytes, ...]:
         """Return the reply frames after sequence number ``after``, and discard the earlier ones."""
         mailbox.fetched_at = now
         while mailbox.waiting and mailbox.last - len(mailbox.waiting) < after:
@@ -115,7 +112,3 @@ class RemoteCallReplyBuffers:
         if not mailbox.waiting:
             mailbox.has_frames.clear()
         return tuple(mailbox.waiting)
-
-
-def _is_abandoned(mailbox: RemoteCallReplyBuffer, now: float) -> bool:
-    return not 0.0 <= now - mailbox.fetched_at < REMOTE_CALL_IDLE_TIMEOUT

@@ -24,27 +24,30 @@ from edge.trust import Ledger
 from edge.units import HOUR
 
 OFFLINE_TIMEOUT = 25 * HOUR
-"""Seconds of silence until a device is offline; a metered one reports daily, up to 1 h late."""
+"""Seconds without a message until a device counts as offline.
+
+A device on a metered connection reports only once a day, and may be up to an hour late.
+"""
 RECONNECT_TIMEOUT = 60.0
 """Seconds for a device to reconnect to a restarted broker.
 
 Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while.
 """
 NEIGHBOUR_CACHE_SIZE = 16_384
-"""Neighbour entries that are interned to save memory; about one per device."""
+"""How many neighbour entries from status reports are cached, so that equal ones share memory."""
 
 NodeState = Literal["revoked", "pending", "offline", "drained", "cordoned", "not ready", "ready"]
 
 
 class HasSchemaVersion(Protocol):
-    """A signed document that a reader can parse only from a certain schema version on."""
+    """A signed document that states the minimum schema version needed to parse it."""
 
     @property
     def schema(self) -> int:
         """Return the schema version that a reader of this document must support."""
 
 
-VersionedDocumentT = TypeVar("VersionedDocumentT", bound=HasSchemaVersion)
+VersionedT = TypeVar("VersionedT", bound=HasSchemaVersion)
 
 
 class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
@@ -52,16 +55,16 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
 
     report: Report
     received_at: float
-    """When the hub received it, by the hub's clock."""
+    """When the hub received the report, by the hub's clock."""
     facts: Facts | None = None
     labels: Mapping[str, str] = field(default_factory=dict)
     """The device's hardware and system details, as ``fact.`` labels."""
     suspects: tuple[Neighbour, ...] = ()
-    """The neighbours that the report does not list as alive."""
+    """The neighbouring devices that the report lists in any state other than alive."""
 
 
 class DeviceOnlineState(Struct, frozen=True, kw_only=True, gc=False):
-    """Whether a device's last live MQTT message showed it online, and when."""
+    """Whether a device is online according to its last MQTT message, and when that arrived."""
 
     is_online: bool
     at: float
@@ -78,12 +81,12 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     facts_labels: Mapping[str, str]
     scheduling: Scheduling
     is_approved: bool
-    """Whether an operator allowed it to run workloads."""
+    """Whether an operator has allowed the device to run workloads."""
     is_revoked: bool
     is_reporting: bool
     latest: ReceivedReport | None
     last_seen: float
-    """Seconds since the epoch by the hub's clock, 0.0 for never."""
+    """When the hub last received a message from the device, in Unix time; 0.0 for never."""
 
     @property
     def state(self) -> NodeState:
@@ -119,10 +122,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         """Return the device's edge-node version, or "" until it reports one."""
         return schemas.reported_edge_node_version(self.latest.report.schemas) if self.latest else ""
 
-    def filter_by_supported_schema(
-        self, documents: Iterable[VersionedDocumentT]
-    ) -> Iterator[VersionedDocumentT]:
-        """Yield the documents whose schema the device fully supports."""
+    def filter_by_supported_schema(self, documents: Iterable[VersionedT]) -> Iterator[VersionedT]:
+        """Yield the signed documents that this device's edge-node version can parse."""
         return filter_by_supported_schema(documents, self.schema or schemas.FIRST_SCHEMA)
 
     @property
@@ -132,35 +133,36 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
 
 
 class DeviceLivenessData(Struct, frozen=True, kw_only=True):
-    """The liveness data that the hub has received: reports and broker presence."""
+    """The data from which the hub determines which devices are online."""
 
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """Each device's latest status report, by device id."""
     presence: Mapping[str, DeviceOnlineState] = field(default_factory=dict)
     """Whether the broker showed each device online, by device id."""
     broker_since: float = 0.0
-    """When the broker last started with no clients connected; 0.0 if unknown."""
+    """When the MQTT broker last restarted and so lost all connections; 0.0 if unknown."""
     subscribed_since: float = 0.0
-    """When the hub subscribed; infinite while it has not, 0.0 if it always was."""
+    """When the hub subscribed to the devices' MQTT topics.
+
+    It is infinite until the hub subscribes, and 0.0 if the hub has always been subscribed.
+    """
 
 
 def filter_by_supported_schema(
-    documents: Iterable[VersionedDocumentT], schema: int
-) -> Iterator[VersionedDocumentT]:
-    """Yield the documents that a device with this schema number can read."""
+    documents: Iterable[VersionedT], schema: int
+) -> Iterator[VersionedT]:
+    """Yield the signed documents that a device with this schema version can parse."""
     return (each for each in documents if each.schema <= schema)
 
 
 def common_schema_version(ledger: Ledger, reports: Mapping[str, ReceivedReport]) -> int:
-    """Return the highest document schema version that this hub and all devices support.
+    """Return the highest schema version that this hub and all devices can parse.
 
-    Devices report in this schema, because in rollouts they read each other's reports.
+    Devices write their status reports in this version, because they read each other's reports
+    during rollouts.
     """
-    supported = (
-        schemas.reported_schema(each.report.schemas)
-        for device, each in reports.items()
-        if not ledger.is_revoked(device)
-    )
+    valid = (each.report for device, each in reports.items() if not ledger.is_revoked(device))
+    supported = (schemas.reported_schema(report.schemas) for report in valid)
     return min((schemas.newest_schema(), *supported))
 
 
@@ -187,7 +189,7 @@ def to_received_report(
 
 @lru_cache(maxsize=NEIGHBOUR_CACHE_SIZE)
 def _intern(neighbour: Neighbour) -> Neighbour:
-    """Return one shared object for equal entries; a site's reports repeat them."""
+    """Return one shared object for equal neighbour entries, which many status reports repeat."""
     return neighbour
 
 
@@ -207,10 +209,10 @@ def device_statuses(
 
 
 def time_when_liveness_is_known(ledger: Ledger, signals: DeviceLivenessData) -> float:
-    """Return when the hub will know which devices are online; 0.0 if it does.
+    """Return when a restarted hub will know which devices are online, or 0.0 if it knows.
 
-    A restarted hub assumes that every device with a recent report is online, until its
-    last will arrives or it fails to reconnect.
+    Until then it assumes that every device with a recent status report is online, unless that
+    device's MQTT last will has arrived.
     """
     since = signals.subscribed_since
     seen = {device for device, presence in signals.presence.items() if presence.at >= since}
@@ -293,6 +295,6 @@ def _build_status(
 
 
 def _is_recently_seen(last_seen: float, broker_since: float, now: float) -> bool:
-    """Return whether a device was seen recently, and since the broker restarted."""
+    """Return whether a device was seen recently and has reconnected after any broker restart."""
     is_missing = last_seen < broker_since and now - broker_since > RECONNECT_TIMEOUT
     return not is_missing and now - last_seen <= OFFLINE_TIMEOUT

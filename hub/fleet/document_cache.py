@@ -19,11 +19,11 @@ from hub.fleet.revisions import RevisionHistory, revision_kept_for_rollback
 JSON_COMMA_BYTES = 1
 BATCH_OVERHEAD_BYTES = len(b'{"documents":[]}')
 MAX_BATCH_BYTES = envelope.BUNDLE_MAX - 8 * KIB
-"""Bytes available to a batch of documents; the rest is for the topic and the MQTT header."""
+"""The size limit of the documents in one MQTT message, leaving room for its topic and header."""
 
 
 class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
-    """A document's signed bytes and its metadata; also stored with rollout health reports."""
+    """A signed document in the hub's cache: its raw bytes, name, version and digest."""
 
     stream: str
     counter: tuple[int, ...]
@@ -34,7 +34,7 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     fallback: int = 0
     """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST_SCHEMA
-    """The schema number that a device needs to read it."""
+    """The schema version that a device must support to parse the document."""
 
     @property
     def matches_digest(self) -> bool:
@@ -53,7 +53,7 @@ class DocumentCache(Struct):
     trust: list[CachedDocument] = field(default_factory=list)
     """Every version of the fleet's signed key list, oldest first."""
     sealed: dict[str, set[str]] = field(default_factory=dict)
-    """Recipient → document names of the secrets encrypted for that recipient."""
+    """The document names of the encrypted secrets, by recipient."""
     history: RevisionHistory = field(default_factory=RevisionHistory)
 
     def put(self, document: Document, digest: str, data: bytes) -> CachedDocument:
@@ -119,7 +119,10 @@ class DocumentCache(Struct):
         return documents_within_size_limit(reversed(self.trust[-count:]))[::-1]
 
     def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
-        """Return a page of the documents whose names have a prefix, and the next cursor or ""."""
+        """Return one page of the documents whose names start with ``prefix``.
+
+        The second value is the cursor for the next page, or "" on the last page.
+        """
         streams = sorted(each for each in self.newest if each.startswith(prefix) and each > after)
         documents = documents_within_size_limit(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
@@ -128,9 +131,9 @@ class DocumentCache(Struct):
 def documents_within_size_limit(
     candidates: Iterator[CachedDocument], reserved: int = 0, count: int = 0
 ) -> tuple[CachedDocument, ...]:
-    """Return the leading documents that fit in the size limit of one batch (bundle).
+    """Return as many documents, from the start, as fit in one MQTT message.
 
-    ``reserved`` bytes and ``count`` documents are left free for later additions.
+    Room is left for ``count`` more documents with a total of ``reserved`` bytes.
     """
     room = MAX_BATCH_BYTES - BATCH_OVERHEAD_BYTES - reserved
     selected: list[CachedDocument] = []
@@ -142,7 +145,7 @@ def documents_within_size_limit(
     return tuple(selected)
 
 
-def split_into_batches(
+def split_by_size(
     documents: Iterable[CachedDocument], size: int
 ) -> tuple[tuple[CachedDocument, ...], ...]:
     """Split documents into batches of about ``size`` bytes, keeping their order."""
@@ -158,25 +161,20 @@ def split_into_batches(
 
 
 def failover_plan_dependencies(ledger: Ledger, cache: DocumentCache, plan: Plan) -> frozenset[str]:
-    """Return the digests of the device documents that a site's failover plan refers to.
+    """Return the digests of the enrolment records and node settings that a failover plan uses.
 
-    A document that has been updated since is omitted: a device with the plan may have the older
-    version.
+    Those updated since the plan was signed are omitted, because a device that has the plan may
+    still have their older versions.
     """
-    versions = {
-        **{f"member/{each.device}": each.member_version for each in plan.members},
-        **{f"node/{each.device}": each.node_version for each in plan.members},
-    }
-    documents = (cache.get(stream) for stream in identity_document_names(ledger, plan))
-    return frozenset(
-        cached.digest
-        for cached in documents
-        if cached and cached.counter == (versions.get(cached.stream, 1),)
-    )
+    versions = {f"member/{each.device}": each.member_version for each in plan.members}
+    versions |= {f"node/{each.device}": each.node_version for each in plan.members}
+    cached = filter(None, map(cache.get, identity_document_names(ledger, plan)))
+    unchanged = (each for each in cached if each.counter == (versions.get(each.stream, 1),))
+    return frozenset(each.digest for each in unchanged)
 
 
 def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
-    """Return the names of the documents that identify a failover plan's devices.
+    """Return the names of the join tokens, enrolment records and settings of a plan's devices.
 
     They are in the order in which they must be verified.
     """
@@ -184,8 +182,5 @@ def identity_document_names(ledger: Ledger, plan: Plan) -> Iterable[str]:
     listed = dict.fromkeys((*(each.device for each in plan.members), *remote))
     members = [each for each in listed if each in ledger.members]
     vouchers = {ledger.members[each].member.voucher for each in members}
-    return (
-        *(f"voucher/{each}" for each in sorted(vouchers)),
-        *(f"member/{each}" for each in members),
-        *(f"node/{each}" for each in members),
-    )
+    of_members = (f"{kind}/{each}" for kind in ("member", "node") for each in members)
+    return (*(f"voucher/{each}" for each in sorted(vouchers)), *of_members)

@@ -30,7 +30,7 @@ from hub.fleet.devices import DeviceStatus
 from netmesh import gossip
 
 HEARTBEAT_MAX_AGE = 45.0
-"""Seconds for which a heartbeat shows a device alive; neighbours forward one every 15 s."""
+"""Seconds for which a heartbeat proves that a device is alive. One is forwarded every 15 s."""
 
 
 class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
@@ -39,10 +39,10 @@ class ForwardedHeartbeat(Struct, frozen=True, kw_only=True):
     sequence: int
     text: str
     at: float = 0.0
-    """When its sequence number last rose, by the hub's clock; 0.0 for never."""
+    """When the hub last saw the heartbeat's sequence number increase; 0.0 for never."""
 
 
-def new_forwarded_heartbeats(
+def newer_heartbeats(
     beats: Mapping[str, ForwardedHeartbeat], ledger: Ledger, report: Report, at: float
 ) -> dict[str, ForwardedHeartbeat]:
     """Return the new heartbeats that a device's status report forwards for its neighbours.
@@ -86,7 +86,7 @@ MAX_LISTED_NAMES = 3
 
 
 class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
-    """A device's connectivity state, and the evidence for it."""
+    """A device's connectivity state, with an explanation for users."""
 
     state: ConnectivityState
     reason: str = ""
@@ -95,22 +95,22 @@ class Connectivity(Struct, frozen=True, kw_only=True, gc=False):
 CONNECTED = Connectivity(state="heard")
 
 
-class PeerLivenessReport(Struct, frozen=True, kw_only=True):
-    """One device's report about a neighbour."""
+class PeerObservation(Struct, frozen=True, kw_only=True):
+    """One device's report on whether a neighbouring device is alive."""
 
     observer: NodeName
     neighbour: Neighbour
     device: str
-    """The observer's device id."""
+    """The ID of the device that made the observation."""
     at: float
     """When the hub received the report."""
 
 
 class _Site(Struct, kw_only=True):
-    """A site's devices by id, with the observations that matter."""
+    """A site's devices, and what they report about each other's liveness, by device ID."""
 
     devices: dict[str, DeviceStatus] = field(default_factory=dict)
-    observations: dict[str, list[PeerLivenessReport]] = field(default_factory=dict)
+    observations: dict[str, list[PeerObservation]] = field(default_factory=dict)
     connected: dict[str, DeviceStatus] = field(default_factory=dict)
     """The devices that are connected to the hub."""
 
@@ -145,14 +145,14 @@ def _collect_observations(site: _Site) -> None:
     """Collect devices' reports about their neighbours, skipping "alive" for connected ones."""
     all_online = all(neighbour.is_reporting for neighbour in site.devices.values())
     for status in site.devices.values():
-        if not status.is_reporting or status.latest is None:
-            continue
         latest = status.latest
+        if not status.is_reporting or latest is None:
+            continue
         for neighbour in latest.suspects if all_online else latest.report.neighbours:
             subject = site.devices.get(neighbour.device)
             if subject is None or (neighbour.state == "alive" and subject.is_reporting):
                 continue
-            observation = PeerLivenessReport(
+            observation = PeerObservation(
                 observer=status.name,
                 neighbour=neighbour,
                 device=status.device,
@@ -162,12 +162,12 @@ def _collect_observations(site: _Site) -> None:
 
 
 def _exclude_dead(site: _Site) -> None:
-    """Record a site's connected devices, except those reported dead since their last message.
+    """Set which devices of a site are connected, leaving out those that neighbours report dead.
 
-    A partitioned device that is still alive reports at once that it lost the others.
+    A device that is only partitioned is not left out, because it reports the partition at once.
     """
     connected = {d: each for d, each in site.devices.items() if each.is_reporting}
-    if not site.observations:
+    if not site.observations:  # the common case
         site.connected = connected
         return
     site.connected = {
@@ -180,28 +180,27 @@ def _exclude_dead(site: _Site) -> None:
 
 
 def _is_reported_dead(
-    status: DeviceStatus, reports: Iterable[PeerLivenessReport], others: int
+    status: DeviceStatus, reports: Iterable[PeerObservation], others: int
 ) -> bool:
-    """Return whether most ``others`` report a device dead, and it has sent nothing since."""
+    """Return whether most other devices report a device dead, and it has sent nothing since."""
     dead = [each for each in reports if each.neighbour.state == "dead"]
     suspects = status.latest.suspects if status.latest else ()
     lost = {each.device for each in suspects if each.state != "suspect"}
-    return 2 * len(dead) > others and all(
-        each.at > status.last_seen and each.device not in lost for each in dead
-    )
+    is_silent = all(each.at > status.last_seen and each.device not in lost for each in dead)
+    return 2 * len(dead) > others and is_silent
 
 
-def _disconnected_state(reports: list[PeerLivenessReport], *, is_proven: bool) -> Connectivity:
+def _disconnected_state(reports: list[PeerObservation], *, is_proven: bool) -> Connectivity:
     """Classify a device that is not connected to the hub."""
     alive = _observers(reports, {"alive", "suspect"})
     if is_proven:
         senders = f"{_join_names(alive)} forwarded" if alive else "neighbours forwarded"
         return Connectivity(state="relayed", reason=f"{senders} its heartbeat")
     if alive:
-        text = f"alive according to {_join_names(alive)}, but it cannot reach the hub"
+        text = f"device is alive according to {_join_names(alive)}, but it cannot reach the hub"
         return Connectivity(state="cut from hub", reason=text)
     if leaving := _observers(reports, {"leaving"}):
-        text = f"shut down, according to {_join_names(leaving)}"
+        text = f"device shut down, according to {_join_names(leaving)}"
         return Connectivity(state="leaving", reason=text)
     if dead := _observers(reports, {"dead"}):
         text = f"dead according to {_join_names(dead)}{_reason(reports)}"
@@ -209,7 +208,7 @@ def _disconnected_state(reports: list[PeerLivenessReport], *, is_proven: bool) -
     return Connectivity(state="offline")
 
 
-def _connected_state(reports: list[PeerLivenessReport], others: Sequence[str]) -> Connectivity:
+def _connected_state(reports: list[PeerObservation], others: Sequence[str]) -> Connectivity:
     """Classify a connected device; ``others`` are the devices it cannot reach."""
     if not (reports or others):
         return CONNECTED  # the common case
@@ -219,9 +218,9 @@ def _connected_state(reports: list[PeerLivenessReport], others: Sequence[str]) -
     if not others:
         return CONNECTED
     if lost := _observers(reports, UNREACHABLE_STATES):
-        text = f"{_join_names(lost)} cannot reach it, but the hub can{_reason(reports)}"
+        text = f"{_join_names(lost)} cannot reach this device, but the hub can{_reason(reports)}"
     else:
-        text = f"it cannot reach {_join_names(others)}, but the hub can"
+        text = f"this device cannot reach {_join_names(others)}, but the hub can"
     return Connectivity(state="partitioned", reason=text)
 
 
@@ -272,11 +271,11 @@ def _reachable(first: str, among: set[str], broken: set[frozenset[str]]) -> set[
     return part
 
 
-def _observers(reports: Iterable[PeerLivenessReport], states: Iterable[str]) -> list[str]:
+def _observers(reports: Iterable[PeerObservation], states: Iterable[str]) -> list[str]:
     return [each.observer for each in reports if each.neighbour.state in states]
 
 
-def _reason(reports: Iterable[PeerLivenessReport]) -> str:
+def _reason(reports: Iterable[PeerObservation]) -> str:
     reasons = [each.neighbour.reason for each in reports if each.neighbour.reason]
     return f" ({reasons[0]})" if reasons else ""
 

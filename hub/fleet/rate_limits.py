@@ -14,28 +14,28 @@ from edge.rate_limit import RateLimit, TokenBucket
 
 MAX_TRACKED_CLIENTS = 4096
 IPV6_PREFIX_BITS = 64
-"""Prefix that identifies an IPv6 client, which can vary the rest per connection."""
+"""IPv6 clients are rate-limited by this prefix, because one client can use many addresses."""
 MAX_LONG_POLL_SECONDS = 60.0
-"""Seconds a long poll may wait; proxies cut longer ones."""
+"""The longest wait of a long-polling request. Proxies close connections that wait longer."""
 
 
 class ConnectionLimits(Struct, frozen=True, kw_only=True):
     """A server's connection limits and its timeout for idle connections."""
 
     requests_max: int = 4_000
-    """Concurrent requests and long polls; more get status 503."""
+    """The limit on concurrent requests, including long polls. Further requests get HTTP 503."""
     open_max: int = 8_000
-    """Total connections, including those in the TLS handshake; more are closed."""
+    """The limit on open connections, including those still in the TLS handshake."""
     address_max: int = 1_000
-    """Connections per address.
+    """The limit on connections from one IP address.
 
-    A large site or a proxy may share one address, and three quarters are still left for
-    others.
+    It is high because all devices of a large site, or all clients of a proxy, may share one
+    address.
     """
     header_timeout: float = 10.0
-    """Seconds for the TLS handshake, and again for the request headers.
+    """Seconds allowed for the TLS handshake, and the same again for the request headers.
 
-    A small board on a slow link needs about two.
+    A small device on a slow connection needs about two seconds.
     """
 
 
@@ -77,12 +77,12 @@ class RateLimiter(Struct):
 
 
 class ResourceQuota(Struct, kw_only=True):
-    """Limits how much of a resource, such as memory, clients may hold in total and each."""
+    """Limits the use of a resource, such as memory, both per client and in total."""
 
     total_max: int
     sender_max: int
     held: dict[str, int] = field(default_factory=dict)
-    """Amount held by each sender; senders that hold nothing are absent."""
+    """The amount that each client currently uses. Clients that use none have no entry."""
     total: int = 0
 
     def reserve(self, sender: str) -> "QuotaReservation":
@@ -91,7 +91,7 @@ class ResourceQuota(Struct, kw_only=True):
 
 
 class QuotaReservation:
-    """A client's share of a connection or memory quota, released when its ``with`` ends."""
+    """One client's share of a resource quota, released at the end of the ``with`` block."""
 
     def __init__(self, quota: ResourceQuota, sender: str) -> None:
         self._quota = quota

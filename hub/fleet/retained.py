@@ -20,27 +20,27 @@ from msgspec import Struct
 
 from edge import envelope
 from edge.units import KIB
-from hub.fleet.document_cache import CachedDocument, split_into_batches
+from hub.fleet.document_cache import CachedDocument, split_by_size
 
 NON_RETAINED_MESSAGE_BYTES = 128 * KIB
-"""Size of an unretained message; small, so that later messages are not held up."""
+"""The size of a non-retained MQTT message. It is small so that it does not delay later ones."""
 
 
 class RetainedMessage(Struct, frozen=True, kw_only=True):
-    """The desired content of a retained topic; with no content, it is cleared."""
+    """The desired content of a retained MQTT topic. A topic with no content is cleared."""
 
     topic: str
     documents: tuple[CachedDocument, ...] = ()
     unretained: tuple[CachedDocument, ...] = ()
-    """Documents that are sent first, without being retained."""
+    """Signed documents that are too large to retain, and are sent first as ordinary messages."""
     text: bytes = b""
     """A plain payload to publish instead of documents."""
     surplus: frozenset[str] = frozenset()
-    """Digests that may stay in the message because the receiver already has them."""
+    """Digests of documents that are no longer needed but may stay in the retained message."""
     surplus_max: float = math.inf
-    """How many surplus documents may stay."""
+    """How many unneeded documents may stay in the retained message before it is republished."""
     rank: int = 0
-    """Order of sending; lower is earlier."""
+    """The publishing order: messages with a lower rank are sent first."""
 
     @property
     def document_digests(self) -> tuple[str, ...]:
@@ -55,7 +55,7 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
 
     topic: str
     document_digests: tuple[str, ...]
-    """The digests that count as published on the topic afterwards."""
+    """The digests of all documents that the topic has delivered once this action is done."""
     documents: tuple[CachedDocument, ...] = ()
     unretained: tuple[CachedDocument, ...] = ()
     text: bytes = b""
@@ -68,7 +68,7 @@ class PublishRetained(Struct, frozen=True, kw_only=True):
     @property
     def overflow_payloads(self) -> Iterator[bytes]:
         """Yield the payloads that are too large to retain; they are sent once, first."""
-        for part in split_into_batches(self.unretained, NON_RETAINED_MESSAGE_BYTES):
+        for part in split_by_size(self.unretained, NON_RETAINED_MESSAGE_BYTES):
             yield envelope.bundle(each.envelope for each in part)
 
     @property
@@ -90,7 +90,7 @@ class ClearRetained(Struct, frozen=True, kw_only=True):
 
 RetainedTopicUpdate = PublishRetained | ClearRetained
 DocumentDigestsByTopic = Mapping[str, tuple[str, ...]]
-"""Topic → digests of the documents it holds; absent means unknown."""
+"""The digests of the documents published on each MQTT topic; no entry if that is unknown."""
 
 
 def plan_retained_topic_updates(
@@ -98,11 +98,8 @@ def plan_retained_topic_updates(
 ) -> tuple[RetainedTopicUpdate, ...]:
     """Return the actions that give every topic its desired content."""
     ordered = sorted(desired, key=lambda each: (each.rank, each.topic))
-    return tuple(
-        _action(each, published.get(each.topic, ()))
-        for each in ordered
-        if not _is_satisfied(each, published.get(each.topic))
-    )
+    outdated = (each for each in ordered if not _is_satisfied(each, published.get(each.topic)))
+    return tuple(_action(each, published.get(each.topic, ())) for each in outdated)
 
 
 def _action(desired: RetainedMessage, published: tuple[str, ...]) -> RetainedTopicUpdate:

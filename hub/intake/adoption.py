@@ -27,12 +27,12 @@ from edge.trust.ledger import root_fingerprint
 from hub.store.state import FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY
 
 META_ROOT_FINGERPRINT, META_ADOPTION_CODE = "root", "code"
-"""Keys in the meta table, written by ``edge-hub init``."""
+"""Keys in the database's metadata table, written by ``edge-hub init``."""
 META_RESTORED_KEYS, META_RESTORED_CA = "restored keys", "restored ca"
-"""Keys in the meta table that hold a lost hub's keys and CA until the next start."""
+"""Database keys under which a lost hub's private keys and CA wait until this hub restarts."""
 
 
-class AttachHubToFleetRequest(Struct, frozen=True, kw_only=True):
+class AttachHubRequest(Struct, frozen=True, kw_only=True):
     """An operator's request to attach a new hub to a fleet (adoption)."""
 
     envelopes: Sequence[bytes]
@@ -41,16 +41,16 @@ class AttachHubToFleetRequest(Struct, frozen=True, kw_only=True):
 
 
 class HubAwaitingFleet(Struct, frozen=True, kw_only=True):
-    """A hub that is joining a fleet: its key, its CA and the values that ``init`` stored."""
+    """A hub that belongs to no fleet yet: its public key, CA and settings from `edge-hub init`."""
 
     key: str
     ca: str
-    """PEM; "" when replacing a lost hub, whose CA only the trust document has."""
+    """The hub's CA certificate as PEM, or "" if it replaces a lost hub and will use that CA."""
     meta: Mapping[str, str]
 
 
-class AttachHubToFleetResult(Struct, frozen=True, kw_only=True):
-    """The result of attaching a hub to a fleet: the fleet's verified chain of key lists."""
+class AttachHubResult(Struct, frozen=True, kw_only=True):
+    """The result of attaching a hub to a fleet: the fleet's verified lists of trusted keys."""
 
     ledger: Ledger
     chain: tuple[Accepted, ...]
@@ -63,16 +63,13 @@ class AttachHubToFleetResult(Struct, frozen=True, kw_only=True):
     @property
     def meta(self) -> dict[str, str]:
         """Return the database metadata to store on adoption; it erases the one-time code."""
-        return {
-            FLEET_NAME_META_KEY: self.ledger.fleet,
-            TRUST_ANCHOR_META_KEY: self.ledger.anchor,
-            META_ADOPTION_CODE: "",
-        }
+        fleet, anchor = self.ledger.fleet, self.ledger.anchor
+        return {FLEET_NAME_META_KEY: fleet, TRUST_ANCHOR_META_KEY: anchor, META_ADOPTION_CODE: ""}
 
 
 def attach_hub_to_fleet(
-    request: AttachHubToFleetRequest, hub: HubAwaitingFleet
-) -> AttachHubToFleetResult | Refused:
+    request: AttachHubRequest, hub: HubAwaitingFleet
+) -> AttachHubResult | Refused:
     """Verify a request to attach this hub to a fleet; return the result or the refusal."""
     first = _parse_first(request.envelopes)
     if isinstance(first, Refused):
@@ -90,17 +87,13 @@ def attach_hub_to_fleet(
             return _refused("the request may contain only trust documents (signed key lists)")
         ledger.record(verdict)
         chain.append(verdict)
-    return _check_names_hub(ledger, hub) or AttachHubToFleetResult(
-        ledger=ledger, chain=tuple(chain)
-    )
+    return _check_names_hub(ledger, hub) or AttachHubResult(ledger=ledger, chain=tuple(chain))
 
 
 def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
     """Parse the first document of an adoption request, without verifying it yet."""
     if not envelopes:
-        return Refused(
-            reason="malformed", problem="the request to attach the hub has no signed documents"
-        )
+        return Refused(reason="malformed", problem="cannot adopt this hub: the request is empty")
     try:
         sealed = envelope.decode(envelopes[0])
         document = documents.parse(sealed.payload_type, sealed.body)
@@ -112,12 +105,10 @@ def _parse_first(envelopes: Sequence[bytes]) -> Trust | Refused:
 
 
 def _check_authorised(anchor: str, code: str, meta: Mapping[str, str]) -> Refused | None:
-    if meta.get(META_ROOT_FINGERPRINT):
-        if anchor == meta[META_ROOT_FINGERPRINT]:
+    if root := meta.get(META_ROOT_FINGERPRINT):
+        if anchor == root:
             return None
-        return _refused(
-            f"the fleet's root is {anchor}, but this hub expects {meta[META_ROOT_FINGERPRINT]}"
-        )
+        return _refused(f"the fleet's root key is {anchor}, but this hub expects {root}")
     expected = meta.get(META_ADOPTION_CODE, "")
     if expected and hmac.compare_digest(expected.encode(), code.encode()):
         return None

@@ -41,14 +41,14 @@ KINDS_TRIGGERING_SCHEDULING = (Deployment, Tombstone, Control, Node, Secret, Rev
 """Document kinds that trigger a scheduling decision before the sender gets a reply."""
 
 NON_REPLAYABLE_DOCUMENT_KINDS = (Report, CertificateRequest, Session)
-"""Document kinds that are valid only when first sent, and so are never recovered."""
+"""Kinds of signed document that are valid only once, so a restored hub never recovers them."""
 
 HTTP_STATUSES: Mapping[str, int] = {
     **dict.fromkeys(("malformed", "unsigned", "wrong-kind", "future-dated"), 400),
     **dict.fromkeys(("rolled-back", "conflict", "counter-jump"), 409),
     "out-of-limits": 429,
 }
-"""HTTP status of a refusal by its reason; 403 for all others."""
+"""The HTTP status for each reason to reject a document. Other reasons give 403."""
 HTTP_FORBIDDEN = 403
 
 
@@ -60,7 +60,7 @@ class CertificateSubject(Struct, frozen=True, kw_only=True):
 
 
 class DocumentBatchResult(Struct, frozen=True, kw_only=True):
-    """The verification result of each document in a batch; the last may be a refusal."""
+    """The verification results of a batch of signed documents, one for each document."""
 
     verdicts: tuple[Accepted | Known | Refused, ...]
 
@@ -71,13 +71,13 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
 
     @property
     def first_refusal(self) -> Refused | None:
-        """Return the refusal that stopped the verification of the batch, if any."""
+        """Return the rejection that stopped the verification of the batch, if any."""
         last = self.verdicts[-1] if self.verdicts else None
         return last if isinstance(last, Refused) else None
 
     @property
     def all_refusals(self) -> tuple[Refused, ...]:
-        """Return all refusals, for a batch whose documents are verified independently."""
+        """Return the rejections of all documents in the batch."""
         return tuple(each for each in self.verdicts if isinstance(each, Refused))
 
     @property
@@ -100,9 +100,7 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
     def has_dashboard_client_grant(self) -> bool:
         """Return whether a dashboard client was granted a certificate."""
         subjects = (certificate_subject(each.document) for each in self.accepted_documents)
-        return any(
-            w is not None and w.subject.startswith(READ_ONLY_CLIENT_PREFIX) for w in subjects
-        )
+        return any(each.subject.startswith(READ_ONLY_CLIENT_PREFIX) for each in subjects if each)
 
     @property
     def has_revocation(self) -> bool:
@@ -123,9 +121,9 @@ def verify_and_apply_documents(
     now: float,
     bearer: CertificateSubject | None = None,
 ) -> DocumentBatchResult:
-    """Verify documents in order and add the accepted ones to ``state``.
+    """Verify signed documents in order, and add the accepted ones to the hub's state.
 
-    ``bearer`` is the subject of the fleet certificate presented with them, if any.
+    ``bearer`` is the subject of the client certificate that was sent with them, if any.
     """
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
@@ -145,11 +143,11 @@ def verify_and_apply_documents(
 def accept_recovered_documents(
     state: HubState, envelopes: Iterable[bytes], node: str, now: float
 ) -> DocumentBatchResult:
-    """Verify the documents that a device sent back to a restored hub; add the valid ones.
+    """Verify the documents that a device sent back to a restored hub, and add the valid ones.
 
-    Each is verified separately. They were verified once before, and each device decides for itself
-    what may run. ``node`` is the name in the device's certificate, which proves that it enrolled in
-    time. That proves nothing about other devices: their join tokens must still be valid.
+    An invalid document does not stop the others. ``node`` is the name in the sending device's
+    certificate. That device's own enrolment is accepted even if its join token has expired since,
+    because the certificate proves that it enrolled in time.
     """
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
@@ -168,9 +166,9 @@ def accept_recovered_documents(
 def _verify_as_enrolled(
     data: bytes, state: HubState, bearer: CertificateSubject, now: float
 ) -> Accepted | None:
-    """Accept a join token, or a certified device's own enrolment record, even if expired.
+    """Accept a join token, or the sender's own enrolment record, although the token has expired.
 
-    The device's certificate proves that it enrolled in time.
+    The sender's client certificate proves that it enrolled in time.
     """
     verdict = judge(data, state.ledger, now, is_held=True)
     if not isinstance(verdict, Accepted):
@@ -192,7 +190,7 @@ def unverified_document_versions(envelopes: Iterable[bytes]) -> dict[str, int]:
 
 
 def certificate_subject(document: Document) -> CertificateSubject | None:
-    """Return the subject that a document requests a certificate for, if any."""
+    """Return the name and key for which a signed document requests a certificate, if any."""
     match document:
         case Member():
             return CertificateSubject(subject=document.name, key=document.keys.tls)
@@ -216,8 +214,7 @@ def affected_nodes(bundle: DocumentBatchResult, state: HubState) -> frozenset[st
                 names.update(enrolment.revoked_device_names(state.ledger))
             case Voters() | SiteSettings():
                 plan = state.ledger.plans.get(verdict.document.site)
-                members = plan.members if plan else ()
-                names.update(neighbour.name for neighbour in members)
+                names.update(each.name for each in (plan.members if plan else ()))
             case Deployment() | Tombstone():
                 names.update(_holders(state, verdict.document.stream))
             case Integration():
@@ -248,12 +245,9 @@ def http_status(refused: Refused | None) -> int:
 
 
 def _holders(state: HubState, stream: str) -> set[str]:
-    """Return the devices that hold some version of a document, and so need its update."""
-    return {
-        latest.report.node
-        for latest in state.reports.values()
-        if any(held.stream == stream for held in latest.report.held)
-    }
+    """Return the names of the devices that have any version of a signed document."""
+    reports = (latest.report for latest in state.reports.values())
+    return {each.node for each in reports if any(held.stream == stream for held in each.held)}
 
 
 def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) -> Refused | None:
@@ -269,21 +263,20 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
         return None
     kind = documents.kind_of(type(document))
     if request.subject.startswith(READ_ONLY_CLIENT_PREFIX) and request.key in state.viewers.revoked:
-        problem = f"this key of {request.subject} was revoked; use a new key"
+        problem = f"the key of MQTT client {request.subject} was revoked; use a new key"
         return Refused(reason="revoked", problem=problem, kind=kind)
     issued = state.issued.get(request.subject, ())
     is_reused = enrolment.find_reusable_certificate(issued, request.key, now)
     if is_reused or not enrolment.is_at_certificate_limit(issued, now):
         return None
-    problem = f"{request.subject} holds {len(issued)} certificates; wait until some expire"
+    problem = f"{request.subject} already has {len(issued)} certificates; wait until some expire"
     return Refused(reason="out-of-limits", problem=problem, kind=kind)
 
 
 def _check_not_aborted(state: HubState, control: Control) -> Refused | None:
-    """Refuse a rollout command for an aborted revision: devices roll back on the abort."""
+    """Reject a command for an aborted rollout, because devices are already rolling back."""
     is_aborted = state.aborted.get(control.name, 0) == control.target
     if not is_aborted or control.action == "abort":
         return None
-    aborted = f"revision {control.target} of {control.name} was aborted"
-    problem = f"{aborted}, which cannot be undone; deploy a newer revision"
+    problem = f"revision {control.target} of {control.name} was aborted; deploy a newer revision"
     return Refused(reason="conflict", problem=problem, kind="control")

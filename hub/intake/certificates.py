@@ -1,6 +1,6 @@
 """Issues the client certificates that submitted enrolments and certificate requests need.
 
-`hub.keys.enrolment` has the policy and `hub.keys.authority` signs. A enrolment record or
+`hub.keys.enrolment` has the policy and `hub.keys.authority` signs. An enrolment record or
 certificate request that is already known gets the same certificate again, so a device that lost the
 response can retry.
 """
@@ -37,24 +37,19 @@ class CertificateIssuer(Struct, frozen=True, kw_only=True):
         new: list[IssuedCertificate] = []
         for verdict in bundle.verdicts:
             certificate = b""
-            request = (
-                None if isinstance(verdict, Refused) else certificate_subject(verdict.document)
-            )
-            if request is not None:
+            document = None if isinstance(verdict, Refused) else verdict.document
+            if document and (request := certificate_subject(document)):
                 existing = state.issued.setdefault(request.subject, [])
                 issued = enrolment.find_reusable_certificate(existing, request.key, now)
                 if issued is None:
-                    issued = self._issue(request, now)
+                    issued = identity.issue_client_certificate(
+                        self.identity, request.subject, request.key, now, self.lifetime
+                    )
                     existing.append(issued)
                     new.append(issued)
                 certificate = issued.pem
             results.append(bundles.to_api_result(verdict, certificate))
         return tuple(results), tuple(new)
-
-    def _issue(self, request: CertificateSubject, now: float) -> IssuedCertificate:
-        return identity.issue_client_certificate(
-            self.identity, request.subject, request.key, now, self.lifetime
-        )
 
 
 def certificate_owner(certificate: str, state: HubState) -> CertificateSubject | None:

@@ -7,6 +7,7 @@ operator are scheduled.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import TypeVar
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -19,10 +20,10 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
 from hub.autoscaling import autoscaler
-from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatusByWorkload
+from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
 from hub.placement import assignments, drains, site_plans, takeovers
-from hub.placement.assignments import CurrentPlacement, DesiredPlacement, ReplicaAssignmentChanges
+from hub.placement.assignments import AssignmentChanges, CurrentPlacement, DesiredPlacement
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
 from hub.placement.site_plans import FailoverPlanUpdate
@@ -31,18 +32,22 @@ from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.store.state import HubState
 
-MAX_ROLLOUT_STEPS_PER_DECISION = 2
-"""Passes over all rollouts per decision; a verdict from the first pass is final."""
+_T = TypeVar("_T")
+MAX_ROLLOUT_PASSES = 2
+"""How often one scheduler run may advance the rollouts.
+
+A second pass is needed after a rollout finishes or starts to roll back.
+"""
 
 
 class SchedulingDecision(Struct, frozen=True, kw_only=True):
-    """The placement of all replicas, and the documents to sign for it."""
+    """The result of a scheduler run: where each replica runs, and what to sign for the devices."""
 
     placement: Placement
-    plan: ReplicaAssignmentChanges = field(default_factory=ReplicaAssignmentChanges)
+    plan: AssignmentChanges = field(default_factory=AssignmentChanges)
     site_plans: FailoverPlanUpdate = field(default_factory=FailoverPlanUpdate)
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
-    """The deployments as placed; after a rollback, the previous revision."""
+    """The scheduled revision of each deployment: the latest, or after a rollback the previous."""
     rollout_states: Mapping[str, RolloutState] = field(default_factory=dict)
     """The state of each rollout, by deployment."""
     rollout_records: Mapping[str, RolloutRecord] = field(default_factory=dict)
@@ -50,12 +55,12 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The signed health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
-    """The rollouts' selections of health reports that changed and must be stored."""
-    scales: AutoscalerStatusByWorkload = field(default_factory=dict)
-    """The autoscaled workloads."""
+    """The health reports that rollouts forward to devices, where changed and not yet stored."""
+    scales: AutoscalerStatuses = field(default_factory=dict)
+    """The autoscaler's status for each autoscaled workload."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehindVolume] = ()
-    """This and ``former_slots`` are as in `hub.store.state.FleetView`."""
+    """Volumes that stay on a device although their replica is assigned to another device."""
 
     @property
     def documents_to_sign(self) -> tuple[Document, ...]:
@@ -73,8 +78,7 @@ class SignedDocument(Struct, frozen=True, kw_only=True):
 
 def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecision:
     """Decide which device runs which replica; ``now`` is in seconds since the epoch."""
-    trust = state.ledger.trust
-    if trust is None or not state.is_trusted_by_fleet:
+    if not state.is_trusted_by_fleet:
         deployments = state.ledger.deployments
         return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
     snapshot = _snapshot(state, now)
@@ -83,7 +87,7 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
     targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
     known_at = devices.time_when_liveness_is_known(state.ledger, state.device_liveness_data)
-    for _ in range(MAX_ROLLOUT_STEPS_PER_DECISION if specs else 0):
+    for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
         fleet = units.take_fleet_snapshot(inputs, known_at)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)
         records, before = manager.to_rollout_records(states), targets
@@ -94,41 +98,37 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
     desired = replace(desired, versions=manager.revisions_by_replica(states.values()))
     plan = assignments.compute_assignment_changes(desired, inputs)
-    evidence = health_reports.select_health_reports(
-        replace(state.rollout_health_sources, rollouts=states)
-    )
+    sources = replace(state.rollout_health_sources, rollouts=states)
+    evidence = health_reports.pick_reports_to_forward(sources)
     scaled, placed = autoscaler.drop_unschedulable_replicas(
-        snapshot.scales, _with_pending_reasons(placed, state, plan)
+        snapshot.scales, _with_waiting(placed, state, plan)
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
+    failover_input = _site_plan_input(state, snapshot.statuses, targets, plan)
+
     return SchedulingDecision(
         placement=placed,
         former_slots=former,
         left_behind=orphaned,
         scales=scaled,
         plan=plan,
-        site_plans=site_plans.build_failover_plans(
-            _site_plan_input(state, snapshot.statuses, targets, plan), now
-        ),
+        site_plans=site_plans.build_failover_plans(failover_input, now),
         deployments=targets.deployments,
         rollout_states=states,
-        rollout_records={
-            name: record
-            for name, record in records.items()
-            if states and record != state.rollout_records.get(name)
-        },
+        rollout_records=_changed(state.rollout_records, records) if states else {},
         evidence=evidence,
-        new_evidence={
-            name: chosen for name, chosen in evidence.items() if chosen != state.evidence.get(name)
-        },
+        new_evidence=_changed(state.evidence, evidence),
     )
+
+
+def _changed(before: Mapping[str, _T], after: Mapping[str, _T]) -> dict[str, _T]:
+    return {name: each for name, each in after.items() if each != before.get(name)}
 
 
 def sign_document(document: Document, key: SigningKey) -> SignedDocument:
     """Sign a document that the hub issues, such as a device's replica assignment."""
     data = documents.sign(document, key)
-    kind = documents.type_of(document)
-    digest = envelope.digest(kind, documents.encode(document))
+    digest = envelope.digest(documents.type_of(document), documents.encode(document))
     return SignedDocument(document=document, digest=digest, envelope=data)
 
 
@@ -154,7 +154,7 @@ def apply_scheduling_decision(
 
 
 def next_freshness_timestamp(ledger: Ledger, now: float, term: int = 1) -> Beacon:
-    """Return the hub's next timestamp (beacon), which shows devices its state is current."""
+    """Return the hub's next timestamp, which shows devices that their desired state is current."""
     head = ledger.head("beacon")
     return Beacon(
         fleet=ledger.fleet,
@@ -172,15 +172,13 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
     reports: Iterable[Report]
     taken_over: TakenOverReplicas
     holders: Mapping[Slot, NodeName]
-    scales: AutoscalerStatusByWorkload
+    scales: AutoscalerStatuses
     sizes: replica_counts.ReplicaCounts
 
 
 def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
     reports = [each.report for each in state.reports.values()]
-    taken = takeovers.find_unrecorded_failovers(
-        state.ledger, state.slot_owners, reports, state.targets
-    )
+    taken = takeovers.find_new_failovers(state.ledger, state.slot_owners, reports, state.targets)
     last = state.assignments.values()
     statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
     holders = assignments.owners_by_replica(last, state.slot_owners, taken)
@@ -206,7 +204,7 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
 def _schedule(
     state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule, now: float
 ) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
-    """Place all replicas; return the placement and the inputs for assignments."""
+    """Choose a device for every replica; also return the current and desired state to compare."""
     ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
     placed = _place(state, snapshot, targets)
     inputs = CurrentPlacement(
@@ -216,7 +214,7 @@ def _schedule(
         slot_owners=state.slot_owners,
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
-        reported_terms=takeovers.highest_ownership_epochs(snapshot.reports),
+        reported_terms=takeovers.highest_reported_terms(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(_drain_input(state, snapshot, targets), now),
@@ -232,15 +230,14 @@ def _schedule(
     )
     if not targets.rolling:
         return placed, inputs, desired
-    settled = assignments.placement_with_fewest_moves(desired, inputs)
+    settled = assignments.minimise_moves(desired, inputs)
     return placed, inputs, replace(desired, places=settled)
 
 
 def _place(state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule) -> Placement:
     sealed = devices.secret_names_by_device(state.ledger)
-    before = (
-        replica_counts.with_replica_counts(each, snapshot.sizes) for each in state.placed.values()
-    )
+    sizes = snapshot.sizes
+    before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
     current = placement.held(before, snapshot.holders)
     former = assignments.unassigned_replicas_by_device(state.slot_owners, current)
     views = [
@@ -255,11 +252,11 @@ def _stored_data(
     state: HubState,
     snapshot: _FleetSnapshot,
     targets: DeploymentsToSchedule,
-    plan: ReplicaAssignmentChanges,
+    plan: AssignmentChanges,
 ) -> tuple[Mapping[NodeName, Sequence[Slot]], Sequence[LeftBehindVolume]]:
-    """Return the replicas that last ran on each device, and the volumes left behind.
+    """Return the unassigned replicas that last ran on each device, and the volumes left behind.
 
-    The result assumes that the assignments in ``plan`` are signed.
+    The result describes the state after the new replica assignments in ``plan`` take effect.
     """
     owners = {**state.slot_owners, **plan.slot_owners}
     places = snapshot.holders
@@ -276,9 +273,9 @@ def _stored_data(
 
 def _drain_input(
     state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule
-) -> drains.DrainPlanningInput:
+) -> drains.DrainInput:
     ledger = state.ledger
-    return drains.DrainPlanningInput(
+    return drains.DrainInput(
         statuses=snapshot.statuses,
         deployments=targets.deployments,
         holders=snapshot.holders,
@@ -292,7 +289,7 @@ def _site_plan_input(
     state: HubState,
     statuses: Mapping[NodeName, devices.DeviceStatus],
     targets: DeploymentsToSchedule,
-    plan: ReplicaAssignmentChanges,
+    plan: AssignmentChanges,
 ) -> site_plans.FailoverPlanInput:
     """Return the input for the sites' failover plans, given the new assignments in ``plan``."""
     ledger = state.ledger
@@ -318,18 +315,16 @@ def _document_versions(ledger: Ledger, device: str) -> tuple[int, int]:
     return ledger.members[device].member.version, node.version if node else 0
 
 
-def _assignments_after(state: HubState, plan: ReplicaAssignmentChanges) -> dict[str, Assignment]:
+def _assignments_after(state: HubState, plan: AssignmentChanges) -> dict[str, Assignment]:
     """Return each device's list of replicas once ``plan`` is signed, by device id."""
     return dict(state.assignments) | {each.device: each for each in plan.assignments}
 
 
-def _with_pending_reasons(
-    placed: Placement, state: HubState, plan: ReplicaAssignmentChanges
-) -> Placement:
-    """Return the placement, listing as unplaced only replicas that have no device.
+def _with_waiting(placed: Placement, state: HubState, plan: AssignmentChanges) -> Placement:
+    """Return the placement with the reasons why replicas are unschedulable or waiting.
 
-    A replica that stays although no filter allows it (`hub.placement.moves`) is placed. A revoked
-    device keeps its last assignment, but that does not count as placed.
+    A replica that is still assigned to a device is not unschedulable, even if that device no longer
+    matches its placement rules. Assignments to revoked devices do not count.
     """
     has_place = {
         place.slot
@@ -337,7 +332,9 @@ def _with_pending_reasons(
         if not state.ledger.is_revoked(each.device)
         for place in each.replicas
     }
-    deferred = {slot: (node, "waits for its turn") for slot, node in plan.deferred.items()}
+    deferred = {
+        slot: (node, "waits for its turn in the rollout") for slot, node in plan.deferred.items()
+    }
     waiting = {**plan.waiting, **deferred}
     return Placement(
         places=placed.places,

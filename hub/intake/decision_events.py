@@ -21,10 +21,10 @@ from hub.rollouts import events
 from hub.store.state import HubState
 
 MAX_LISTED_NAMES = 10
-"""Devices or replicas listed in one event."""
+"""The maximum number of devices or replicas named in one event."""
 MAX_PLACEMENT_EVENTS = 100
-"""Limit per decision, so that a thousand new devices do not push out other events."""
-DOCUMENT_KIND_DISPLAY_NAMES = {
+"""The limit on placement events per scheduler run, so that they cannot flood the event log."""
+KIND_LABELS = {
     "deployment": "deployment revision",
     "tombstone": "deletion as revision",
     "voucher": "join token version",
@@ -47,11 +47,11 @@ def events_for_scheduling(state: HubState, decision: SchedulingDecision) -> list
         *islice(_data_left_behind(state, decision), MAX_PLACEMENT_EVENTS),
         *_rollout_events(state, decision),
         *_site_plan_problems(decision),
-        *events_for_gateway_changes(state.ledger, decision.site_plans.plans),
+        *gateway_change_events(state.ledger, decision.site_plans.plans),
     ]
 
 
-def events_for_autoscaling(
+def autoscaling_events(
     state: HubState, decision: SchedulingDecision, now: float
 ) -> Iterator[PendingEvent]:
     """Yield an event for each workload that the autoscaler resizes."""
@@ -60,7 +60,7 @@ def events_for_autoscaling(
         yield PendingEvent(kind="scaled", subject=name, text=text, parts=parts)
 
 
-def events_for_accepted_documents(
+def accepted_document_events(
     ledger: Ledger, accepted: Iterable[Document]
 ) -> Iterator[PendingEvent]:
     """Yield an event for each accepted document, naming the operators who signed it."""
@@ -74,11 +74,11 @@ def events_for_accepted_documents(
         names = sorted(ledger.operators[key].name for key in keys & ledger.operators.keys())
         if names:
             parts["operator"] = join_truncated(names)
-        text = f"accepted {DOCUMENT_KIND_DISPLAY_NAMES.get(kind, f'{kind} version')} {version}"
+        text = f"accepted {KIND_LABELS.get(kind, f'{kind} version')} {version}"
         yield PendingEvent(kind="accepted", subject=document.stream, text=text, parts=parts)
 
 
-def events_for_signed_documents(signed: Sequence[Document]) -> Iterator[PendingEvent]:
+def signed_document_events(signed: Sequence[Document]) -> Iterator[PendingEvent]:
     """Yield events for the replica assignments and failover plans that the hub signed."""
     nodes = [each.node for each in signed if isinstance(each, Assignment)]
     sites = [each.site for each in signed if isinstance(each, Plan)]
@@ -88,10 +88,7 @@ def events_for_signed_documents(signed: Sequence[Document]) -> Iterator[PendingE
         yield PendingEvent(kind="assigned", subject=subject, text=text, parts=parts)
     if sites:
         parts = EventFields(site=sites[0]) if len(sites) == 1 else EventFields()
-        subject, text = (
-            join_truncated(sites, MAX_LISTED_NAMES),
-            "signed the site's failover plan",
-        )
+        subject, text = join_truncated(sites, MAX_LISTED_NAMES), "signed the site's failover plan"
         yield PendingEvent(kind="planned", subject=subject, text=text, parts=parts)
 
 
@@ -125,7 +122,7 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
             continue
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
         if data := volumes.data_on_node(node, slot, spec[1]):
-            text = f"moved to {new}; its data in {join_truncated(data)} stays on {old}"
+            text = f"replica moved to {new}; its data in {join_truncated(data)} stays on {old}"
             parts = EventFields(node=new, peer=old)
             yield PendingEvent(kind="data-left-behind", subject=slot, text=text, parts=parts)
 
@@ -145,17 +142,15 @@ def _placed_event(ledger: Ledger, change: PlacementChange) -> PendingEvent:
 
 
 def _rollout_events(state: HubState, decision: SchedulingDecision) -> Iterator[PendingEvent]:
-    steps = events.progress_events(state.rollout_records, decision.rollout_states)
-    blocked = events.blocked_rollout_events(
-        state.evidence, decision.evidence, decision.rollout_states
-    )
+    rollouts = decision.rollout_states
+    steps = events.progress_events(state.rollout_records, rollouts)
+    blocked = events.blocked_rollout_events(state.evidence, decision.evidence, rollouts)
     for name, text in (*steps, *blocked):
-        version = decision.rollout_states[name].scope.version
-        parts = EventFields(deployment=name, version=version)
+        parts = EventFields(deployment=name, version=rollouts[name].scope.version)
         yield PendingEvent(kind="rollout", subject=name, text=text, parts=parts)
 
 
-def events_for_gateway_changes(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent]:
+def gateway_change_events(ledger: Ledger, plans: Iterable[Plan]) -> Iterator[PendingEvent]:
     """Yield an event for each pair of sites whose gateways change."""
     for plan in plans:
         last = ledger.plans.get(plan.site)
@@ -165,7 +160,7 @@ def events_for_gateway_changes(ledger: Ledger, plans: Iterable[Plan]) -> Iterato
             if plan.site > site or before.get(site) == now.get(site):
                 continue
             local, remote = now.get(site, ("", ""))
-            text = f"linked to site {site} via the relay (gateways {local} and {remote})"
+            text = f"linked to site {site} via the hub's relay (gateway devices {local}, {remote})"
             if not local:
                 text = f"no longer linked to site {site}"
             parts = EventFields(site=plan.site, node=local, peer=remote)

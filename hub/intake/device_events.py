@@ -18,7 +18,7 @@ A longer time means that its clock was set meanwhile, as on boards without a har
 """
 
 NEIGHBOUR_EVENT_KINDS = frozenset({"alive", "dead", "leaving", "unknown"})
-"""Event kinds whose subject is a neighbour."""
+"""Kinds of event in which a device reports on a neighbouring device."""
 
 
 def to_event_log_entry(event: DeviceEvent, node: str, site: str, now: float) -> Event:

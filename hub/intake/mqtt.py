@@ -27,9 +27,10 @@ from edge.mqtt.messages import NodeStatus
 from edge.names import FleetName, NodeName
 from edge.rate_limit import RateLimit
 from edge.telemetry import messages as telemetry
+from edge.telemetry.messages import MetricsMessage
 from edge.trust import Accepted, Known, Refused, judge
 from hub.fleet import neighbours
-from hub.fleet.devices import DeviceOnlineState, ReceivedReport
+from hub.fleet.devices import DeviceOnlineState
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
@@ -41,37 +42,37 @@ from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
 MAX_STATUS_BYTES = 256  # bytes
-DEVICE_EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
-"""Rate limit for each device's events.
+EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
+"""The rate limit on the events from each device.
 
-A device that was offline for a month can send its latest events; a faulty one fills 7 % of the
-hub's event log per hour.
+The burst lets a device that was offline send its backlog. At the sustained rate, a faulty device
+fills 7 % of the hub's event log per hour.
 """
 FLEET_RATE_LIMIT_KEY = ""
-"""Shared rate limit key, so that a fleet-wide outage cannot fill the event log."""
+"""The rate limit key that all devices share, so that a fleet-wide outage cannot flood the log."""
 DecodedMessageT = TypeVar("DecodedMessageT")
 KNOWN_TOPIC_SUFFIXES = frozenset({"report", "status", "event", "telemetry"})
-STALE_REPORT_REJECTION_CODES = frozenset({"rolled-back", "conflict"})
+STALE_REPORT_REASONS = frozenset({"rolled-back", "conflict"})
 TELEMETRY_RATE_LIMIT = RateLimit(burst=1_000.0, per_second=2.0)
-"""Allows one sample per second, plus the backlog of a device that was offline."""
+"""The rate limit on a device's metrics: one message per second, plus its offline backlog."""
 MAX_DOCUMENT_NAMES_PER_EVENT = 5
 STALE_REPORTS_BEFORE_ALARM = 5
-"""Stale reports after which a restored device should have applied the correction."""
+"""How many outdated status reports a device with a restored disk may send before an alarm."""
 
 
-class MessageFollowUpActions(Struct, frozen=True, kw_only=True):
+class MessageEffects(Struct, frozen=True, kw_only=True):
     """What the hub must do after handling an MQTT message."""
 
     node: str = ""
-    """The device whose retained messages must be reconciled."""
+    """The name of a device whose retained MQTT messages must be brought up to date."""
     connected: str = ""
     """The device that has just connected."""
     reported: str = ""
     """The id of the device whose report must be stored."""
     needs_decision: bool = False
-    """Whether the placement may have to change."""
+    """Whether the scheduler must run."""
     needs_fleet_publish: bool = False
-    """Whether the report schema announced to all devices may have changed."""
+    """Whether to republish the schema version that all devices use for status reports."""
     is_change: bool = False
     """Whether to wake clients that are watching for changes."""
     events: tuple[Event, ...] = ()
@@ -79,58 +80,48 @@ class MessageFollowUpActions(Struct, frozen=True, kw_only=True):
     """Name of a revoked device that is still connected."""
 
 
-NO_FOLLOW_UP_ACTIONS = MessageFollowUpActions()
+NO_EFFECTS = MessageEffects()
 
 
 class MessageHandler(Struct, kw_only=True):
-    """Applies device messages to the hub's state; ``counters`` counts rejections."""
+    """Applies MQTT messages from devices to the hub's state, and counts the rejected messages."""
 
     counters: Counter[str]
     history: MetricsHistory = field(default_factory=MetricsHistory)
-    """The devices' metrics."""
     traffic: MqttTraffic = field(default_factory=lambda: MqttTraffic(since=0.0))
-    """The devices' MQTT traffic."""
-    event_limiter: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=DEVICE_EVENT_RATE_LIMIT)
-    )
-    sample_limiter: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=TELEMETRY_RATE_LIMIT)
-    )
+    event_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(EVENT_RATE_LIMIT))
+    sample_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(TELEMETRY_RATE_LIMIT))
     dropped_events: Counter[str] = field(default_factory=Counter)
-    """Device name → events dropped by the rate limit since the last accepted one."""
+    """How many events the rate limit dropped since a device's last accepted event, by name."""
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Device id → documents that it last reported in a newer version than the hub has."""
+    """The names of the signed documents that a device has but the hub lacks, by device ID."""
     stale_reports: Counter[str] = field(default_factory=Counter)
-    """Device id → stale reports since it was sent the corrected boot counter."""
+    """How many outdated reports each device sent after being told to raise its boot counter."""
     reconnects: Counter[str] = field(default_factory=Counter)
-    """Device name → how often it came back online since the hub started."""
-    last_counters: dict[str, dict[str, enrolment.BootAndSequenceNumber]] = field(
-        default_factory=dict
-    )
-    """Device id → daemon instance → its latest report counter since the hub started."""
+    """How often each device has reconnected since the hub started, by name."""
+    last_counters: dict[str, dict[str, enrolment.BootAndSequence]] = field(default_factory=dict)
+    """The boot and sequence number of the latest status report, by device ID and daemon run."""
 
-    def receive(self, state: HubState, message: MqttMessage, now: float) -> MessageFollowUpActions:
+    def receive(self, state: HubState, message: MqttMessage, now: float) -> MessageEffects:
         """Handle one message received at ``now``, in seconds since the epoch."""
         parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
         if not message.payload:
-            return NO_FOLLOW_UP_ACTIONS  # a cleared retained topic
+            return NO_EFFECTS  # a cleared retained topic
         node, leaf = parsed or (NodeName(""), "")
         device = state.ledger.names.get(node, "")
         if not device or state.ledger.is_revoked(device):
             is_new = not device and self._is_forgotten(state, node, leaf, message, now)
             rejected = self._reject_sender(node, leaf, message, is_revoked=bool(device))
-            return MessageFollowUpActions(node=node) if is_new else rejected
+            return MessageEffects(node=node) if is_new else rejected
         before = state.presence.get(device)
         effects = self._dispatch(state, node, leaf, message, now)
         events = self._presence_events(state, node, before, now)
-        if not events:
-            return effects
-        return structs.replace(effects, events=(*effects.events, *events))
+        return structs.replace(effects, events=(*effects.events, *events)) if events else effects
 
     def _presence_events(
         self, state: HubState, node: NodeName, before: DeviceOnlineState | None, now: float
     ) -> tuple[Event, ...]:
-        """Return an event if a device went offline or came back, rate permitting."""
+        """Return an event if a device went offline or came back, subject to the rate limit."""
         device = state.ledger.names[node]
         after = state.presence.get(device)
         if before is None or after is None or before.is_online == after.is_online:
@@ -142,7 +133,7 @@ class MessageHandler(Struct, kw_only=True):
 
     def _dispatch(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         """Handle a message from an enrolled device."""
         self.traffic.count(node, leaf, len(message.topic) + len(message.payload))
         match leaf:
@@ -159,12 +150,12 @@ class MessageHandler(Struct, kw_only=True):
 
     def _reject_sender(
         self, node: NodeName, leaf: str, message: MqttMessage, *, is_revoked: bool
-    ) -> MessageFollowUpActions:
-        """Count a message from an unknown or revoked device; flag the device if connected."""
+    ) -> MessageEffects:
+        """Reject a message from an unknown or revoked device; have a revoked one disconnected."""
         self._refuse(leaf, "revoked" if is_revoked else "unknown-device")
         # The last will that its eviction triggers is a status, and needs no new eviction.
         is_connected = is_revoked and not message.retain and leaf != "status"
-        return MessageFollowUpActions(revoked_node=node) if is_connected else NO_FOLLOW_UP_ACTIONS
+        return MessageEffects(revoked_node=node) if is_connected else NO_EFFECTS
 
     @staticmethod
     def _is_forgotten(
@@ -174,29 +165,27 @@ class MessageHandler(Struct, kw_only=True):
         if leaf != "report" or not state.is_trusted_by_fleet:
             return False
         until = now + recovery.REQUEST_TIMEOUT
-        return state.recovery.unknown_devices.request_enrolment_records(node, message, until, now)
+        return state.recovery.unknown_devices.request_enrolment(node, message, until, now)
 
     def _report(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         verdict = judge(message.payload, state.ledger, now)
         if isinstance(verdict, Refused):
             return self._handle_refused_report(state, verdict, message, now)
         report = verdict.document
         if not isinstance(report, Report) or report.node != node:
             return self._refuse("report", "wrong-topic")
-        came_back = self._mark_online(state, node, message, now)
+        came_back = self._set_online(state, node, message, now)
         if isinstance(verdict, Known):
-            return MessageFollowUpActions(is_change=came_back)
+            return MessageEffects(is_change=came_back)
         at = 0.0 if message.retain else now
-        state.heartbeats |= neighbours.new_forwarded_heartbeats(
-            state.heartbeats, state.ledger, report, at
-        )
+        state.heartbeats |= neighbours.newer_heartbeats(state.heartbeats, state.ledger, report, at)
         return self._accept_report(state, verdict, report, now, came_back=came_back)
 
     def _accept_report(
         self, state: HubState, accepted: Accepted, report: Report, now: float, *, came_back: bool
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         before = state.reports.get(report.device)
         state.add_document(accepted)
         state.add_device_report(report, now, None)
@@ -210,47 +199,41 @@ class MessageHandler(Struct, kw_only=True):
         )
         previous = before.report if before else None
         schema = schemas.reported_schema(previous.schemas) if previous else schemas.newest_schema()
-        events = self._missing_document_events(state, report, now)
-        return MessageFollowUpActions(
+        events = self._lost_document_events(state, report, now)
+        return MessageEffects(
             node=report.node,
             reported=report.device,
             needs_decision=has_changed
             or state.is_handing_over
             or any(
-                takeovers.valid_reported_failovers(
-                    state.ledger, state.slot_owners, report, state.targets
-                )
+                takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)
             )
             or manager.report_affects_rollout(state.rollout_states, previous, report)
             or (came_back and self._is_waited_for(state, report.device)),
             needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
             is_change=True,
-            events=(*events, *self._route_events(state, before, now)),
+            events=(*events, *(self._route_events(state, previous, now) if previous else ())),
         )
 
-    def _route_events(
-        self, state: HubState, before: ReceivedReport | None, now: float
-    ) -> tuple[Event, ...]:
-        """Return an event if a device's route to the hub changed, rate permitting."""
-        if before is None:
-            return ()
-        after = state.reports[before.report.device].report
+    def _route_events(self, state: HubState, before: Report, now: float) -> tuple[Event, ...]:
+        """Return an event if a device's route to the hub changed, subject to the rate limit."""
+        after = state.reports[before.device].report
         site = state.ledger.site_of(after.device)
-        events = device_events.route_change_events(before.report, after, site, now)
+        events = device_events.route_change_events(before, after, site, now)
         return events if events and self.event_limiter.take(after.node, now) else ()
 
     def _record_counter(self, state: HubState, report: Report) -> None:
-        """Record the latest report counter of each daemon instance of a device."""
+        """Record the boot and sequence number of the latest report from a device's daemon run."""
         before = self.last_counters.get(report.device, {})
         instances = state.instances.get(report.device, ())
         counters = {each: before[each] for each in instances if each in before}
         counters[report.instance] = (report.boot, report.seq)
         self.last_counters[report.device] = counters
 
-    def _mark_online(
+    def _set_online(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
     ) -> bool:
-        """Record a live message; return whether the device was offline before it."""
+        """Mark a device online unless the MQTT message is retained; return whether it came back."""
         if message.retain:
             return False
         device = state.ledger.names[node]
@@ -271,39 +254,39 @@ class MessageHandler(Struct, kw_only=True):
 
     def _handle_refused_report(
         self, state: HubState, refused: Refused, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         """Count a refused report, and detect a cloned key or a restored disk."""
         self.counters[f"report: {refused.reason}"] += 1
-        if refused.reason not in STALE_REPORT_REJECTION_CODES or refused.kind != "report":
-            return NO_FOLLOW_UP_ACTIONS
+        if refused.reason not in STALE_REPORT_REASONS or refused.kind != "report":
+            return NO_EFFECTS
         report = unknown_devices.parse_unverified_report(message.payload)
         newest = state.reports.get(report.device) if report else None
         if report is None or newest is None:
-            return NO_FOLLOW_UP_ACTIONS
+            return NO_EFFECTS
         if enrolment.is_from_restored_disk(report, state.instances.get(report.device, ())):
             return self._correct_boot_counter(state, report, newest.report, now)
         counters = self.last_counters.setdefault(report.device, {})
         last = counters.setdefault(report.instance, (report.boot, report.seq))
-        alarm = enrolment.cloned_key_warning(report, newest.report, last)
+        alarm = enrolment.detect_cloned_key(report, newest.report, last)
         if alarm is None or report.device in state.alarms:
-            return NO_FOLLOW_UP_ACTIONS
+            return NO_EFFECTS
         return _raise_alarm(state, report, alarm, now)
 
     def _correct_boot_counter(
         self, state: HubState, report: Report, newest: Report, now: float
-    ) -> MessageFollowUpActions:
-        """Ask a device with a restored disk to continue after its last boot counter."""
+    ) -> MessageEffects:
+        """Ask a device with a restored disk to raise its boot counter, so its reports are valid."""
         device, node = report.device, report.node
-        restored = f"{node} reports from a restored disk"
+        restored = f"{node}'s disk was restored from an older image"
         if state.recovery.boot_counters.get(device) != newest.boot:
             state.recovery.boot_counters[device] = newest.boot
             text = f"{restored}: asked the device to raise its boot counter above {newest.boot}"
             event = Event(at=now, kind="restored", subject=node, text=text)
-            return MessageFollowUpActions(node=node, events=(event,))
+            return MessageEffects(node=node, events=(event,))
         self.stale_reports[device] += 1
         if self.stale_reports[device] != STALE_REPORTS_BEFORE_ALARM:
-            return NO_FOLLOW_UP_ACTIONS
-        text = f"{restored} and does not raise its boot counter: upgrade its edge-node"
+            return NO_EFFECTS
+        text = f"{restored}, so the hub rejects its status reports: upgrade its edge-node"
         return _raise_alarm(state, report, text, now)
 
     def _clear_restored_disk(self, state: HubState, device: str) -> None:
@@ -314,30 +297,27 @@ class MessageHandler(Struct, kw_only=True):
 
     def _status(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         device = state.ledger.names[node]
         try:
             status = _decode(message.payload, MAX_STATUS_BYTES, NodeStatus)
         except WireError:
             return self._refuse("status", "malformed")
         if status.state == "online":
-            came_back = self._mark_online(state, node, message, now)
-            needs_decision = came_back and self._is_waited_for(state, device)
+            came_back = self._set_online(state, node, message, now)
+            is_due = came_back and self._is_waited_for(state, device)
             name = "" if message.retain else node
-            return MessageFollowUpActions(
-                connected=name, is_change=came_back, needs_decision=needs_decision
-            )
+            return MessageEffects(connected=name, is_change=came_back, needs_decision=is_due)
         state.presence[device] = DeviceOnlineState(is_online=False, at=now)
         # A rollout does not wait for offline devices.
-        is_involved = manager.is_device_in_rollout(
-            state.rollout_states, state.assignments.get(device)
-        )
-        return MessageFollowUpActions(is_change=True, needs_decision=is_involved)
+        assigned = state.assignments.get(device)
+        is_involved = manager.is_device_in_rollout(state.rollout_states, assigned)
+        return MessageEffects(is_change=True, needs_decision=is_involved)
 
     def _telemetry(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
-        """Store metrics; if there are new keys, republish them for integrations."""
+    ) -> MessageEffects:
+        """Store a device's metrics. A new metric triggers an update of the integrations' topics."""
         if not self.sample_limiter.take(node, now):
             return self._refuse("telemetry", "too-many")
         metrics = telemetry.decode(leaf, message.payload, now)
@@ -348,11 +328,11 @@ class MessageHandler(Struct, kw_only=True):
             self._refuse("telemetry", "too-many-keys")
         is_new = len(self.history.latest(node)) > key_count
         is_due = _record_load(state, node, metrics, now)
-        return MessageFollowUpActions(node=node if is_new else "", needs_decision=is_due)
+        return MessageEffects(node=node if is_new else "", needs_decision=is_due)
 
     def _event(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
-    ) -> MessageFollowUpActions:
+    ) -> MessageEffects:
         if not self.event_limiter.take(node, now):
             self.dropped_events[node] += 1
             return self._refuse("event", "too-many")
@@ -362,7 +342,7 @@ class MessageHandler(Struct, kw_only=True):
             return self._refuse("event", "malformed")
         site = state.ledger.site_of(state.ledger.names[node])
         event = device_events.to_event_log_entry(device_event, node, site, now)
-        return MessageFollowUpActions(events=(*self._dropped_event(node, now), event))
+        return MessageEffects(events=(*self._dropped_event(node, now), event))
 
     def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
         """Return an event with the number of a device's events that the rate limit dropped."""
@@ -373,10 +353,10 @@ class MessageHandler(Struct, kw_only=True):
         text = f"{count} dropped by the rate limit; run `edge-node events` on the device"
         return (Event(at=now, kind="cut", subject=node, text=text),)
 
-    def _missing_document_events(
+    def _lost_document_events(
         self, state: HubState, report: Report, now: float
     ) -> tuple[Event, ...]:
-        """Return an event, once, if a device has documents that the hub lost."""
+        """Return an event the first time that a device reports having documents the hub lost."""
         streams = recovery.lost_document_names(state.cache, report)
         if streams == self.missing_streams.get(report.device, ()):
             return ()
@@ -389,23 +369,21 @@ class MessageHandler(Struct, kw_only=True):
         text += more if len(streams) > MAX_DOCUMENT_NAMES_PER_EVENT else ""
         return (Event(at=now, kind="behind", subject=report.node, text=text),)
 
-    def _refuse(self, leaf: str, reason: str) -> MessageFollowUpActions:
+    def _refuse(self, leaf: str, reason: str) -> MessageEffects:
         # The sender chooses the topic's last part, so only known parts name a counter.
         prefix = leaf.partition("/")[0]
         label = prefix if prefix in KNOWN_TOPIC_SUFFIXES else "message"
         self.counters[f"{label}: {reason}"] += 1
-        return NO_FOLLOW_UP_ACTIONS
+        return NO_EFFECTS
 
 
-def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> MessageFollowUpActions:
+def _raise_alarm(state: HubState, report: Report, text: str, now: float) -> MessageEffects:
     state.alarms[report.device] = text
     event = Event(at=now, kind="alarm", subject=report.node, text=text)
-    return MessageFollowUpActions(events=(event,), is_change=True)
+    return MessageEffects(events=(event,), is_change=True)
 
 
-def _record_load(
-    state: HubState, node: NodeName, metrics: telemetry.MetricsMessage, now: float
-) -> bool:
+def _record_load(state: HubState, node: NodeName, metrics: MetricsMessage, now: float) -> bool:
     """Record an autoscaled workload's CPU load; return whether to run the scheduler."""
     scaling = state.scales.get(metrics.workload)
     used = metrics.window.series.get("cpu_percent")

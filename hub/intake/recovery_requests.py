@@ -21,15 +21,18 @@ from hub.store.state import HubState
 EmitEvent = Callable[[str, str, str], None]
 
 
-class DeviceReturningLostDocuments(Struct, frozen=True, kw_only=True):
-    """A device asked to return documents that the hub lost; if unknown, its id is unverified."""
+class RecoverySender(Struct, frozen=True, kw_only=True):
+    """A device that a restored hub has asked to send back lost documents.
+
+    If the hub has also lost the device's enrolment record, the device ID is unverified.
+    """
 
     node: NodeName
     device: str
 
 
 class LostDocumentRecovery:
-    """Asks devices for documents missing from a restored hub; pauses signing until then."""
+    """Asks devices for the documents that a restored hub lacks, and pauses signing meanwhile."""
 
     def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent) -> None:
         self._queue = queue
@@ -44,11 +47,9 @@ class LostDocumentRecovery:
             return
         self.is_paused = tracker.is_recovering
         if self.is_paused:
-            names = (
-                *device_names(state, tracker.queried_device_ids),
-                *tracker.unknown_devices.waiting,
-            )
-            text = f"signing paused: recovering {tracker.summary} from {', '.join(names)}"
+            known = device_names(state, tracker.queried_device_ids)
+            names = ", ".join((*known, *tracker.unknown_devices.waiting))
+            text = f"signing paused: the restored hub is recovering {tracker.summary} from {names}"
             self._emit("paused", "hub", text)
         else:
             self._emit("resumed", "hub", "signing resumed")
@@ -69,26 +70,19 @@ class LostDocumentRecovery:
             self._emit("lost", "hub", text)
             self._queue.publish(*names)
         for name in (*device_names(state, expired.distrusted), *unknown):
-            self._emit(
-                "doubted", name, "device did not return documents that the hub lost in a restore"
-            )
+            self._emit("doubted", name, "device did not return the signed documents the hub lost")
         self.report_signing_pause(state)
 
     def record_returned_documents(
-        self,
-        state: HubState,
-        sender: DeviceReturningLostDocuments,
-        envelopes: Iterable[bytes],
-        now: float,
+        self, state: HubState, sender: RecoverySender, envelopes: Iterable[bytes], now: float
     ) -> MqttMessage | None:
         """Record the lost documents that a device returned.
 
         Returns the device's status report if it was postponed and can be processed now.
         """
         tracker = state.recovery
-        tracker.record_returned_documents(
-            state.cache, sender.device, bundles.unverified_document_versions(envelopes)
-        )
+        versions = bundles.unverified_document_versions(envelopes)
+        tracker.record_returned_documents(state.cache, sender.device, versions)
         tracker.quiet_at = now + recovery.RECOVERY_SETTLE_SECONDS
         self._queue.publish(sender.node)
         if sender.node not in tracker.unknown_devices.waiting:
@@ -96,7 +90,7 @@ class LostDocumentRecovery:
             return None
         is_known = sender.node in state.ledger.names
         distrust_until = now + recovery.UNRESPONSIVE_DEVICE_BACKOFF
-        answered = tracker.unknown_devices.mark_records_received(
+        answered = tracker.unknown_devices.finish_request(
             sender.node, distrust_until, is_known=is_known
         )
         if not is_known:
@@ -105,20 +99,20 @@ class LostDocumentRecovery:
         return answered.report if is_known else None
 
 
-def identify_sender(state: HubState, message: MqttMessage) -> DeviceReturningLostDocuments | None:
+def identify_sender(state: HubState, message: MqttMessage) -> RecoverySender | None:
     """Return a message's sender if the hub asked it for lost documents, otherwise None."""
     parsed = topics.parse_node(FleetName(state.ledger.fleet), message.topic)
     node = parsed[0] if parsed else NodeName("")
     device = state.ledger.names.get(node, "")
     unknown = state.recovery.unknown_devices.waiting.get(node)
     if unknown is not None and not device:
-        return DeviceReturningLostDocuments(node=node, device=unknown.device)
+        return RecoverySender(node=node, device=unknown.device)
     is_asked = bool(device and state.recovery.requested_document_names(device))
-    return DeviceReturningLostDocuments(node=node, device=device) if is_asked else None
+    return RecoverySender(node=node, device=device) if is_asked else None
 
 
 def split_document_batch(payload: bytes) -> tuple[bytes, ...]:
-    """Split a device's batch into its signed documents; return none if it is malformed."""
+    """Split an MQTT payload into its signed documents; a malformed payload yields none."""
     try:
         return envelope.unbundle(payload)
     except WireError:

@@ -15,18 +15,18 @@ from edge.api.broker import BrokerChecks
 
 
 class PublishBatch(Struct, frozen=True, kw_only=True):
-    """The devices whose MQTT messages are due for publishing, and whether the fleet's are."""
+    """The MQTT messages that are due for publishing: per device, and optionally fleet-wide."""
 
     nodes: tuple[str, ...] = ()
-    """Sorted by name."""
+    """The sorted names of the devices whose messages are due."""
     stale: frozenset[str] = frozenset()
-    """Devices whose topics may differ from what the hub published."""
+    """Devices whose messages must be republished even if they seem up to date."""
     connected: frozenset[str] = frozenset()
     """Devices that reconnected, and so may have lost earlier messages."""
     is_fleet_due: bool = False
 
     def split(self, size: int) -> Iterator["PublishBatch"]:
-        """Yield batches of ``size`` devices; the first has the fleet-wide topics."""
+        """Split into batches of ``size`` devices. The first includes the fleet-wide messages."""
         yield replace(self, nodes=self.nodes[:size])
         for start in range(size, len(self.nodes), size):
             yield PublishBatch(nodes=self.nodes[start : start + size])
@@ -45,7 +45,7 @@ class WorkQueue(Struct):
     decision_due: asyncio.Event = field(default_factory=asyncio.Event)
     access_due: asyncio.Event = field(default_factory=asyncio.Event)
     certificate_due: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set by a new signed key list (trust document), which may have new hub addresses."""
+    """Set when the hub's addresses may have changed, so its TLS certificate needs a check."""
     deploy_started: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when an operator starts a deploy, before any document arrives."""
     fleet_published: asyncio.Event = field(default_factory=asyncio.Event)
@@ -67,12 +67,12 @@ class WorkQueue(Struct):
         self.publish(*nodes)
 
     def queue_reconnected_device(self, node: str) -> None:
-        """Queue a reconnected device, resending what the broker did not retain."""
+        """Queue a reconnected device's messages, including those that the broker did not retain."""
         self.connected.add(node)
         self.publish(node)
 
     def queue_fleet_wide_messages(self) -> None:
-        """Queue the MQTT messages that all devices receive for publishing."""
+        """Schedule the publishing of the MQTT messages that go to all devices."""
         self.is_fleet_due = True
         self.fleet_published.clear()
         self.publish_due.set()
@@ -83,7 +83,7 @@ class WorkQueue(Struct):
             self.fleet_published.set()
 
     def queue_device_disconnect(self, node: str) -> None:
-        """Queue the eviction of a revoked device that is still connected."""
+        """Request that a revoked device be disconnected from the MQTT broker."""
         self.revoked_online.add(node)
         self.access_due.set()
 
@@ -116,7 +116,7 @@ class WorkQueue(Struct):
 
 
 class ChangeNotifier:
-    """Wakes long-polling API requests. No change is missed; a spurious wake-up is harmless."""
+    """Wakes long-polling API requests whenever the hub's state may have changed."""
 
     def __init__(self) -> None:
         self._next = asyncio.Event()
@@ -127,7 +127,10 @@ class ChangeNotifier:
         self._next = asyncio.Event()
 
     def next_change_event(self) -> asyncio.Event:
-        """Return the event that the next state change sets; get it before reading the state."""
+        """Return an `asyncio.Event` that is set on the next state change.
+
+        Call this before reading the state, so that no change is missed.
+        """
         return self._next
 
 

@@ -25,14 +25,14 @@ from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, hubkeys
-from hub.calls.mailboxes import RemoteCallReplyBuffers
+from hub.calls.mailboxes import ReplyBuffers
 from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
-from hub.intake.adoption import AttachHubToFleetRequest, AttachHubToFleetResult
+from hub.intake.adoption import AttachHubRequest, AttachHubResult
 from hub.intake.bundles import DocumentBatchResult
 from hub.intake.certificates import CertificateIssuer
 from hub.intake.decision import SchedulingDecision, SignedDocument
 from hub.intake.decision_events import PendingEvent
-from hub.intake.mqtt import MessageFollowUpActions, MessageHandler
+from hub.intake.mqtt import MessageEffects, MessageHandler
 from hub.intake.recovery_requests import LostDocumentRecovery
 from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
@@ -49,7 +49,7 @@ from hub.telemetry.history import MetricsHistory
 
 Clock = Callable[[], float]
 DB_COMMIT_BACKOFF_FACTOR = 4.0
-"""The pause after a failed commit, as a multiple of the time to reload the database."""
+"""After a failed commit, writes are refused for this many times the duration of a state reload."""
 
 
 class DocumentBatchResponse(Struct, frozen=True, kw_only=True):
@@ -76,7 +76,7 @@ class StateWriter:
         """The current alerts, as last evaluated by `hub.alerts`."""
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
-        self.calls = RemoteCallReplyBuffers()
+        self.calls = ReplyBuffers()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
         """Set when this hub must restart with the keys of the lost hub it replaces."""
@@ -98,15 +98,14 @@ class StateWriter:
         """The current decision's events, emitted once it is committed."""
 
     async def open(self, preloaded: HubState | None = None) -> None:
-        """Load the hub's state from the database, unless it was ``preloaded`` as a follower."""
+        """Load the hub's state from the database, unless it was ``preloaded`` in standby."""
         if preloaded is not None:
             self._meta = await self.database.meta()
             self.state, self._is_stale = preloaded, False
         async with self._writing():
             pass
         for stream in self.state.damaged:
-            problem = f"ignoring the stored document {stream}: it is damaged"
-            self.emit_event("damaged", stream, problem)
+            self.emit_event("damaged", stream, f"ignoring {stream} in the database: it is damaged")
         self._after_trust()
 
     async def submit(
@@ -123,7 +122,7 @@ class StateWriter:
             return self._refuse(Refused(reason="malformed", problem=str(error)))
         async with self._writing():
             if self.state.ledger.trust is None:
-                request = AttachHubToFleetRequest(envelopes=envelopes, code=code, now=self.clock())
+                request = AttachHubRequest(envelopes=envelopes, code=code, now=self.clock())
                 if keys:
                     return await self._replace_lost_hub(request, keys)
                 return await self._adopt(request)
@@ -136,16 +135,13 @@ class StateWriter:
 
     @property
     def encrypted_private_keys(self) -> str:
-        """Return this hub's private keys, encrypted for the fleet's root key.
+        """Return a backup of this hub's private keys, encrypted for the fleet's root key.
 
-        Returns "" once the root key has signed them.
+        Returns "" if the hub is not in a fleet, or if the fleet's signed key list has a backup
+        already.
         """
         trust = self.state.ledger.trust
-        if (
-            trust is None
-            or not self.state.is_trusted_by_fleet
-            or hubkeys.has_hub_key_backup(trust.ca)
-        ):
+        if not (trust and self.state.is_trusted_by_fleet) or hubkeys.has_hub_key_backup(trust.ca):
             return ""
         return hubkeys.encrypt_hub_key_backup(identity.export_keys(self.identity), trust.root)
 
@@ -172,9 +168,7 @@ class StateWriter:
                 self.backlog.counters["documents: not-asked"] += 1
                 return
             bundle = bundles.accept_recovered_documents(self.state, envelopes, sender.node, now)
-            owners = recovery.recovered_replica_placements(
-                bundle.replica_assignments, self.state.slot_owners
-            )
+            owners = recovery.recovered_owners(bundle.replica_assignments, self.state.slot_owners)
             self.state.slot_owners.update(owners)
             batch = replace(_batch(None, (), now, bundle.accepted_documents), slot_owners=owners)
             await self.database.commit(batch)
@@ -199,7 +193,7 @@ class StateWriter:
         self._after_commit(signed)
 
     async def sign_freshness_timestamp(self) -> None:
-        """Sign, store and queue the timestamp that shows devices the hub's state is current."""
+        """Sign and publish the timestamp that shows devices that their desired state is current."""
         if not self.state.is_trusted_by_fleet or self.state.recovery.is_recovering:
             return
         async with self._writing():
@@ -224,7 +218,7 @@ class StateWriter:
             self.changes.notify()
 
     async def update_db_metadata(self, key: str, change: Callable[[str], str]) -> None:
-        """Replace a metadata value in the database by ``change(value)``, unless that raises."""
+        """Apply ``change`` to a value in the database's metadata table, and store the result."""
         async with self._locked():
             value = change(self.get_db_metadata(key))
             await self.database.commit(WriteBatch(meta={key: value}))
@@ -233,7 +227,7 @@ class StateWriter:
 
     @asynccontextmanager
     async def committed_state(self) -> AsyncIterator[HubState]:
-        """Yield the state while no write is in progress; keep the block short."""
+        """Yield the hub's state under the write lock; keep it brief, as all writes wait."""
         async with self._locked():
             yield self.state
 
@@ -244,7 +238,7 @@ class StateWriter:
                 pass
 
     def emit_event(self, kind: str, subject: str, text: str, **parts: Unpack[EventFields]) -> None:
-        """Emit an event; it is written with the next flush."""
+        """Add an event to the event log. It is buffered until the next database flush."""
         self.backlog.add_event(kind, subject, text, self.clock(), **parts)
 
     @asynccontextmanager
@@ -257,7 +251,7 @@ class StateWriter:
 
     @asynccontextmanager
     async def _writing(self) -> AsyncIterator[None]:
-        """Take the lock for a change that updates memory before it is committed."""
+        """Take the write lock. If the block fails, the state is reloaded from the database."""
         async with self._locked():
             if self._failed:
                 at, why = self._failed
@@ -272,7 +266,7 @@ class StateWriter:
                 raise
 
     async def _reload(self) -> None:
-        """Rebuild the state from the database and the unwritten reports."""
+        """Rebuild the hub's state from the database and the buffered status reports."""
         started = self.clock()
         stored = await self.database.read()
         reports = {row.device: row for row in stored.reports} | self.backlog.reports
@@ -304,8 +298,7 @@ class StateWriter:
         signed = self._sign(decided) if decided else ()
         batch = _batch(decided, signed, now, bundle.accepted_documents, issued)
         if bundle.has_dashboard_client_grant:
-            meta = self.state.viewers.encode_requesters(self.state.issued)
-            batch = replace(batch, meta=meta)
+            batch = replace(batch, meta=self.state.viewers.encode_requesters(self.state.issued))
         await self.database.commit(batch)
         self._meta.update(batch.meta)
         if bundle.first_refusal:
@@ -315,7 +308,7 @@ class StateWriter:
             results=results, status=bundles.http_status(bundle.first_refusal)
         )
 
-    async def _adopt(self, request: AttachHubToFleetRequest) -> DocumentBatchResponse:
+    async def _adopt(self, request: AttachHubRequest) -> DocumentBatchResponse:
         hub = adoption.HubAwaitingFleet(
             key=self.identity.key.public, ca=self.identity.ca_pem.decode(), meta=self._meta
         )
@@ -328,9 +321,9 @@ class StateWriter:
         return _adoption_response(adopted)
 
     async def _replace_lost_hub(
-        self, request: AttachHubToFleetRequest, text: str
+        self, request: AttachHubRequest, text: str
     ) -> DocumentBatchResponse:
-        """Make this hub the replacement of a lost hub; it restarts with the lost hub's keys."""
+        """Make this hub replace a lost hub, by restarting it with that hub's keys."""
         try:
             keys = hubkeys.parse_hub_keys(text)
             hub = adoption.HubAwaitingFleet(key=keys.public, ca="", meta=self._meta)
@@ -351,10 +344,11 @@ class StateWriter:
     def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
         """Sign a scheduling decision's documents, and apply the decision to the state."""
         key = self.identity.key
+        scaled = decision_events.autoscaling_events(self.state, decided, self.clock())
         self._pending_events = [
-            *decision_events.events_for_autoscaling(self.state, decided, self.clock())
+            *scaled,
+            *decision_events.events_for_scheduling(self.state, decided),
         ]
-        self._pending_events += decision_events.events_for_scheduling(self.state, decided)
         evidence = self.state.evidence
         signed = tuple(decision.sign_document(each, key) for each in decided.documents_to_sign)
         decision.apply_scheduling_decision(self.state, decided, signed)
@@ -367,7 +361,7 @@ class StateWriter:
     ) -> None:
         """Emit the events and queue the work that follow from a commit."""
         accepted = [each.document for each in bundle.accepted_documents] if bundle else []
-        self._emit_all(decision_events.events_for_accepted_documents(self.state.ledger, accepted))
+        self._emit_all(decision_events.accepted_document_events(self.state.ledger, accepted))
         self._emit_all(self._pending_events)
         self._pending_events = []
         if bundle:
@@ -378,11 +372,10 @@ class StateWriter:
             self.changes.notify()
 
     def _publish_signed(self, documents: Sequence[Document]) -> None:
-        nodes = [each.node for each in documents if isinstance(each, Assignment)]
-        self.queue.publish(*nodes)
+        self.queue.publish(*(each.node for each in documents if isinstance(each, Assignment)))
         for plan in (each for each in documents if isinstance(each, Plan)):
             self.queue.publish(*(each.name for each in plan.members))
-        self._emit_all(decision_events.events_for_signed_documents(documents))
+        self._emit_all(decision_events.signed_document_events(documents))
 
     def _emit_all(self, events: Iterable[PendingEvent]) -> None:
         for event in events:
@@ -408,7 +401,7 @@ class StateWriter:
         if self.state.is_trusted_by_fleet:
             self.adopted.set()
 
-    def _apply_effects(self, effects: MessageFollowUpActions) -> None:
+    def _apply_effects(self, effects: MessageEffects) -> None:
         if effects.node:
             self.queue.publish(effects.node)
         if effects.connected:
@@ -451,12 +444,12 @@ def _batch(
     )
 
 
-def _adoption_response(adopted: AttachHubToFleetResult) -> DocumentBatchResponse:
+def _adoption_response(adopted: AttachHubResult) -> DocumentBatchResponse:
     results = tuple(bundles.to_api_result(each) for each in adopted.chain)
     return DocumentBatchResponse(results=results, status=200)
 
 
-def _adoption_batch(adopted: AttachHubToFleetResult, now: float) -> WriteBatch:
+def _adoption_batch(adopted: AttachHubResult, now: float) -> WriteBatch:
     chain = tuple(records.accepted_document_row(each, now) for each in adopted.chain)
     return WriteBatch(documents=chain, meta=adopted.meta)
 

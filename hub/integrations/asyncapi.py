@@ -33,13 +33,10 @@ TOPIC_PARAMETERS = {
 def asyncapi_document() -> JsonObject:
     """Return the AsyncAPI document."""
     payloads = example_messages()
-    signed = {
-        f"Signed{each.__name__}": channels.signed_envelope_schema(each)
-        for each in channels.SIGNED_TYPES
-    }
-    described, named = schemas.expand_schemas(
-        {"messages": {name: _message(name, payloads[name]) for name in CHANNELS}, "schemas": signed}
-    )
+    types = channels.SIGNED_TYPES
+    signed = {f"Signed{each.__name__}": channels.signed_envelope_schema(each) for each in types}
+    messages = {name: _message(name, payloads[name]) for name in CHANNELS}
+    described, named = schemas.expand_schemas({"messages": messages, "schemas": signed})
     return {
         "asyncapi": "3.1.0",
         "info": {
@@ -53,7 +50,7 @@ def asyncapi_document() -> JsonObject:
             "license": {"name": "Apache-2.0", "url": "https://www.apache.org/licenses/LICENSE-2.0"},
         },
         "defaultContentType": "application/json",
-        "servers": {"broker": SERVER},
+        "servers": {"broker": BROKER_SERVER_OBJECT},
         "channels": {name: _channel(name) for name in CHANNELS},
         "operations": dict(_operations()),
         "components": {
@@ -69,7 +66,7 @@ def asyncapi_document() -> JsonObject:
     }
 
 
-SERVER: JsonObject = {
+BROKER_SERVER_OBJECT: JsonObject = {
     "host": "{hub}:8883",
     "protocol": "secure-mqtt",
     "protocolVersion": "5.0",

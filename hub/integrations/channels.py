@@ -41,13 +41,13 @@ def signed_envelope_schema(document_type: type[Document]) -> JsonObject:
     """Return the JSON Schema of a signed (DSSE) envelope that holds this type of document."""
     kind = documents.kind_of(document_type)
     prefix = envelope.TYPE_PREFIX.replace(".", r"\.")
-    inside = {"contentMediaType": "application/json", "contentSchema": document_type}
+
     return {
         "description": f"A signed document (DSSE v1): {kind}",
         "allOf": [envelope.Envelope],
         "properties": {
             "payloadType": {"pattern": rf"^{prefix}{kind}\.v[0-9]+\+json$"},
-            "payload": inside,
+            "payload": {"contentMediaType": "application/json", "contentSchema": document_type},
         },
     }
 
@@ -57,17 +57,13 @@ def _schema_ref(document_type: type[Document]) -> JsonObject:
 
 
 def _bundle(*document_types: type[Document]) -> JsonObject:
+    items = {"anyOf": [_schema_ref(each) for each in document_types]}
+    array = {"type": "array", "maxItems": envelope.BUNDLE_COUNT_MAX, "items": items}
     return {
         "type": "object",
         "description": f"Signed documents, at most {envelope.BUNDLE_MAX} bytes",
         "required": ["documents"],
-        "properties": {
-            "documents": {
-                "type": "array",
-                "maxItems": envelope.BUNDLE_COUNT_MAX,
-                "items": {"anyOf": [_schema_ref(each) for each in document_types]},
-            }
-        },
+        "properties": {"documents": array},
     }
 
 
@@ -91,11 +87,10 @@ def _metric_properties(*subjects: MetricScope) -> Iterator[tuple[str, JsonObject
     for key in keys.METRICS:
         if not set(subjects) & set(key.subjects):
             continue
-        text = f"{key.text}; in {key.unit}"
-        yield key.name, {"type": "number", "description": text}
+        yield key.name, {"type": "number", "description": f"{key.text}; in {key.unit}"}
         if key.aggregation == "extremes":
             for end, word in ((MIN_SUFFIX, "lowest"), (MAX_SUFFIX, "highest")):
-                description = f"the {word} {key.name}, where it differs; in {key.unit}"
+                description = f"the {word} {key.name} in {key.unit}, if it varied"
                 yield key.name + end, {"type": "number", "description": description}
 
 
@@ -103,9 +98,7 @@ def _bytes(text: str) -> JsonObject:
     return {"type": "string", "format": "binary", "description": text}
 
 
-REMOTE_CALL_FRAME_SCHEMA = _bytes(
-    "a remote call frame: 16-byte call ID, 1-byte frame type, encrypted payload"
-)
+CALL_FRAME_SCHEMA = _bytes("a 16-byte call ID, a 1-byte frame type, then the encrypted payload")
 _hub_to_all = partial(MqttChannel, "hub", ("device", "dashboard"))
 _hub_to_device = partial(MqttChannel, "hub", ("device",))
 _hub_to_dashboard = partial(MqttChannel, "hub", ("dashboard",))
@@ -124,7 +117,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         "The revocation list.", _bundle(documents.Revocation), is_retained=True
     ),
     "beacon": _hub_to_all(
-        "The hub's signed statement that its documents are current.",
+        "A timestamp signed by the hub, which shows devices that their desired state is current.",
         _bundle(documents.Beacon),
         is_retained=True,
     ),
@@ -134,7 +127,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         qos=0,
     ),
     "desired": _hub_to_device(
-        "A device's desired state, and the documents that it still needs.",
+        "A device's desired state, with the signed deployments that it does not have yet.",
         _bundle(
             documents.Node,
             documents.Deployment,
@@ -148,7 +141,7 @@ CHANNELS: Mapping[str, MqttChannel] = {
         is_retained=True,
     ),
     "plan": _hub_to_device(
-        "The failover plan of a site, and the documents that it needs.",
+        "A site's failover plan, with the device records and deployments that it refers to.",
         _bundle(
             documents.Voucher,
             documents.Member,
@@ -160,12 +153,12 @@ CHANNELS: Mapping[str, MqttChannel] = {
         is_retained=True,
     ),
     "wanted": _hub_to_device(
-        "Documents that a restored hub requests from a device; may be empty.",
+        "A hub restored from a backup asks a device for signed documents that it lost.",
         Question,
         is_retained=True,
     ),
     "documents": _device_to_hub(
-        "The documents that the hub requested from this device.",
+        "The signed documents that a device returns to a hub restored from a backup.",
         _bundle(*kinds.STORED_DOCUMENT_TYPES),
     ),
     "secrets": _hub_to_device(
@@ -226,11 +219,11 @@ CHANNELS: Mapping[str, MqttChannel] = {
     ),
     "call": _hub_to_device(
         "Remote calls to a device: logs, exec, cp, port-forward, restart.",
-        REMOTE_CALL_FRAME_SCHEMA,
+        CALL_FRAME_SCHEMA,
         BINARY_MEDIA_TYPE,
     ),
     "answer": _device_to_hub(
-        "A device's replies to remote calls.", REMOTE_CALL_FRAME_SCHEMA, BINARY_MEDIA_TYPE
+        "A device's replies to remote calls.", CALL_FRAME_SCHEMA, BINARY_MEDIA_TYPE
     ),
 }
-"""Name of the function in `edge.topics` → description of that topic."""
+"""The description of each MQTT topic, keyed by the name of its function in `edge.topics`."""

@@ -28,7 +28,7 @@ from netmesh.wire import DatagramHeader
 EXAMPLE_FLEET, EXAMPLE_SITE, EXAMPLE_NODE, EXAMPLE_DEVICE_ID = "shop", "berlin", "till-7", "d-7"
 EXAMPLE_VERSION = "0.2.0"
 EXAMPLE_TIME = 1_767_225_600.0
-"""New Year 2026."""
+"""The Unix time used in the examples: 1 January 2026."""
 EXAMPLE_KEY = sealing.to_text(bytes(32))
 EXAMPLE_SIGNATURE = Signature(keyid=EXAMPLE_KEY, sig=sealing.to_text(bytes(64)))
 EXAMPLE_SYSTEM_METRICS = {"cpu_percent": 3.1, "mem_used_bytes": 412_876_800, "temp_c": 51.2}
@@ -60,69 +60,37 @@ EXAMPLE_DEVICE = DeviceStatus(
 
 
 def example_messages() -> Mapping[str, bytes]:
-    """Return a message for each channel, by its name in `hub.integrations.channels`."""
-    datagram = DatagramHeader(
-        hint=wire.hash_device_id(EXAMPLE_DEVICE_ID), session=bytes(8), count=1
-    )
-    frame = frames.encode(
-        RemoteCallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32))
-    )
-    return {
-        **_signed(),
-        **_plain(),
-        "mesh": wire.encode_header(datagram) + bytes(2 * wire.AUTH_TAG_BYTES),
-        "call": frame,
-        "answer": frame,
-    }
+    """Return an example payload for each MQTT topic, by topic name."""
+    header = DatagramHeader(hint=wire.hash_device_id(EXAMPLE_DEVICE_ID), session=bytes(8), count=1)
+    datagram = wire.encode_header(header) + bytes(2 * wire.AUTH_TAG_BYTES)
+    hello = RemoteCallFrame(call=bytes(16), kind=CLIENT_HELLO_FRAME, content=bytes(32))
+    frame = frames.encode(hello)
+    return {**_signed(), **_plain(), "mesh": datagram, "call": frame, "answer": frame}
 
 
 def _signed() -> Mapping[str, bytes]:
-    return {
-        "trust": _trust(),
-        "revocation": _bundle(
-            documents.Revocation(fleet=EXAMPLE_FLEET, version=1, issued_at=EXAMPLE_TIME)
+    fleet, node, device, at = EXAMPLE_FLEET, EXAMPLE_NODE, EXAMPLE_DEVICE_ID, EXAMPLE_TIME
+    hub = HubSite(key=EXAMPLE_KEY, url="https://hub:8443", broker="mqtts://hub:8883")
+    root, box = KeySet(keys=(EXAMPLE_KEY,)), sealing.to_text(bytes(48))
+    replicas = (EXAMPLE_REPLICA,)
+    bundled: Mapping[str, Document] = {
+        "trust": documents.Trust(
+            fleet=fleet, version=1, issued_at=at, root=root, operators=(), hubs=(hub,)
         ),
-        "beacon": _bundle(
-            documents.Beacon(fleet=EXAMPLE_FLEET, at=EXAMPLE_TIME, generation=1, term=1, seq=12)
+        "revocation": documents.Revocation(fleet=fleet, version=1, issued_at=at),
+        "beacon": documents.Beacon(fleet=fleet, at=at, generation=1, term=1, seq=12),
+        "desired": documents.Assignment(
+            fleet=fleet, node=node, device=device, generation=1, term=1, seq=12, replicas=replicas
         ),
-        "desired": _bundle(
-            documents.Assignment(
-                fleet=EXAMPLE_FLEET,
-                node=EXAMPLE_NODE,
-                device=EXAMPLE_DEVICE_ID,
-                generation=1,
-                term=1,
-                seq=12,
-                replicas=(EXAMPLE_REPLICA,),
-            )
-        ),
-        "plan": _bundle(
-            documents.Plan(fleet=EXAMPLE_FLEET, site=EXAMPLE_SITE, generation=1, term=1, seq=12)
-        ),
-        "documents": _bundle(
-            documents.Tombstone(fleet=EXAMPLE_FLEET, name="web", version=2, issued_at=EXAMPLE_TIME)
-        ),
-        "secrets": _bundle(
-            documents.Secret(
-                fleet=EXAMPLE_FLEET,
-                name="web/password",
-                version=1,
-                recipient=EXAMPLE_DEVICE_ID,
-                box=sealing.to_text(bytes(48)),
-                issued_at=EXAMPLE_TIME,
-            )
-        ),
-        "report": _envelope(
-            documents.Report(
-                fleet=EXAMPLE_FLEET,
-                node=EXAMPLE_NODE,
-                device=EXAMPLE_DEVICE_ID,
-                boot=3,
-                seq=14,
-                instance="a1",
-            )
+        "plan": documents.Plan(fleet=fleet, site=EXAMPLE_SITE, generation=1, term=1, seq=12),
+        "documents": documents.Tombstone(fleet=fleet, name="web", version=2, issued_at=at),
+        "secrets": documents.Secret(
+            fleet=fleet, name="web/password", version=1, recipient=device, box=box, issued_at=at
         ),
     }
+    report = documents.Report(fleet=fleet, node=node, device=device, boot=3, seq=14, instance="a1")
+    bundles = {topic: envelope.bundle([_envelope(each)]) for topic, each in bundled.items()}
+    return {**bundles, "report": _envelope(report)}
 
 
 def _plain() -> Mapping[str, bytes]:
@@ -130,58 +98,27 @@ def _plain() -> Mapping[str, bytes]:
         aggregation.window_from_sample(each, EXAMPLE_TIME, MINUTE)
         for each in (EXAMPLE_SYSTEM_METRICS, EXAMPLE_WORKLOAD_METRICS)
     )
+    text = "till-8 is gone: no neighbour can reach it"
+    event = DeviceEvent(at=EXAMPLE_TIME, kind="dead", subject="till-8", text=text, dead_after=9.5)
+    versions = Versions(installed_version="0.1.0", latest_version=EXAMPLE_VERSION)
+    fleet = FleetName(EXAMPLE_FLEET)
+    discovery = home_assistant.discovery_payload(fleet, EXAMPLE_DEVICE, ["temp_c"], EXAMPLE_VERSION)
     return {
         "reads": schemas.encode_schema_announcement(schemas.newest_schema()),
         "soon": b"{}",
         "wanted": msgspec.json.encode(Question(streams=("deployment/web",))),
         "status": msgspec.json.encode(NodeStatus(state="online")),
-        "event": details.encode(
-            DeviceEvent(
-                at=EXAMPLE_TIME,
-                kind="dead",
-                subject="till-8",
-                text="till-8 is gone: no neighbour can reach it",
-                dead_after=9.5,
-            )
-        ),
+        "event": details.encode(event),
         "telemetry_system": messages.encode(system),
         "telemetry_workload": messages.encode(workload),
         "telemetry_past": messages.encode_buffered_metrics("web/proxy", workload),
         "alert": msgspec.json.encode(EXAMPLE_ALERT),
-        "versions": msgspec.json.encode(
-            Versions(installed_version="0.1.0", latest_version=EXAMPLE_VERSION)
-        ),
-        "home_assistant": msgspec.json.encode(
-            home_assistant.discovery_payload(
-                FleetName(EXAMPLE_FLEET), EXAMPLE_DEVICE, ["temp_c"], EXAMPLE_VERSION
-            )
-        ),
+        "versions": msgspec.json.encode(versions),
+        "home_assistant": msgspec.json.encode(discovery),
     }
 
 
-def _trust() -> bytes:
-    hub = HubSite(key=EXAMPLE_KEY, url="https://hub:8443", broker="mqtts://hub:8883")
-    return _bundle(
-        documents.Trust(
-            fleet=EXAMPLE_FLEET,
-            version=1,
-            issued_at=EXAMPLE_TIME,
-            root=KeySet(keys=(EXAMPLE_KEY,)),
-            operators=(),
-            hubs=(hub,),
-        )
-    )
-
-
-def _bundle(document: Document) -> bytes:
-    return envelope.bundle([_envelope(document)])
-
-
 def _envelope(document: Document) -> bytes:
-    return envelope.encode(
-        Envelope(
-            payload_type=documents.type_of(document),
-            payload=sealing.to_text(documents.encode(document)),
-            signatures=(EXAMPLE_SIGNATURE,),
-        )
-    )
+    kind, payload = documents.type_of(document), sealing.to_text(documents.encode(document))
+    signed = Envelope(payload_type=kind, payload=payload, signatures=(EXAMPLE_SIGNATURE,))
+    return envelope.encode(signed)

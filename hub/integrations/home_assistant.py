@@ -29,7 +29,7 @@ SENSOR_NAMES: Mapping[str, str] = {
     "mem_total_bytes": "Memory",
     "disk_free_bytes": "Disk free",
     "disk_total_bytes": "Disk",
-    "inodes_free_percent": "Files that still fit",
+    "inodes_free_percent": "Inodes free",
     "temp_c": "Temperature",
     "throttled_percent": "Throttled",
     "uptime_s": "Running for",
@@ -38,7 +38,7 @@ SENSOR_NAMES: Mapping[str, str] = {
     "net_tx_bytes": "Sent",
     "disk_written_bytes": "Written to disk",
 }
-"""Metric key → sensor name. A metric that is not listed is shown by its key."""
+"""The display name of each metric in Home Assistant. Other metrics are shown by their key."""
 SENSOR_FORMATS: Mapping[str, tuple[str, DiscoveryJson]] = {
     "%": ("", {"unit_of_measurement": "%", "suggested_display_precision": 1}),
     "°C": ("", {"unit_of_measurement": "°C", "device_class": "temperature"}),
@@ -56,14 +56,14 @@ SENSOR_FORMATS: Mapping[str, tuple[str, DiscoveryJson]] = {
         {"unit_of_measurement": "h", "device_class": "duration", "suggested_display_precision": 1},
     ),
 }
-"""Metric unit or key → the conversion of its value and its display options.
+"""How Home Assistant scales and displays a value, by metric name or unit.
 
-Without them, Home Assistant shows raw numbers such as 270,553,174,016 B.
+Without this, it would show raw numbers such as 270,553,174,016 B.
 """
 
 
 def was_ever_enabled(ledger: Ledger) -> bool:
-    """Return whether Home Assistant was ever enabled, so that retained MQTT messages may exist."""
+    """Return whether the integration was ever on; if so, the broker may retain its messages."""
     return any(each.kind == INTEGRATION_KIND for each in ledger.integrations.values())
 
 
@@ -77,9 +77,8 @@ def retained_messages(
     """
     fleet, node = FleetName(ledger.fleet), device.name
     topic_names = (topics.home_assistant(fleet, node), topics.versions(fleet, node))
-    is_on = any(
-        each.kind == INTEGRATION_KIND and each.is_on for each in ledger.integrations.values()
-    )
+    integrations = ledger.integrations.values()
+    is_on = any(each.kind == INTEGRATION_KIND and each.is_on for each in integrations)
     if not is_on or device.is_revoked:
         return tuple(RetainedMessage(topic=each) for each in topic_names)
     payloads = (

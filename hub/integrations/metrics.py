@@ -15,16 +15,16 @@ from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
 from hub.integrations.exposition import Metric, MetricType, PrometheusExposition
 
-UNITS: Mapping[str, tuple[str, str, float]] = {
+UNIT_CONVERSIONS: Mapping[str, tuple[str, str, float]] = {
     "%": ("_percent", "_ratio", 0.01),
     "°C": ("_c", "_celsius", 1.0),
     "seconds": ("_s", "_seconds", 1.0),
     "milliseconds": ("_ms", "_seconds", 0.001),
 }
-"""Unit → suffix of the metric key, Prometheus suffix, and conversion factor."""
+"""For each unit: the suffix of Tutti's metric name, Prometheus's suffix, and the value factor."""
 WORKLOAD_CUSTOM_METRIC = Metric("tutti_workload_published", "custom metric published by a workload")
 NODE_UP = Metric("tutti_node_up", "whether the device reports to the hub")
-NODE_INFO = Metric("tutti_node_info", "state and release of a device, always 1")
+NODE_INFO = Metric("tutti_node_info", "always 1; the labels give a device's state and version")
 NODE_LAST_SEEN = Metric("tutti_node_last_seen_timestamp_seconds", "when the device last reported")
 NODE_CERTIFICATE_EXPIRY = Metric(
     "tutti_node_certificate_expiry_timestamp_seconds",
@@ -39,12 +39,12 @@ JOB_RUNNING = Metric("tutti_job_running", "whether the job is running")
 JOB_NEXT_RUN = Metric("tutti_job_next_run_timestamp_seconds", "when the job is next due to run")
 JOB_LAST_RUN = Metric("tutti_job_last_run_timestamp_seconds", "when the job's last run ended")
 JOB_DURATION = Metric("tutti_job_last_run_duration_seconds", "duration of the job's last attempt")
-JOB_FAILED = Metric("tutti_job_last_run_failed", "whether the last run failed all attempts")
+JOB_FAILED = Metric("tutti_job_last_run_failed", "whether the job's last run failed every attempt")
 JOB_LAST_SUCCESS = Metric(
     "tutti_job_last_success_timestamp_seconds",
-    "when a run last succeeded on this device, 0 for never",
+    "when the job last succeeded on this device, 0 for never",
 )
-HUB_INFO = Metric("tutti_hub_info", "release of the hub, always 1")
+HUB_INFO = Metric("tutti_hub_info", "always 1; the label gives the hub's version")
 HUB_REJECTIONS_TOTAL = Metric(
     "tutti_hub_refused_total",
     "requests and documents rejected since the hub started, by reason",
@@ -112,9 +112,9 @@ def add_hub_metrics(out: PrometheusExposition, version: str, refused: Mapping[st
 
 
 def _add_sample(
-    out: PrometheusExposition, full_key: str, value: float, labels: Mapping[str, str]
+    out: PrometheusExposition, path: str, value: float, labels: Mapping[str, str]
 ) -> None:
-    workload, _, key = full_key.rpartition("/")
+    workload, _, key = path.rpartition("/")
     if workload:
         deployment, _, name = workload.partition("/")
         labels = {"deployment": deployment, "workload": name, **labels}
@@ -122,20 +122,17 @@ def _add_sample(
         metric, factor = _metric(METRICS_BY_NAME[key], "workload" if workload else "node")
         out.add_sample(metric, value * factor, labels)
     elif workload and keys.is_metric_name(key):
-        out.add_sample(
-            WORKLOAD_CUSTOM_METRIC,
-            value,
-            {"name": key.removeprefix(CUSTOM_METRIC_PREFIX), **labels},
-        )
+        labels = {"name": key.removeprefix(CUSTOM_METRIC_PREFIX), **labels}
+        out.add_sample(WORKLOAD_CUSTOM_METRIC, value, labels)
 
 
 @cache
 def _metric(key: MetricDefinition, subject: str) -> tuple[Metric, float]:
-    """Return the Prometheus metric for a key, and the factor for its values.
+    """Return the Prometheus metric for a Tutti metric, and the factor that converts its values.
 
     Uptime is a counter in Tutti, but by convention a gauge in Prometheus.
     """
-    key_suffix, suffix, factor = UNITS.get(key.unit, ("", "", 1.0))
+    key_suffix, suffix, factor = UNIT_CONVERSIONS.get(key.unit, ("", "", 1.0))
     is_counter = key.kind == "counter" and key.unit != "seconds"
     name = key.name.removesuffix(key_suffix) + suffix + ("_total" if is_counter else "")
     kind: MetricType = "counter" if is_counter else "gauge"

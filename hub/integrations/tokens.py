@@ -28,11 +28,8 @@ def find_integration_by_token(token: str, ledger: Ledger, revoked: str = "") -> 
 
 def revoked_integration_names(ledger: Ledger, revoked: str) -> tuple[str, ...]:
     """Return the names of the enabled integrations whose bearer token has been revoked."""
-    return tuple(
-        name
-        for name, each in sorted(ledger.integrations.items())
-        if each.is_on and each.token and _is_revoked(each, ledger, revoked)
-    )
+    enabled = {name: e for name, e in ledger.integrations.items() if e.is_on and e.token}
+    return tuple(sorted(name for name in enabled if _is_revoked(enabled[name], ledger, revoked)))
 
 
 def _is_revoked(integration: Integration, ledger: Ledger, revoked: str) -> bool:

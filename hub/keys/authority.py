@@ -3,13 +3,13 @@
 This is the only module that imports ``cryptography``. Inputs and outputs are PEM bytes;
 callers write the files.
 
-- The CA key is EC P-256; a device's key is the raw Ed25519 key of its member document.
-- A CN is the MQTT username and client ID. `issue_client` issues only device names; the
-  hub and dashboards have their own functions and name spaces.
+- The CA key is EC P-256; a device's key is the raw Ed25519 key in its enrolment record.
+- A CN is the MQTT username and client ID. Devices, the hub and dashboards have separate name
+  spaces, each with its own function.
 - Extended key usage stops a client certificate from serving and a server certificate
   from logging in, so a stolen device cannot impersonate the broker.
-- The CA and its revocation list are valid from `EPOCH`, far in the past, until decades
-  and years ahead, so that a wrong clock cannot lock a fleet out.
+- The CA and its revocation list are valid from `CA_VALID_FROM`, far in the past, until many
+  years ahead, so that a wrong clock cannot lock a fleet out.
 
 Keys and serial numbers come from the system's random generator; time is an argument.
 """
@@ -32,16 +32,14 @@ from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
 
 CA_VALID_FROM = datetime(2020, 1, 1, tzinfo=UTC).timestamp()
-YEAR = 365.25 * DAY
-CA_LIFETIME = 30 * YEAR  # outlives devices; a `trust` document brings a new CA
+SECONDS_PER_YEAR = 365.25 * DAY
+CA_LIFETIME = 30 * SECONDS_PER_YEAR  # outlives devices; a `trust` document brings a new CA
 # An expired list refuses every device, so it is renewed daily and lasts for years.
-CRL_LIFETIME = 10 * YEAR
+CRL_LIFETIME = 10 * SECONDS_PER_YEAR
 DISCONNECT_CERT_LIFETIME = 300.0  # seconds; it is used for a single connection
 DISCONNECT_CERT_BACKDATING = DAY  # the broker's clock may be behind the hub's
-BROKER_TEST_CN_PREFIX, BROKER_TEST_CERT_LIFETIME = (
-    "probe.",
-    600.0,
-)  # no device name has a dot; seconds
+BROKER_TEST_CN_PREFIX = "probe."  # no device name has a dot
+BROKER_TEST_CERT_LIFETIME = 600.0  # seconds
 P256_PRIVATE_KEY_BYTES = 32  # of a private key of curve P-256
 CLIENT_AUTH_OID, SERVER_AUTH_OID = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
 
@@ -55,7 +53,7 @@ class CertificateAuthority(Struct, frozen=True, kw_only=True):
     key: ec.EllipticCurvePrivateKey
 
 
-class CertificateWithKey(Struct, frozen=True, kw_only=True):
+class CertAndKey(Struct, frozen=True, kw_only=True):
     """A certificate with the only copy of its private key, both PEM."""
 
     certificate: bytes
@@ -68,7 +66,7 @@ def generate_key() -> bytes:
 
 
 def export_private_key_scalar(ca: CertificateAuthority) -> bytes:
-    """Return the CA's private key as its 32-byte scalar."""
+    """Return the CA's private key as 32 raw bytes (the P-256 scalar)."""
     return ca.key.private_numbers().private_value.to_bytes(P256_PRIVATE_KEY_BYTES)
 
 
@@ -77,7 +75,7 @@ def private_key_from_scalar(secret: bytes) -> bytes:
     try:
         return _private_pem(ec.derive_private_key(int.from_bytes(secret), ec.SECP256R1()))
     except ValueError as error:
-        raise ConfigError("cannot use the CA key: invalid P-256 scalar") from error
+        raise ConfigError("cannot use the CA key: it is not a valid P-256 key") from error
 
 
 def create_ca_certificate(key_pem: bytes, fleet: str, now: float) -> bytes:
@@ -99,8 +97,7 @@ def load_ca(certificate_pem: bytes, key_pem: bytes) -> CertificateAuthority:
     """Load the CA; raise `ConfigError` if certificate and key do not match."""
     certificate, key = _certificate(certificate_pem), _p256(key_pem)
     if certificate.public_key() != key.public_key():
-        problem = "cannot use the CA: its certificate belongs to another key"
-        raise ConfigError(f"{problem}; restore both from the same backup")
+        raise ConfigError("the CA certificate and key do not match; restore both from one backup")
     return CertificateAuthority(certificate=certificate, key=key)
 
 
@@ -126,7 +123,7 @@ def issue_device_certificate(
 def issue_hub_client_certificate(
     ca: CertificateAuthority, public_key: bytes, validity: Validity
 ) -> bytes:
-    """Return the hub's own certificate as a client of the broker (raw Ed25519 key)."""
+    """Issue the certificate with which the hub logs in to the broker, for a raw Ed25519 key."""
     return _client(ca, names.HUB_IDENTITY, _ed25519(public_key), validity)
 
 
@@ -138,35 +135,28 @@ def issue_read_only_certificate(
     return _client(ca, cn, _ed25519(public_key), validity)
 
 
-def issue_disconnect_certificate(
-    ca: CertificateAuthority, name: str, now: float
-) -> CertificateWithKey:
-    """Issue a short-lived certificate with the name of a revoked client.
+def issue_disconnect_certificate(ca: CertificateAuthority, name: str, now: float) -> CertAndKey:
+    """Issue a short-lived certificate with which the hub can disconnect a revoked MQTT client.
 
-    When the hub connects with it, the broker drops the existing connection of that
-    name. Discard the certificate right afterwards.
+    The certificate has the client's name. When the hub connects with it, the broker drops the
+    client's connection. Discard the certificate right afterwards.
     """
     prefix = READ_ONLY_CLIENT_PREFIX if name.startswith(READ_ONLY_CLIENT_PREFIX) else ""
     cn = prefix + _valid_name(name.removeprefix(prefix), "device")
     return _short_lived(ca, cn, now, DISCONNECT_CERT_LIFETIME)
 
 
-def issue_broker_test_certificate(
-    ca: CertificateAuthority, name: str, now: float
-) -> CertificateWithKey:
+def issue_broker_test_certificate(ca: CertificateAuthority, name: str, now: float) -> CertAndKey:
     """Issue a short-lived certificate for ``probe.<name>``, for testing a broker."""
     cn = BROKER_TEST_CN_PREFIX + _valid_name(name.removeprefix(BROKER_TEST_CN_PREFIX), "probe")
     return _short_lived(ca, cn, now, BROKER_TEST_CERT_LIFETIME)
 
 
-def _short_lived(
-    ca: CertificateAuthority, cn: str, now: float, lifetime: float
-) -> CertificateWithKey:
+def _short_lived(ca: CertificateAuthority, cn: str, now: float, ttl: float) -> CertAndKey:
     key = ed25519.Ed25519PrivateKey.generate()
-    validity = Validity(not_before=now - DISCONNECT_CERT_BACKDATING, not_after=now + lifetime)
-    return CertificateWithKey(
-        certificate=_client(ca, cn, key.public_key(), validity), key=_private_pem(key)
-    )
+    validity = Validity(not_before=now - DISCONNECT_CERT_BACKDATING, not_after=now + ttl)
+    certificate = _client(ca, cn, key.public_key(), validity)
+    return CertAndKey(certificate=certificate, key=_private_pem(key))
 
 
 def build_crl(
@@ -194,15 +184,13 @@ def certificate_serial(certificate_pem: bytes) -> int:
     return _certificate(certificate_pem).serial_number
 
 
-def identify_certificate_holder(
-    certificate: bytes, cas: Iterable[bytes]
-) -> tuple[str, bytes] | None:
+def identify_certificate_holder(der: bytes, cas: Iterable[bytes]) -> tuple[str, bytes] | None:
     """Return the name and raw key in a DER certificate issued by one of these CAs.
 
     Expiry is ignored. Returns None for a foreign or invalid certificate.
     """
     try:
-        parsed = x509.load_der_x509_certificate(certificate)
+        parsed = x509.load_der_x509_certificate(der)
         key, name = parsed.public_key(), _read_common_name(parsed)
     except (ConfigError, ValueError, UnsupportedAlgorithm):
         return None
@@ -222,7 +210,7 @@ def _leaf(
     cn: str,
     key: PublicKey,
     validity: Validity,
-    purpose: x509.ObjectIdentifier,
+    use: x509.ObjectIdentifier,
 ) -> x509.CertificateBuilder:
     subject, issuer = _common_name(cn), ca.certificate.subject
     constraints = x509.BasicConstraints(ca=False, path_length=None)
@@ -230,7 +218,7 @@ def _leaf(
         _builder(subject, issuer, key, validity)
         .add_extension(constraints, critical=True)
         .add_extension(_key_usage(ca=False), critical=True)
-        .add_extension(x509.ExtendedKeyUsage([purpose]), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([use]), critical=True)
         .add_extension(_key_id(key), critical=False)
         .add_extension(_issuer_id(ca), critical=False)
     )
@@ -311,12 +299,12 @@ def _general_name(host: str) -> x509.GeneralName:
     try:
         return x509.DNSName(host)
     except ValueError as error:
-        raise ConfigError(f"cannot put {host!r} into a certificate: not ASCII") from error
+        raise ConfigError(f"cannot put host name {host!r} into a certificate: not ASCII") from error
 
 
 def _valid_name(name: str, kind: str) -> str:
     if not names.is_name(name):
-        raise ConfigError(f"cannot issue for {kind} {name!r}: use {names.NAME_RULE}")
+        raise ConfigError(f"cannot issue a certificate for {kind} {name!r}: use {names.NAME_RULE}")
     return name
 
 
@@ -328,19 +316,17 @@ def _ed25519(raw: bytes) -> ed25519.Ed25519PublicKey:
     try:
         return ed25519.Ed25519PublicKey.from_public_bytes(raw)
     except ValueError as error:
-        raise ConfigError(
-            f"cannot certify a key of {len(raw)} bytes: expected a 32-byte Ed25519 key"
-        ) from error
+        raise ConfigError(f"cannot use a key of {len(raw)} bytes: Ed25519 needs 32") from error
 
 
 def _p256(key_pem: bytes) -> ec.EllipticCurvePrivateKey:
     try:
         key = serialization.load_pem_private_key(key_pem, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
-        raise ConfigError("cannot read a private key: not unencrypted PEM") from error
+        raise ConfigError("cannot read a private key: it must be unencrypted PEM") from error
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP256R1):
         return key
-    raise ConfigError("cannot use a private key: it is not of curve P-256")
+    raise ConfigError("cannot use a private key: it must be an EC P-256 key")
 
 
 def _certificate(certificate_pem: bytes) -> x509.Certificate:

@@ -7,7 +7,7 @@
 - A key is in use on two machines if one run of the device's daemon keeps sending new status reports
   after a later run has reported. A late duplicate of an old report is harmless.
 - An unknown daemon run whose report counter is far behind means that the device's disk was
-  restored. The hub sends it the counter to continue from (`is_restored`).
+  restored. The hub sends it the counter to continue from.
 
 `edge.trust` has the other enrolment rules.
 """
@@ -22,15 +22,15 @@ from edge.trust import Ledger
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 
 CERT_REUSE_LIFETIME_FRACTION = 0.5
-"""Fraction of its lifetime during which a certificate is reused.
+"""A repeated request gets the same certificate until this fraction of its lifetime has passed.
 
-Devices renew at two thirds, by a clock that may be wrong.
+Devices renew after two thirds of the lifetime; the margin allows for a wrong device clock.
 """
 CERTIFICATES_PER_CLIENT_MAX = 8
-BootAndSequenceNumber = tuple[int, int]
-"""A report's boot and sequence number."""
+BootAndSequence = tuple[int, int]
+"""The boot counter and sequence number that order a device's status reports."""
 REMEMBERED_DAEMON_STARTS_MAX = 16
-"""Daemon instances (starts) remembered for each device."""
+"""How many recent runs of a device's daemon the hub remembers, to detect restored disks."""
 
 
 class IssuedCertificate(Struct, frozen=True, kw_only=True, gc=False):
@@ -39,7 +39,7 @@ class IssuedCertificate(Struct, frozen=True, kw_only=True, gc=False):
     serial: int
     subject: str
     key: str
-    """The raw public key in it, base64url."""
+    """The certificate's raw public key, in base64url."""
     issued_at: float
     not_after: float
     pem: bytes
@@ -87,9 +87,7 @@ def revoked_device_names(ledger: Ledger) -> tuple[str, ...]:
     return tuple(sorted(name for name in ledger.names if is_revoked(name, ledger)))
 
 
-def cloned_key_warning(
-    report: Report, newest: Report, last: BootAndSequenceNumber | None
-) -> str | None:
+def detect_cloned_key(report: Report, newest: Report, last: BootAndSequence | None) -> str | None:
     """Return a warning if a device's outdated status report shows that its key was cloned.
 
     ``last`` is the newest report counter received from the daemon run that sent the report.
@@ -98,8 +96,8 @@ def cloned_key_warning(
         return None
     late, held = (f"{each.boot}.{each.seq}" for each in (report, newest))
     return (
-        f"{report.node} reports from two machines: report {late} came after {held}, from "
-        "another start of the daemon; its key was copied: revoke it and enrol it again"
+        f"{report.node} reports from two machines (report {late} came after {held}), "
+        "so its key was copied: revoke it and enrol it again"
     )
 
 

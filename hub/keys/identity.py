@@ -36,17 +36,17 @@ IDENTITY_FILES = (
     SERVER_HOSTS_FILE,
     HUB_KEY_FILE,
 )
-"""All identity files. The last is written last and marks the set as complete."""
+"""The hub's key and certificate files. The last one is written last, to mark them complete."""
 CERTIFICATE_HOSTS_MAX = 100
-"""Names and addresses in a server certificate; the oldest are dropped first."""
+"""The limit on host names and addresses in the server certificate; the oldest are dropped."""
 IDENTITY_FILE_MAX_BYTES = 16 * 1024  # bytes
 CERT_BACKDATING_SECONDS = DAY
 """Seconds by which certificates are backdated: an external broker's clock may lag."""
-SERVER_CERT_LIFETIME = 5 * authority.YEAR
-CLIENT_CERT_LIFETIME = 10 * authority.YEAR
-"""Of the hub's client certificate for the broker.
+SERVER_CERT_LIFETIME = 5 * authority.SECONDS_PER_YEAR
+CLIENT_CERT_LIFETIME = 10 * authority.SECONDS_PER_YEAR
+"""Lifetime in seconds of the certificate with which the hub logs in to the MQTT broker.
 
-Its key exists only in memory, so it can only be stolen from the running process.
+It can be long because the private key exists only in the hub's memory.
 """
 RENEW_BEFORE_EXPIRY = SERVER_CERT_LIFETIME / 3
 """Seconds before its expiry at which the server certificate is reissued."""
@@ -72,8 +72,7 @@ def hub_identity_exists(folder: Path) -> bool:
 def create_certificates(folder: Path, hosts: Sequence[str], now: float) -> None:
     """Create a new hub's CA and server certificate; `ConfigError` if a hub exists."""
     if hub_identity_exists(folder):
-        problem = f"cannot create a hub in {folder}: there is one already"
-        raise ConfigError(f"{problem}; move the folder aside to start over")
+        raise ConfigError(f"{folder} already contains a hub; move the folder aside to start over")
     ca_key, server_key = authority.generate_key(), authority.generate_key()
     ca_pem = authority.create_ca_certificate(ca_key, "hub", now)
     ca = authority.load_ca(ca_pem, ca_key)
@@ -94,9 +93,8 @@ def generate_signing_key() -> SigningKey:
 
 def write_signing_key(folder: Path, key: SigningKey | None = None) -> HubIdentity:
     """Write the hub's signing key, the last step of initialising a new hub."""
-    files.write(
-        folder / HUB_KEY_FILE, sealing.to_text((key or generate_signing_key()).seed).encode()
-    )
+    seed = (key or generate_signing_key()).seed
+    files.write(folder / HUB_KEY_FILE, sealing.to_text(seed).encode())
     return load(folder)
 
 
@@ -131,8 +129,7 @@ def load(folder: Path) -> HubIdentity:
     """Load the identity from ``folder``; raise `ConfigError` if it is damaged."""
     ca_pem = _read(folder / CA_CERT_FILE)
     try:
-        seed = sealing.from_text(_read(folder / HUB_KEY_FILE).decode().strip())
-        key = SigningKey(seed)
+        key = SigningKey(sealing.from_text(_read(folder / HUB_KEY_FILE).decode().strip()))
     except ValueError as error:
         raise ConfigError(_damaged_message(folder / HUB_KEY_FILE)) from error
     return HubIdentity(
@@ -148,12 +145,12 @@ def load(folder: Path) -> HubIdentity:
 def renew_server_certificate(
     identity: HubIdentity, hosts: Sequence[str], now: float
 ) -> HubIdentity:
-    """Return the identity with a server certificate that is valid for ``hosts``.
+    """Return the hub's identity with a server certificate that is valid for ``hosts``.
 
-    The certificate is reissued, for the same key, only if a host is missing or the last
-    third of its lifetime has begun. The fingerprint that an operator compared thus
-    stays valid as long as possible. Earlier hosts stay in it, because after a move
-    devices may still use an old address (`edge-hub pass-on`).
+    The certificate is reissued only if a host is missing or it is in the last third of its
+    lifetime, so that its fingerprint changes as rarely as possible. The key stays the same. Earlier
+    hosts stay in the certificate, because devices may still use a moved hub's old address
+    (`edge-hub pass-on`).
     """
     path = identity.folder / SERVER_HOSTS_FILE
     current = (files.read(path, at_most=IDENTITY_FILE_MAX_BYTES) or b"").decode().split()
@@ -182,21 +179,18 @@ def server_tls_context(identity: HubIdentity) -> ssl.SSLContext:
 
 def load_server_certificate(context: ssl.SSLContext, identity: HubIdentity) -> None:
     """Load the current server certificate into a TLS context, even one in use."""
+    certificate = identity.folder / SERVER_CERT_FILE
     try:
-        context.load_cert_chain(
-            identity.folder / SERVER_CERT_FILE, identity.folder / SERVER_KEY_FILE
-        )
+        context.load_cert_chain(certificate, identity.folder / SERVER_KEY_FILE)
     except (OSError, ValueError) as error:
-        raise ConfigError(_damaged_message(identity.folder / SERVER_CERT_FILE)) from error
+        raise ConfigError(_damaged_message(certificate)) from error
 
 
 def broker_client_tls_context(identity: HubIdentity, now: float) -> ssl.SSLContext:
     """Return the hub's TLS client context for the broker, with a fresh key."""
     seed = os.urandom(SEED_BYTES)
     public = sealing.from_text(SigningKey(seed).public)
-    validity = Validity(
-        not_before=now - CERT_BACKDATING_SECONDS, not_after=now + CLIENT_CERT_LIFETIME
-    )
+    validity = _client_validity(now, CLIENT_CERT_LIFETIME)
     certificate = authority.issue_hub_client_certificate(identity.ca, public, validity)
     return tls.device_context(identity.ca_pem, certificate, seed)
 
@@ -205,21 +199,21 @@ def issue_client_certificate(
     identity: HubIdentity, subject: str, key: str, now: float, life: float
 ) -> IssuedCertificate:
     """Issue a client certificate for a raw public key, valid for ``life`` seconds."""
-    window = Validity(not_before=now - CERT_BACKDATING_SECONDS, not_after=now + life)
+    window = _client_validity(now, life)
     public = sealing.from_text(key)
     if subject.startswith(READ_ONLY_CLIENT_PREFIX):
         name = subject.removeprefix(READ_ONLY_CLIENT_PREFIX)
         pem = authority.issue_read_only_certificate(identity.ca, name, public, window)
     else:
         pem = authority.issue_device_certificate(identity.ca, subject, public, window)
+    serial = authority.certificate_serial(pem)
     return IssuedCertificate(
-        serial=authority.certificate_serial(pem),
-        subject=subject,
-        key=key,
-        issued_at=now,
-        not_after=window.not_after,
-        pem=pem,
+        serial=serial, subject=subject, key=key, issued_at=now, not_after=window.not_after, pem=pem
     )
+
+
+def _client_validity(now: float, lifetime: float) -> Validity:
+    return Validity(not_before=now - CERT_BACKDATING_SECONDS, not_after=now + lifetime)
 
 
 def _issue_server(ca: CertificateAuthority, hosts: Sequence[str], key: bytes, now: float) -> bytes:
@@ -231,8 +225,8 @@ def _issue_server(ca: CertificateAuthority, hosts: Sequence[str], key: bytes, no
 def _read(path: Path) -> bytes:
     content = files.read(path, at_most=IDENTITY_FILE_MAX_BYTES)
     if content is None:
-        problem = f"cannot find {path}; run `{format_edge_hub_command('init', path.parent)}`"
-        raise ConfigError(f"{problem}, or restore it from a backup")
+        init = format_edge_hub_command("init", path.parent)
+        raise ConfigError(f"cannot find {path}; run `{init}`, or restore it from a backup")
     return content
 
 

@@ -17,7 +17,7 @@ from edge.web import pages
 from hub.keys import readers
 
 SHARE_LINKS_DB_KEY = "links"
-"""Key of the stored links in the database's metadata."""
+"""The key under which dashboard share links are stored in the database's metadata table."""
 SHARE_LINKS_MAX = 200
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
@@ -29,7 +29,7 @@ class DashboardShareLink(msgspec.Struct, frozen=True, kw_only=True):
     digest: str
     shows: LinkScope
     key: str
-    """The key of the operator who created it."""
+    """The public key of the operator who created the link."""
     made_at: float
     ends_at: float
 

@@ -22,7 +22,7 @@ from hub.keys import readers
 from hub.keys.enrolment import IssuedCertificate
 
 SIGNERS_META_KEY, REVOKED_META_KEY = "viewer-signers", "revoked-viewers"
-"""Keys in the database's meta table."""
+"""Database keys for who requested read-only MQTT certificates, and which are revoked."""
 
 CertificatesBySubject = Mapping[str, Sequence[IssuedCertificate]]
 
@@ -31,11 +31,11 @@ class ReadOnlyCertificates(Struct, kw_only=True):
     """Records who requested each read-only MQTT certificate, and which ones are revoked."""
 
     signers: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Public key of a certificate → the operator keys on its request."""
+    """The keys of the operators who requested each certificate, by the certificate's key."""
     revoked: frozenset[str] = frozenset()
     """Public keys of revoked certificates."""
     ever_unscoped: set[str] = field(default_factory=set)
-    """Operator keys that were allowed to request a certificate at some time."""
+    """The public keys of all operators who have ever had fleet-wide permissions."""
 
     def load(self, meta: Mapping[str, str]) -> None:
         """Load the requesters and revocations of read-only MQTT certificates from the database."""
@@ -43,7 +43,7 @@ class ReadOnlyCertificates(Struct, kw_only=True):
         self.revoked = frozenset(meta.get(REVOKED_META_KEY, "").split())
 
     def record_requester(self, accepted: Accepted) -> None:
-        """Record who signed a certificate request, or which operators the fleet now has."""
+        """Record who signed a certificate request, or which operators have fleet-wide access."""
         match accepted.document:
             case CertificateRequest(subject=subject, key=key) if is_read_only_subject(subject):
                 self.signers[key] = accepted.signers
@@ -107,7 +107,7 @@ def add_revoked_keys(stored: str, revoked: Iterable[IssuedCertificate]) -> str:
 
 
 def _decode_signers(stored: str) -> dict[str, frozenset[str]]:
-    """Decode the stored certificate requesters; corrupt data counts as none, which is stricter."""
+    """Decode who requested each certificate. Corrupt data yields no entries, which fails safe."""
     try:
         return msgspec.json.decode(stored, type=dict[str, frozenset[str]])
     except (msgspec.MsgspecError, RecursionError):

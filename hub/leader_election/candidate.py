@@ -37,7 +37,7 @@ from netmesh import addresses, netlink
 RECONNECT_DELAY = 0.5
 """Seconds between attempts to reach the database."""
 FOLLOWER_SYNC_INTERVAL = 2.0
-NO_LEADER_MESSAGE = "waiting for the leader lock; no hub of this database user holds it"
+NO_LEADER_MESSAGE = "waiting to become leader; no other hub with this database user is the leader"
 LogFunction = Callable[[str], None]
 
 
@@ -57,10 +57,8 @@ class ElectedLeaderContext:
 
     async def watch_hub_membership(self, writer: StateWriter) -> None:
         """Keep the list of leader and follower hubs current and emit events, until cancelled."""
-        meta = {
-            key: writer.get_db_metadata(key)
-            for key in (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)
-        }
+        keys = (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)
+        meta = {key: writer.get_db_metadata(key) for key in keys}
         while True:
             before, writer.hubs = writer.hubs, roles.hub_status_rows(self.heartbeat.hubs, meta)
             for address, text in roles.role_changes(before, writer.hubs):
@@ -81,7 +79,7 @@ class LeaderCandidate:
     config: Settings
     lead: RunAsLeaderCallback
     check: Callable[[HubState, float], None]
-    """Raises if this hub could not lead, so that it is not counted on as a standby."""
+    """Raises an exception if this hub would be unable to take over as leader."""
     stop: asyncio.Event
     log: LogFunction
     _has_led: bool = False
@@ -124,14 +122,13 @@ class LeaderCandidate:
                     accepting.cancel()
                     await asyncio.wait({accepting})
                     proxy.is_accepting = False
-                    return await self.lead(
-                        ElectedLeaderContext(
-                            store=store, state=state, listener=listener, heartbeat=heartbeat
-                        )
+                    context = ElectedLeaderContext(
+                        store=store, state=state, listener=listener, heartbeat=heartbeat
                     )
+                    return await self.lead(context)
 
     async def _follow(self, follower: FollowerStateLoader, heartbeat: HubHeartbeat) -> bool:
-        """Sync state until this hub gets the lock; return False if stopped first."""
+        """Keep the state in sync until this hub gets the leader lock; return False if stopped."""
         read_at = -FOLLOWER_SYNC_INTERVAL
         while not heartbeat.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= FOLLOWER_SYNC_INTERVAL:
@@ -145,7 +142,7 @@ class LeaderCandidate:
         return not self.stop.is_set()
 
     def _begin_term(self, store: Database, follower: FollowerStateLoader) -> HubState:
-        """Load the remaining state and store a leader term higher than all earlier ones."""
+        """Start leading: load the rest of the state, and store a new, higher election term."""
         self._check(store)
         state = follower.load_all()
         state.term = min(state.term + 1, LEADER_TERM_MAX)

@@ -21,7 +21,7 @@ from hub.leader_election.heartbeat import HubHeartbeat
 WAIT_FOR_LEADER_TIMEOUT = 30.0
 """Seconds that a client waits for a leader."""
 CONNECT_TIMEOUT = 1.0
-"""Seconds to wait for the leader to accept before checking again who leads."""
+"""Seconds to wait for a connection to the leader hub before checking again which hub leads."""
 RETRY_DELAY = 0.1
 CONNECTION_LIMITS = ConnectionLimits()
 
@@ -33,7 +33,7 @@ class LeaderProxy:
         self._log = log
         self._unreachable_leader = ""
         self.is_accepting = True
-        """Whether this proxy owns the hub's port, and so must not forward to itself."""
+        """Whether this proxy listens on the hub's port. If so, it must not forward there."""
         self._heartbeat = heartbeat
         self._address = address
         self._host = settings.parse_host_port(address, settings.API_PORT).host
@@ -54,11 +54,8 @@ class LeaderProxy:
 
     async def forward(self, accepted: socket.socket, address: str) -> None:
         """Forward one client connection until it closes."""
-        with (
-            accepted,
-            suppress(OSError),
-            self._quota.reserve(rate_limits.rate_limit_key(address)) as reservation,
-        ):
+        client_key = rate_limits.rate_limit_key(address)
+        with accepted, suppress(OSError), self._quota.reserve(client_key) as reservation:
             if not reservation.try_reserve_more(1):
                 return
             header = proxy_protocol.encode_header(accepted.getpeername(), accepted.getsockname())
@@ -69,7 +66,7 @@ class LeaderProxy:
                 await self._pipe(client, upstream)
 
     async def _wait_for_leader(self, header: bytes) -> StreamPair:
-        """Connect to the leader; raise `TimeoutError`, logged once per leader."""
+        """Connect to the leader hub, retrying until a `TimeoutError`, which is logged only once."""
         try:
             async with asyncio.timeout(WAIT_FOR_LEADER_TIMEOUT):
                 while (upstream := await self._try_connect(header)) is None:  # noqa: ASYNC110
@@ -79,7 +76,7 @@ class LeaderProxy:
             if self._leader not in {"", self._unreachable_leader}:
                 self._unreachable_leader = self._leader
                 problem = f"cannot forward clients from {self._host} to {self._leader}"
-                self._log(f"{problem}: check the firewall, and `listen` on both hubs")
+                self._log(f"{problem}: check the firewall and the `listen` setting of both hubs")
             raise
 
     async def _pipe(self, client: StreamPair, upstream: StreamPair) -> None:
@@ -98,9 +95,8 @@ class LeaderProxy:
         leader, upstream = settings.parse_host_port(self._leader, settings.API_PORT), None
         with suppress(OSError):
             async with asyncio.timeout(CONNECT_TIMEOUT):
-                source = (self._host, 0)
                 upstream = await asyncio.open_connection(
-                    leader.host, leader.port, local_addr=source
+                    leader.host, leader.port, local_addr=(self._host, 0)
                 )
                 upstream[1].write(header)
                 if await upstream[0].read(1) == proxy_protocol.ACK:

@@ -11,24 +11,24 @@ from typing import TYPE_CHECKING
 
 from edge.errors import StoreAway
 from hub.leader_election import roles
-from hub.store.records import HubDatabaseSession
+from hub.store.records import HubDbSession
 
 if TYPE_CHECKING:
     from hub.store.engines.postgres import PostgresEngine
 
 FOLLOWER_HEARTBEAT_INTERVAL, LEADER_HEARTBEAT_INTERVAL = 0.1, 1.0
-"""Seconds between heartbeats; the follower's bounds how long the lock stays free."""
+"""Seconds between database polls. Followers poll often, to take a free leader lock quickly."""
 DATABASE_TIMEOUT = 30.0
 """Seconds after which an unresponsive database counts as lost."""
 LOOP_HANG_TIMEOUT = 120.0
-"""Seconds for which the event loop may be blocked."""
+"""Seconds for which the hub's event loop may be blocked before the hub counts as hung."""
 
 
 class HubHeartbeat:
-    """Polls the database, and takes the free leader lock if ``is_eligible``."""
+    """Polls the shared database, and takes the leader lock if it is free and this hub may lead."""
 
     def __init__(self, server: "PostgresEngine") -> None:
-        self.hubs: tuple[HubDatabaseSession, ...] = ()
+        self.hubs: tuple[HubDbSession, ...] = ()
         self.is_eligible = False
         self.has_lock = False
         self._server = server
@@ -40,7 +40,7 @@ class HubHeartbeat:
         await self._next.wait()
 
     async def confirm_leader_lock_held(self) -> None:
-        """Query now; raise `StoreAway` if the connection, and so the lock, is lost."""
+        """Check that this hub still has the leader lock; raise `StoreAway` if it does not."""
         await asyncio.to_thread(self._server.hub_sessions)
 
     async def run(self) -> None:
@@ -74,7 +74,7 @@ class HubHeartbeat:
             loop.call_soon_threadsafe(self._publish, hubs)
             stop.wait(LEADER_HEARTBEAT_INTERVAL if self.has_lock else FOLLOWER_HEARTBEAT_INTERVAL)
 
-    def _publish(self, hubs: tuple[HubDatabaseSession, ...]) -> None:
+    def _publish(self, hubs: tuple[HubDbSession, ...]) -> None:
         self.hubs, self._loop_alive_at = hubs, time.monotonic()
         self._next.set()
         self._next = asyncio.Event()

@@ -32,7 +32,7 @@ from hub.placement.colocation import TakenOverReplicas
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
 
 NO_TAKEOVERS: TakenOverReplicas = MappingProxyType({})
-PreviousReplicaPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
+PreviousPlacements = Mapping[Slot, Mapping[NodeName, ReplicaPlace]]
 
 
 class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
@@ -42,23 +42,26 @@ class ReplicaOwner(Struct, frozen=True, kw_only=True, gc=False):
     term: int
 
 
+ReplicaOwners = Mapping[Slot, ReplicaOwner]
+
+
 class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """The signed deployments, and the devices that the scheduler chose for their replicas."""
 
     deployments: Mapping[str, Deployment]
     places: Mapping[Slot, NodeName]
     generation: int
-    """The generation number signed with the fleet's root key; older assignments are invalid."""
+    """The fleet's generation number. The root key raises it to invalidate earlier assignments."""
     term: int = 1
-    """The leader hub's election term."""
+    """The leader hub's election term, a number that increases with each new leader."""
     stale_terms: frozenset[int] = frozenset()
-    """Leader terms whose documents must be signed again."""
+    """Leader election terms that are outdated; assignments from them must be signed again."""
     rolling: frozenset[str] = frozenset()
     """Deployments that use a rollout; their replicas move only when they must."""
     previous: Mapping[str, Deployment] = field(default_factory=dict)
-    """The previous revisions of rollouts in progress, which are still valid."""
+    """The previous revision of each deployment whose rollout is still in progress."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
-    """Replica in a rollout → the revision it gets, or 0 for none yet."""
+    """The revision that each replica in a rollout should run; 0 if it must not start yet."""
 
 
 class CurrentPlacement(Struct, frozen=True, kw_only=True):
@@ -67,41 +70,44 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     fleet: str
     statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
-    """Device id → the last assignment signed for it."""
-    slot_owners: Mapping[Slot, ReplicaOwner]
-    """Owners of all numbered replicas, even unscheduled ones: takeover counters never fall."""
+    """The last list of replicas (assignment) that the hub signed for each device, by device ID."""
+    slot_owners: ReplicaOwners
+    """The device that owns or last owned each replica, except replicas bound to one device.
+
+    Unscheduled replicas stay listed, so that their takeover counters never decrease.
+    """
     seq_floors: Mapping[str, int] = field(default_factory=dict)
-    """Device id → a sequence number already used, if ``last`` was lost."""
+    """The sequence number of each device's last assignment, where that assignment is damaged."""
     taken_over: TakenOverReplicas = field(default_factory=dict)
-    """Replicas that devices took over, with a higher takeover counter than the hub's."""
+    """The replicas that failed over between devices and that the hub has not recorded yet."""
     reported_terms: Mapping[Slot, int] = field(default_factory=dict)
     """The highest takeover counter (term) reported for each replica."""
     plans: Mapping[str, documents.Plan] = field(default_factory=dict)
-    """Site → the last failover plan signed for it."""
+    """The last failover plan that the hub signed for each site."""
     voters: Mapping[str, Voters] = field(default_factory=dict)
-    """Site → the devices whose quorum grants leases at that site."""
+    """The quorum members of each site, which grant the leases for at-most-once replicas."""
     handed_over: frozenset[Slot] = frozenset()
     """Replicas of drained devices that their neighbours will take over."""
 
 
-class ReplicaAssignmentChanges(Struct, frozen=True, kw_only=True):
+class AssignmentChanges(Struct, frozen=True, kw_only=True):
     """The per-device replica lists (assignments) to sign, and the replicas whose owner changed."""
 
     assignments: tuple[Assignment, ...] = ()
-    slot_owners: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
-    taken_over: Mapping[Slot, ReplicaOwner] = field(default_factory=dict)
+    slot_owners: ReplicaOwners = field(default_factory=dict)
+    taken_over: ReplicaOwners = field(default_factory=dict)
     """Ownership changes from failovers that the devices made themselves."""
     waiting: Mapping[Slot, tuple[NodeName, str]] = field(default_factory=dict)
-    """Replicas withheld from their next device: that device, and the reason."""
+    """At-most-once replicas that may not move yet, each with its target device and the reason."""
     deferred: Mapping[Slot, NodeName] = field(default_factory=dict)
     """New replicas that a rollout has not reached yet, and their future devices."""
     is_handing_over: bool = False
-    """Whether a move is waiting for a device's report."""
+    """Whether any replica's move is waiting for a status report from a device."""
 
 
 def compute_assignment_changes(
     desired: DesiredPlacement, current: CurrentPlacement
-) -> ReplicaAssignmentChanges:
+) -> AssignmentChanges:
     """Return the per-device replica lists (assignments) that changed and must be signed."""
     taken_over = _takeover_owners(current)
     previous = previous_replica_placements(current)
@@ -110,7 +116,7 @@ def compute_assignment_changes(
     places = _hold_for_rollout(desired, current, previous, places)
     deferred = {s: node for s, node in places.items() if desired.versions.get(s) == 0}
     places = {slot: node for slot, node in places.items() if slot not in deferred}
-    places = _without_renamed(desired, places)
+    places = _drop_renamed(desired, places)
     waiting = _fenced_slots(desired, current, known_owners, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
@@ -122,7 +128,7 @@ def compute_assignment_changes(
     for node, place in lingering:
         contents.setdefault(node, []).append(place)
     new = {s: e for s, e in (taken_over | owners).items() if current.slot_owners.get(s) != e}
-    return ReplicaAssignmentChanges(
+    return AssignmentChanges(
         assignments=tuple(_changed_assignments(desired, current, contents)),
         slot_owners=new,
         taken_over=taken_over,
@@ -132,41 +138,36 @@ def compute_assignment_changes(
     )
 
 
-def placement_with_fewest_moves(
-    desired: DesiredPlacement, current: CurrentPlacement
-) -> dict[Slot, NodeName]:
+def minimise_moves(desired: DesiredPlacement, current: CurrentPlacement) -> dict[Slot, NodeName]:
     """Return the device for each replica, leaving it where it is unless it must move."""
     owners = {**current.slot_owners, **_takeover_owners(current)}
     return _revert_causeless_moves(desired, current, previous_replica_placements(current), owners)
 
 
-def previous_replica_placements(current: CurrentPlacement) -> PreviousReplicaPlacements:
-    """Return the devices that were assigned or took over each replica; two in a hand-over."""
+def previous_replica_placements(current: CurrentPlacement) -> PreviousPlacements:
+    """Return the devices that currently have each replica. During a move there can be two."""
     return _previous_places(current.last.values(), current.taken_over)
 
 
 def current_replica_owner(
     current: CurrentPlacement, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
 ) -> NodeName:
-    """Return the device that owns a replica now, among those that were assigned it."""
+    """Return which of the devices that have a replica is its current owner."""
     taken = current.taken_over.get(slot)
     return taken[0] if taken else _holder(current.slot_owners, slot, nodes)
 
 
 def owners_by_replica(
-    last: Iterable[Assignment],
-    owners: Mapping[Slot, ReplicaOwner],
-    taken: TakenOverReplicas = NO_TAKEOVERS,
+    last: Iterable[Assignment], owners: ReplicaOwners, taken: TakenOverReplicas = NO_TAKEOVERS
 ) -> dict[Slot, NodeName]:
     """Return the device that owns each replica: the one that took it over or was assigned it."""
-    assigned = {
-        slot: _holder(owners, slot, each) for slot, each in _previous_places(last, {}).items()
-    }
+    previous = _previous_places(last, {})
+    assigned = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
     return assigned | {slot: node for slot, (node, _) in taken.items()}
 
 
 def unassigned_replicas_by_device(
-    owners: Mapping[Slot, ReplicaOwner], assigned: Container[Slot]
+    owners: ReplicaOwners, assigned: Container[Slot]
 ) -> dict[NodeName, list[Slot]]:
     """Return, by device, the replicas that last ran on it and are now unassigned."""
     former: dict[NodeName, list[Slot]] = {}
@@ -177,15 +178,11 @@ def unassigned_replicas_by_device(
 
 
 def _takeover_owners(current: CurrentPlacement) -> dict[Slot, ReplicaOwner]:
-    return {
-        slot: ReplicaOwner(node=node, term=place.term)
-        for slot, (node, place) in current.taken_over.items()
-    }
+    taken = current.taken_over.items()
+    return {slot: ReplicaOwner(node=node, term=place.term) for slot, (node, place) in taken}
 
 
-def _previous_places(
-    last: Iterable[Assignment], taken: TakenOverReplicas
-) -> PreviousReplicaPlacements:
+def _previous_places(last: Iterable[Assignment], taken: TakenOverReplicas) -> PreviousPlacements:
     places: dict[Slot, dict[NodeName, ReplicaPlace]] = {}
     for assignment in last:
         for place in assignment.replicas:
@@ -198,8 +195,8 @@ def _previous_places(
 def _revert_causeless_moves(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousReplicaPlacements,
-    owners: Mapping[Slot, ReplicaOwner],
+    previous: PreviousPlacements,
+    owners: ReplicaOwners,
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, undoing moves that no operator action requires."""
     places = dict(desired.places)
@@ -215,15 +212,14 @@ def _revert_causeless_moves(
 
 def _colocated(
     desired: DesiredPlacement,
-    previous: PreviousReplicaPlacements,
-    owners: Mapping[Slot, ReplicaOwner],
+    previous: PreviousPlacements,
+    owners: ReplicaOwners,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
-    """Return the device for each replica, keeping a co-located group with a member that stays."""
+    """Return the device for each replica, adjusted so that co-located replicas stay together."""
     current = {slot: _holder(owners, slot, nodes) for slot, nodes in previous.items()}
-    return dict(
-        sorted(colocation.keep_colocated_together(desired.deployments, places, current).items())
-    )
+    grouped = colocation.keep_colocated_together(desired.deployments, places, current)
+    return dict(sorted(grouped.items()))
 
 
 def _may_leave(
@@ -250,7 +246,7 @@ def _may_leave(
 def _hold_for_rollout(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousReplicaPlacements,
+    previous: PreviousPlacements,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, not moving those that a rollout has yet to update."""
@@ -267,13 +263,11 @@ def _hold_for_rollout(
     return _colocated(desired, previous, current.slot_owners, result)
 
 
-def _without_renamed(
-    desired: DesiredPlacement, places: dict[Slot, NodeName]
-) -> dict[Slot, NodeName]:
-    """Drop from the placement the old replicas whose volume a new workload uses.
+def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> dict[Slot, NodeName]:
+    """Remove the replicas of a renamed workload from the placement at once.
 
-    A rollout keeps a removed workload until it is done. After a rename, two copies of a database
-    would then write to one volume.
+    A rollout normally keeps a removed workload running until it finishes. After a rename, the old
+    and the new workload would then write to the same volume.
     """
     removed = {
         slot: old[1]
@@ -306,18 +300,15 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a replica's deployment and workload, at the revision that it should run."""
-    spec = moves.workload_spec_for_replica(
-        desired.deployments, slot
-    ) or moves.workload_spec_for_replica(desired.previous, slot)
+    spec = moves.workload_spec_for_replica(desired.deployments, slot)
+    spec = spec or moves.workload_spec_for_replica(desired.previous, slot)
     version = desired.versions.get(slot)
     if spec is None or version is None:
         return spec
     return msgspec.structs.replace(spec[0], version=version), spec[1]
 
 
-def _holder(
-    owners: Mapping[Slot, ReplicaOwner], slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]
-) -> NodeName:
+def _holder(owners: ReplicaOwners, slot: Slot, nodes: Mapping[NodeName, ReplicaPlace]) -> NodeName:
     owner = owners.get(slot)
     if owner and owner.node in nodes:
         return owner.node
@@ -325,16 +316,14 @@ def _holder(
 
 
 def _new_owners(
-    places: Mapping[Slot, NodeName],
-    previous: Mapping[Slot, ReplicaOwner],
-    reported: Mapping[Slot, int],
+    places: Mapping[Slot, NodeName], previous: ReplicaOwners, reported: Mapping[Slot, int]
 ) -> dict[Slot, ReplicaOwner]:
-    """Return the owning device and ownership counter (term) of each numbered replica."""
+    """Return the owning device and takeover counter of each replica that can change device."""
     owners: dict[Slot, ReplicaOwner] = {}
     for slot, node in places.items():
-        owner = previous.get(slot)
         if "@" in slot:
             continue
+        owner = previous.get(slot)
         highest = max(owner.term if owner else 0, reported.get(slot, 0))
         stays = owner is not None and owner.node == node
         owners[slot] = owner if owner and stays else ReplicaOwner(node=node, term=highest + 1)
@@ -344,10 +333,10 @@ def _new_owners(
 def _fenced_slots(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    owners: Mapping[Slot, ReplicaOwner],
+    owners: ReplicaOwners,
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, tuple[NodeName, str]]:
-    """Return the at-most-once replicas that may still run on their old device, with targets."""
+    """Return the at-most-once replicas that may not move yet, with target device and reason."""
     waiting: dict[Slot, tuple[NodeName, str]] = {}
     fences = fencing.FencingInput(
         statuses=current.statuses, last=current.last, plans=current.plans, voters=current.voters
@@ -358,13 +347,13 @@ def _fenced_slots(
         is_strict = spec is not None and spec[1].failover == "strict"
         if owner is None or owner.node == node or not is_strict:
             continue
-        if why := fencing.move_blocking_reason(fences, slot, owner.node, node):
+        if why := fencing.fencing_wait_reason(fences, slot, owner.node, node):
             waiting[slot] = (node, why)
     return waiting
 
 
 def _replicas_by_node(
-    desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: Mapping[Slot, ReplicaOwner]
+    desired: DesiredPlacement, places: Mapping[Slot, NodeName], owners: ReplicaOwners
 ) -> dict[NodeName, list[ReplicaPlace]]:
     contents: dict[NodeName, list[ReplicaPlace]] = {}
     for slot, node in places.items():
@@ -386,12 +375,13 @@ def _with_finished_runs(
     place: ReplicaPlace,
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousReplicaPlacements,
+    previous: PreviousPlacements,
     node: NodeName,
 ) -> ReplicaPlace:
-    """Add to a job's assignment the runs that other devices report as finished.
+    """Add the last finished run to a job's assignment, so that a new device does not repeat it.
 
-    A value already sent to a device is kept, to avoid a new assignment for each run.
+    A device that has the job already keeps its value. Otherwise every run would need a new
+    assignment.
     """
     spec = _spec_for(desired, Slot(place.slot))
     if spec is None or spec[1].run is None:
@@ -400,20 +390,15 @@ def _with_finished_runs(
     if node in nodes:
         return msgspec.structs.replace(place, ended=nodes[node].ended)
     reports = (current.statuses[each].latest for each in nodes if each in current.statuses)
-    ended = (
-        status.ended
-        for latest in reports
-        if latest is not None
-        for status in latest.report.replicas
-        if status.slot == place.slot
-    )
+    replicas = (status for latest in reports if latest for status in latest.report.replicas)
+    ended = (status.ended for status in replicas if status.slot == place.slot)
     return msgspec.structs.replace(place, ended=max(ended, default=0))
 
 
 def _kept_during_drain(
     desired: DesiredPlacement,
     current: CurrentPlacement,
-    previous: PreviousReplicaPlacements,
+    previous: PreviousPlacements,
     places: Mapping[Slot, NodeName],
 ) -> list[tuple[NodeName, ReplicaPlace]]:
     """Return the replicas that drained devices keep until a replacement is healthy."""
@@ -425,7 +410,7 @@ def _kept_during_drain(
             spec = _spec_for(desired, slot)
             status = current.statuses.get(node)
             is_staged = place.deployment in desired.rolling
-            if target != node and moves.stays_until_replacement_ready(
+            if target != node and moves.stays_until_replaced(
                 spec, place, status, successor, is_staged=is_staged
             ):
                 lingering.append((node, place))
@@ -439,7 +424,7 @@ def _changed_assignments(
 ) -> Iterable[Assignment]:
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
-        replicas = _within_limit(contents.get(name, ()), last)
+        replicas = _cap_replicas(contents.get(name, ()), last)
         if status.is_revoked or not _differs(last, replicas, desired):
             continue
         floor = current.seq_floors.get(status.device, 0)
@@ -454,10 +439,10 @@ def _changed_assignments(
         )
 
 
-def _within_limit(
+def _cap_replicas(
     places: Iterable[ReplicaPlace], last: Assignment | None
 ) -> tuple[ReplicaPlace, ...]:
-    """Cap a device's replicas at the limit of one assignment, preferring existing ones."""
+    """Truncate a device's replica list to the maximum length, keeping its existing replicas."""
     existing = {each.slot for each in last.replicas} if last else set()
     ordered = sorted(places, key=lambda each: (each.slot not in existing, each.slot))
     return tuple(sorted(ordered[:MAX_REPLICAS_PER_DEVICE], key=lambda each: each.slot))

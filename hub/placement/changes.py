@@ -13,7 +13,7 @@ from edge.names import NodeName, Slot
 from edge.placement import eligible, slot_kinds
 from edge.trust import Ledger
 from hub.placement import moves
-from hub.placement.assignments import ReplicaAssignmentChanges
+from hub.placement.assignments import AssignmentChanges
 
 
 class PlacementChange(Struct, frozen=True, kw_only=True):
@@ -22,7 +22,7 @@ class PlacementChange(Struct, frozen=True, kw_only=True):
     place: ReplicaPlace
     node: NodeName
     previous_node: NodeName
-    """The device that had it, or ""."""
+    """The device that ran the replica before, or "" if there was none."""
     rule: str
 
 
@@ -30,9 +30,9 @@ def find_placement_changes(
     ledger: Ledger,
     last: Mapping[str, Assignment],
     deployments: Mapping[str, Deployment],
-    plan: ReplicaAssignmentChanges,
+    plan: AssignmentChanges,
 ) -> Iterator[PlacementChange]:
-    """Yield the replicas that change device, except failovers among devices."""
+    """Yield the replicas that the scheduler assigns to a new device. Failovers are left out."""
     new = [
         (place, NodeName(each.node))
         for each in plan.assignments

@@ -5,7 +5,7 @@ group follow each other.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ from edge.placement import colocation
 from hub.placement import moves
 
 TakenOverReplicas = Mapping[Slot, tuple[NodeName, ReplicaPlace]]
-"""Replica ID → the device that took it over, and the assignment that it reports."""
+"""For each replica that failed over: its new device, and the revision and takeover counter."""
 
 
 def keep_colocated_together(
@@ -62,9 +62,7 @@ def include_colocated_in_failover(
     return result
 
 
-def _groups(
-    deployments: Mapping[str, Deployment], slots: Mapping[Slot, object]
-) -> Iterator[list[Slot]]:
+def _groups(deployments: Mapping[str, Deployment], slots: Iterable[Slot]) -> Iterator[list[Slot]]:
     """Yield the replica IDs of each group that must run on the same device."""
     names = {name for name, each in deployments.items() if each.together}
     groups: dict[tuple[str, str], list[Slot]] = {}

@@ -20,35 +20,31 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 
 REPLICA_HANDOVER_TIMEOUT = 120.0
-"""Seconds that a drain waits for a neighbour to take a replica; it normally takes a few."""
+"""Seconds that a drain waits for another device to take over a replica; a few usually suffice."""
 
 
-class DrainPlanningInput(Struct, frozen=True, kw_only=True):
-    """The device statuses, and the device that owns each replica, needed to plan drains."""
+class DrainInput(Struct, frozen=True, kw_only=True):
+    """The input for deciding how the replicas of drained devices are moved."""
 
     statuses: Mapping[NodeName, DeviceStatus]
     deployments: Mapping[str, Deployment]
     holders: Mapping[Slot, NodeName]
     sealed: Mapping[str, frozenset[str]]
-    """Device id → names of the secrets encrypted for it."""
+    """The names of the secrets that each device can decrypt, by device ID."""
     plans: Mapping[str, Plan]
-    """Site → its newest failover plan."""
+    """The latest failover plan of each site."""
     drained_at: Mapping[str, float]
-    """Device id → when its latest node settings were signed, in epoch seconds."""
+    """When each device's settings, such as a drain, were last signed; Unix time by device ID."""
 
 
-def replicas_drained_by_peers(inputs: DrainPlanningInput, now: float) -> frozenset[Slot]:
+def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]:
     """Return the replicas on drained devices that neighbours, not the hub, will move."""
     draining = {name for name, each in inputs.statuses.items() if _is_draining(inputs, each, now)}
     if not draining:
         return frozenset()
     loads = _loads(inputs)
     slots = {slot: name for slot, name in inputs.holders.items() if name in draining}
-    taken = {
-        slot
-        for slot, name in slots.items()
-        if _has_successor(inputs, loads, slot, inputs.statuses[name])
-    }
+    taken = {s for s in slots if _has_successor(inputs, loads, s, inputs.statuses[slots[s]])}
     # A job waits until it is known which neighbour has its service.
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
@@ -62,7 +58,7 @@ def replicas_drained_by_peers(inputs: DrainPlanningInput, now: float) -> frozens
     return frozenset(taken)
 
 
-def _is_draining(inputs: DrainPlanningInput, status: DeviceStatus, now: float) -> bool:
+def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
     """Return whether a device is online and was drained recently."""
     if status.scheduling != "drained" or status.is_revoked:
         return False
@@ -71,25 +67,23 @@ def _is_draining(inputs: DrainPlanningInput, status: DeviceStatus, now: float) -
 
 
 def _has_successor(
-    inputs: DrainPlanningInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
+    inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
     spec = moves.workload_spec_for_replica(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
         return False
-    needs = schemas.required_schema(spec[0])
-    ask = placement.ask(*spec, needs)
+    ask = placement.ask(*spec, schemas.required_schema(spec[0]))
     for neighbour in _neighbours(inputs, holder):
-        view = devices.to_scheduler_node(
-            neighbour, inputs.sealed.get(neighbour.device, frozenset())
-        )
+        secrets = inputs.sealed.get(neighbour.device, frozenset())
+        view = devices.to_scheduler_node(neighbour, secrets)
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
             return True
     return False
 
 
-def _neighbours(inputs: DrainPlanningInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
+def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStatus]:
     """Yield the site's other devices that are online and have its failover plan."""
     stream = f"plan/{holder.site}"
     for other in inputs.statuses.values():
@@ -101,7 +95,7 @@ def _neighbours(inputs: DrainPlanningInput, holder: DeviceStatus) -> Iterator[De
             yield other
 
 
-def _loads(inputs: DrainPlanningInput) -> dict[NodeName, Load]:
+def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
     for slot, name in inputs.holders.items():
         spec = moves.workload_spec_for_replica(inputs.deployments, slot)

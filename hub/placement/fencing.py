@@ -22,20 +22,18 @@ from hub.fleet.devices import DeviceStatus
 
 
 class FencingInput(Struct, frozen=True, kw_only=True):
-    """The input to fencing: the hub's last signed documents and the current device statuses."""
+    """The input for deciding whether an at-most-once replica can move without running twice."""
 
     statuses: Mapping[NodeName, DeviceStatus]
     last: Mapping[str, Assignment]
-    """Device id → the last assignment signed for it."""
+    """The last list of replicas (assignment) that the hub signed for each device, by device ID."""
     plans: Mapping[str, Plan]
-    """Site → the last failover plan signed for it."""
+    """The last failover plan that the hub signed for each site."""
     voters: Mapping[str, Voters]
-    """Site → the devices whose quorum grants leases at that site."""
+    """The quorum members of each site, which grant the leases for at-most-once replicas."""
 
 
-def move_blocking_reason(
-    inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName
-) -> str:
+def fencing_wait_reason(inputs: FencingInput, slot: Slot, before: NodeName, after: NodeName) -> str:
     """Return why an at-most-once replica may not move to another device yet, or "" if it may."""
     statuses = inputs.statuses
     holder, successor = statuses.get(before), statuses.get(after)
@@ -68,19 +66,16 @@ def _voters_problem(inputs: FencingInput, slot: Slot, site: str) -> str:
     voters, plan = inputs.voters.get(site), inputs.plans.get(site)
     if voters is None or plan is None:
         return ""  # nothing strict runs at a site without voters
-    devices = inputs.statuses.values()
-    confirmed = sum(
-        each.device in voters.voters and device_has_document(each, plan) for each in devices
-    )
+    members = (each for each in inputs.statuses.values() if each.device in voters.voters)
+    confirmed = sum(device_has_document(each, plan) for each in members)
     is_listed = any(each.slot == slot for each in plan.slots)
     if not is_listed and 2 * confirmed > len(voters.voters):
         return ""
-    return f"waits until a majority of site {site}'s lease quorum knows that the replica moves"
+    return f"waits until most quorum members at site {site} know that the replica is moving"
 
 
 def device_has_document(status: DeviceStatus, document: Document) -> bool:
     """Return whether a device reports having this document, or a newer version of it."""
     held = status.latest.report.held if status.latest else ()
-    return any(
-        each.stream == document.stream and each.version >= document.counter[-1] for each in held
-    )
+    versions = (each.version for each in held if each.stream == document.stream)
+    return any(version >= document.counter[-1] for version in versions)

@@ -8,7 +8,7 @@
 - The operator configures the relay's address and ports (`hub.settings`).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from itertools import product
 
 from msgspec import Struct
@@ -20,7 +20,7 @@ from edge.settings import PORT_MAX
 from hub.fleet.devices import DeviceStatus
 
 MAX_RELAY_PORTS = 1000
-"""UDP ports that the relay may use."""
+"""The maximum number of UDP ports for relaying between sites; each pair of sites needs one."""
 WorkloadKey = tuple[str, str]
 """A workload's deployment and name."""
 
@@ -34,7 +34,7 @@ class RelayAddress(Struct, frozen=True, kw_only=True):
     """The first port of the relay's range."""
 
 
-class GatewaySelectionInput(Struct, frozen=True, kw_only=True):
+class GatewayInput(Struct, frozen=True, kw_only=True):
     """The devices and workloads of each site, from which gateways are chosen."""
 
     members: Mapping[str, Sequence[DeviceStatus]]
@@ -42,16 +42,16 @@ class GatewaySelectionInput(Struct, frozen=True, kw_only=True):
     running: Mapping[str, frozenset[WorkloadKey]]
     """The workloads that have a replica at each site."""
     numbers: Mapping[str, int]
-    """Device id → the number from which its containers' addresses derive."""
+    """The subnet number of each device's containers, by device ID."""
     last: Mapping[str, Plan]
     relay: RelayAddress | None
-    """None if traffic between sites is off."""
+    """The address of the hub's UDP relay, or None if traffic between sites is disabled."""
 
 
 def choose_site_gateways(
-    sites: GatewaySelectionInput, deployments: Mapping[str, Deployment]
+    sites: GatewayInput, deployments: Mapping[str, Deployment]
 ) -> dict[str, tuple[Door, ...]]:
-    """Return the gateway links of each site that has any."""
+    """Return, for each site, the gateway devices and relay ports that connect it to other sites."""
     exposed = policy.fleet_wide_services(deployments)
     if not exposed or sites.relay is None:
         return {}
@@ -90,13 +90,11 @@ def choose_site_gateways(
 
 
 def _calls_between_sites(
-    sites: GatewaySelectionInput,
-    deployments: Mapping[str, Deployment],
-    exposed: frozenset[WorkloadKey],
+    sites: GatewayInput, deployments: Mapping[str, Deployment], exposed: frozenset[WorkloadKey]
 ) -> dict[tuple[str, str], tuple[str, ...]]:
-    """Return the services that one site may connect to at another, by (source, target).
+    """Return the services that one site may call at another, by (source site, target site).
 
-    Sites with the same workloads are evaluated once: 500 sites are 250,000 pairs.
+    Sites with identical workloads are evaluated together, because 500 sites make 250,000 pairs.
     """
     groups: dict[frozenset[WorkloadKey], list[str]] = {}
     for site in sites.members:
@@ -112,7 +110,7 @@ def _calls_between_sites(
 
 
 def _callable_services(
-    sites: GatewaySelectionInput,
+    sites: GatewayInput,
     deployments: Mapping[str, Deployment],
     exposed: frozenset[WorkloadKey],
     source: str,
@@ -128,11 +126,10 @@ def _callable_services(
         for each in policy.reachable_services(deployments, *caller)
         if caller != (each.service.deployment, each.service.workload)  # served locally
     )
-    names = {e.name for e in reached if (e.deployment, e.workload) in offered}
-    return tuple(sorted(names))
+    return tuple(sorted({e.name for e in reached if (e.deployment, e.workload) in offered}))
 
 
-def _choose_gateway(sites: GatewaySelectionInput, site: str, remote: str) -> DeviceStatus | None:
+def _choose_gateway(sites: GatewayInput, site: str, remote: str) -> DeviceStatus | None:
     """Return a site's gateway towards another site; None if no device is eligible."""
     last = sites.last.get(site)
     before = {each.site: each.by for each in last.doors} if last else {}
@@ -156,13 +153,3 @@ def _ports(last: Mapping[str, Plan]) -> dict[tuple[str, str], int]:
         for site, plan in last.items()
         for gateway in plan.doors
     }
-
-
-def workloads_by_site(
-    places: Iterable[tuple[str, WorkloadKey]],
-) -> dict[str, frozenset[WorkloadKey]]:
-    """Group (site, workload) pairs by site."""
-    by_site: dict[str, set[WorkloadKey]] = {}
-    for site, workload in places:
-        by_site.setdefault(site, set()).add(workload)
-    return {site: frozenset(each) for site, each in by_site.items()}

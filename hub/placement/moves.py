@@ -23,12 +23,12 @@ WorkloadSpec = tuple[Deployment, Workload]
 
 
 class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
-    """The deployment revisions to place, including those that rollouts start from."""
+    """The deployment revisions to schedule, plus the previous ones of unfinished rollouts."""
 
     deployments: Mapping[str, Deployment]
-    """The revision to place: each deployment's latest, or its rollback target."""
+    """The revision of each deployment to schedule: the latest, or after a rollback the previous."""
     previous: Mapping[str, Deployment] = field(default_factory=dict)
-    """The previous revisions of rollouts that are still in progress."""
+    """The previous revision of each deployment whose rollout is still in progress."""
     rolling: frozenset[str] = frozenset()
     """The deployments that use a rollout."""
 
@@ -80,9 +80,8 @@ def may_replica_leave_device(
     is_older = deployment.version > place.version and not is_staged
     if is_older or not slot_kinds.matches_replica_id_format(workload, place.slot):
         return True
-    return not (
-        slot_kinds.is_allowed_at_site(place.slot, node.site) and workload_matches_device(spec, node)
-    )
+    is_allowed = slot_kinds.is_allowed_at_site(place.slot, node.site)
+    return not (is_allowed and workload_matches_device(spec, node))
 
 
 def is_move_back_to_data_requested(
@@ -98,9 +97,10 @@ def is_move_back_to_data_requested(
 def may_job_move_to_shared_volume(
     spec: WorkloadSpec | None, slot: str, node: DeviceStatus | None
 ) -> bool:
-    """Return whether a replica is a job that may move to the service whose volume it shares.
+    """Return whether a job may move to another device to follow a service that shares its volume.
 
-    A device that reports no volumes runs a release too old to give up a job for that reason.
+    This is not allowed on a device that reports no volumes, because its edge-node is too old to
+    support it.
     """
     if spec is None or "@" in slot or node is None or node.volumes is None:
         return False
@@ -115,9 +115,9 @@ def is_drained_or_revoked(node: DeviceStatus) -> bool:
 
 
 def workload_matches_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
-    """Return whether a device's site and labels allow a workload, as far as known.
+    """Return whether a device's site and labels match the placement rules of a workload.
 
-    The workloads co-located with it must be allowed too.
+    They must also match the rules of every workload that is co-located with it.
     """
     return all(
         eligible(each, site=node.site, labels={**_unknown_facts(each, node), **node.all_labels})
@@ -126,7 +126,7 @@ def workload_matches_device(spec: WorkloadSpec, node: DeviceStatus) -> bool:
     )
 
 
-def stays_until_replacement_ready(
+def stays_until_replaced(
     spec: WorkloadSpec | None,
     place: ReplicaPlace,
     node: DeviceStatus | None,
@@ -136,8 +136,8 @@ def stays_until_replacement_ready(
 ) -> bool:
     """Return whether a drained device keeps a replica until its replacement is healthy.
 
-    ``spec`` has the revision that ``successor`` gets. In a rollout that may be older or newer than
-    the one on ``node``; the serving replica stays either way.
+    ``node`` is the drained device and ``successor`` the device that takes over. ``spec`` has the
+    replacement's revision, which during a rollout (``is_staged``) may differ from the running one.
     """
     if node is None or node.is_revoked or node.scheduling != "drained":
         return False
@@ -151,7 +151,7 @@ def stays_until_replacement_ready(
 
 
 def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:
-    """Assume that a device has the hardware a workload requires, until it reports its own."""
+    """Return the hardware labels to assume for a device that has not reported its own yet."""
     if node.facts_labels:
         return {}
     return {key: value for key, value in workload.require.items() if key.startswith(FACT_PREFIX)}

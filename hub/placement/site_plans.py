@@ -35,13 +35,14 @@ from hub.placement.moves import DeploymentsToSchedule, WorkloadSpec
 
 MAX_REPLICAS_PER_PLAN = 1024  # the limit of `edge.documents.Plan`
 FAILOVER_PLAN_ENTRY_RATE_LIMIT = 10_000.0
-"""Rate limit on device entries per site, summed over all copies of its plan: about 4 MB.
+"""The rate limit on failover plan updates, in device entries sent per second and site (4 MB/s).
 
-A site of 60 devices can get a new plan after 0.4 s, one of 250 after 6 s.
+Each device receives a plan that lists all devices. A site of 60 devices can therefore get a new
+plan after 0.4 s, and a site of 250 after 6 s.
 """
-MAX_PLAN_UPDATE_BACKOFF_FACTOR = 4
-"""Maximum multiple of the plan interval to wait while a device lacks the last plan."""
-FAILOVER_PLAN_ACK_POLL_INTERVAL = 1.0
+MAX_PLAN_BACKOFF_FACTOR = 4
+"""How many minimum intervals a new failover plan waits for devices to confirm the previous one."""
+PLAN_ACK_POLL_INTERVAL = 1.0
 """Seconds between checks whether all of a site's devices have its latest failover plan."""
 
 
@@ -53,42 +54,42 @@ class FailoverPlanInput(Struct, frozen=True, kw_only=True):
     statuses: Mapping[NodeName, DeviceStatus]
     targets: DeploymentsToSchedule
     assignments: Mapping[str, Assignment]
-    """By device id."""
+    """The list of replicas that each device must run, by device ID."""
     term: int = 1
-    """The leader hub's term; a new term alone does not cause a new plan."""
+    """The leader hub's election term. A change of leader alone does not cause a new plan."""
     stale_terms: frozenset[int] = frozenset()
-    """Leader terms whose documents must be signed again."""
+    """Leader election terms that are outdated; failover plans from them must be signed again."""
     sealed: Mapping[str, frozenset[str]] = field(default_factory=dict)
-    """Device id → names of the secrets encrypted for it."""
+    """The names of the secrets that each device can decrypt, by device ID."""
     versions: Mapping[str, tuple[int, int]] = field(default_factory=dict)
-    """Device id → versions of its enrolment record and its node settings (0 for none)."""
+    """The versions of each device's enrolment record and settings (0 if none), by device ID."""
     last: Mapping[str, Plan] = field(default_factory=dict)
-    """Site → the last plan signed for it."""
+    """The last failover plan that the hub signed for each site."""
     seq_floors: Mapping[str, int] = field(default_factory=dict)
-    """``plan/<site>`` → a sequence number already used, if ``last`` was lost."""
+    """The sequence numbers of damaged failover plans, by ``plan/<site>``; they are not reused."""
     signed_at: Mapping[str, float] = field(default_factory=dict)
-    """Site → when its last plan was signed; absent means long ago."""
+    """When each site's last failover plan was signed, if that was since the hub started."""
     relay: RelayAddress | None = None
     """The address of the UDP relay between sites; None if it is off."""
 
 
 class FailoverPlanUpdate(Struct, frozen=True, kw_only=True):
-    """The sites' failover plans to sign, and what exceeded their size limit."""
+    """The new failover plans to sign, with warnings about anything that they had to omit."""
 
     plans: tuple[Plan, ...] = ()
     problems: tuple[tuple[str, str], ...] = ()
     """(site, message) for each new plan that had to omit something."""
     signed_at: Mapping[str, float] = field(default_factory=dict)
-    """Site → the current time, for each new plan."""
+    """The signing time of each new failover plan, by site."""
     wake_at: float | None = None
-    """When to check again, because a plan was postponed."""
+    """When to run the scheduler again because the rate limit postponed a failover plan."""
 
 
 class SiteNetwork(Struct, frozen=True, kw_only=True):
-    """The network part of a site's failover plan: devices' address numbers and gateways."""
+    """The network part of a site's failover plan: container subnets and gateways to other sites."""
 
     numbers: Mapping[str, int] = field(default_factory=dict)
-    """Device id → the number from which its containers' addresses derive."""
+    """The subnet number of each device's containers, by device ID."""
     gateways: tuple[Door, ...] = ()
 
 
@@ -116,9 +117,8 @@ def build_failover_plans(inputs: FailoverPlanInput, now: float = 0.0) -> Failove
     devices = (each.device for each in inputs.statuses.values())
     numbers = allocate_subnet_numbers(devices, inputs.last)
     sites = _sites(inputs.statuses)
-    site_gateways = gateways.choose_site_gateways(
-        _gateway_input(inputs, sites, numbers), inputs.targets.deployments
-    )
+    candidates = _gateway_input(inputs, sites, numbers)
+    site_gateways = gateways.choose_site_gateways(candidates, inputs.targets.deployments)
     for site, members in sorted(sites.items()):
         network = SiteNetwork(numbers=numbers, gateways=site_gateways.get(site, ()))
         slots, unsupported = _supported_slots(movable.get(site, []), members)
@@ -175,21 +175,23 @@ def _sites(statuses: Mapping[NodeName, DeviceStatus]) -> dict[str, list[DeviceSt
 
 def _gateway_input(
     inputs: FailoverPlanInput, sites: Mapping[str, list[DeviceStatus]], numbers: Mapping[str, int]
-) -> gateways.GatewaySelectionInput:
+) -> gateways.GatewayInput:
     """Return the devices and workloads of each site."""
-    places = (
-        (status.site, (place.deployment, place.workload))
-        for status in inputs.statuses.values()
-        for place in _places(inputs, status)
-    )
-    running = gateways.workloads_by_site(places)
-    return gateways.GatewaySelectionInput(
+    by_site: dict[str, set[gateways.WorkloadKey]] = {}
+    for status in inputs.statuses.values():
+        for place in _places(inputs, status):
+            by_site.setdefault(status.site, set()).add((place.deployment, place.workload))
+    running = {site: frozenset(workloads) for site, workloads in by_site.items()}
+    return gateways.GatewayInput(
         members=sites, running=running, numbers=numbers, last=inputs.last, relay=inputs.relay
     )
 
 
 def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
-    """Return each site's replicas in order; the highest takeover counter decides the owner."""
+    """Return the replicas to list in each site's failover plan, sorted by ID.
+
+    If two devices have a replica, the one with the higher takeover counter owns it.
+    """
     holders: dict[str, tuple[int, NodeName, ReplicaPlace]] = {}
     for name, status in inputs.statuses.items():
         for place in _places(inputs, status):
@@ -227,17 +229,17 @@ def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | 
 def _supported_slots(
     movable: list[_Movable], members: Iterable[DeviceStatus]
 ) -> tuple[list[_Movable], str]:
-    """Return the replicas that every device's release can fail over, and a warning or ""."""
+    """Return the replicas that all of a site's devices are new enough to fail over.
+
+    The second value is a warning about the other replicas, or "".
+    """
     since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.PER_SITE_REPLICA_FEATURE]
     old = [each.name for each in members if each.schema < since]
     supported = [each for each in movable if not old or "~" not in each.slot.slot]
     if len(supported) == len(movable):
         return movable, ""
     omitted = join_truncated(each.slot.slot for each in movable if each not in supported)
-    return (
-        supported,
-        f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}",
-    )
+    return supported, f"{omitted} cannot fail over: upgrade edge-node on {join_truncated(old)}"
 
 
 def _fit_plan(
@@ -250,10 +252,8 @@ def _fit_plan(
     """Return a site's failover plan, cut to the document size limit, and what was omitted."""
     listed, slots = _listed_members(members), sorted(movable, key=_is_droppable)
     included = slots[:MAX_REPLICAS_PER_PLAN]
-    is_supported = all(
-        each.schema >= schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
-        for each in members
-    )
+    since = schemas.SCHEMA_VERSION_BY_FEATURE[schemas.DEVICE_NUMBER_FEATURE]
+    is_supported = all(each.schema >= since for each in members)
     is_needed = any(is_forwarded_by_peers(each.workload) for each in slots)
     if not is_supported or not (is_needed or network.gateways):
         network = SiteNetwork()
@@ -264,19 +264,19 @@ def _fit_plan(
     omitted = len(members) - len(listed), len(slots) - len(included)
     if not any(omitted):
         return new_plan, ""
-    counts = f"{pluralise(omitted[0], 'device')} and {pluralise(omitted[1], 'slot')}"
-    return new_plan, f"{counts} do not fit in its failover plan"
+    counts = f"{pluralise(omitted[0], 'device')} and {pluralise(omitted[1], 'replica')}"
+    return new_plan, f"{counts} do not fit in the site's failover plan"
 
 
 def _listed_members(members: list[DeviceStatus]) -> list[DeviceStatus]:
-    """Return the devices that fit in a failover plan, preferring those with old releases."""
+    """Return as many devices as a failover plan may list, those with the oldest versions first."""
     limit = schemas.max_failover_plan_devices(each.schema for each in members)
     listed = sorted(members, key=lambda each: (each.schema, each.name))[:limit]
     return sorted(listed, key=lambda each: each.name)
 
 
 def _is_droppable(movable: _Movable) -> bool:
-    """Sort at-most-once replicas first: one omitted from the failover plan gets no lease."""
+    """Return False for an at-most-once replica, which cannot run unless the plan lists it."""
     return movable.workload.failover != "strict"
 
 
@@ -309,9 +309,9 @@ def _is_unchanged(last: Plan, new_plan: Plan) -> bool:
 def _postponed_until(
     last: Plan | None, members: list[DeviceStatus], signed_at: float, now: float
 ) -> float:
-    """Return when to check a site again, or ``now`` if its failover plan may be signed."""
+    """Return ``now`` if a site's new failover plan may be signed, or else when to check again."""
     interval = min_failover_plan_interval(len(members))
-    if last is None or not 0 <= now - signed_at < MAX_PLAN_UPDATE_BACKOFF_FACTOR * interval:
+    if last is None or not 0 <= now - signed_at < MAX_PLAN_BACKOFF_FACTOR * interval:
         return now  # or the clock was set
     if now < signed_at + interval:
         return signed_at + interval
@@ -319,13 +319,11 @@ def _postponed_until(
     online = (each for each in members if each.is_reporting and each.device in listed)
     if all(fencing.device_has_document(each, last) for each in online):
         return now
-    return min(
-        now + FAILOVER_PLAN_ACK_POLL_INTERVAL, signed_at + MAX_PLAN_UPDATE_BACKOFF_FACTOR * interval
-    )
+    return min(now + PLAN_ACK_POLL_INTERVAL, signed_at + MAX_PLAN_BACKOFF_FACTOR * interval)
 
 
 def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
-    """Return whether a replica moved or a device changed since the last failover plan."""
+    """Return whether a replica moved or a device left since the site's last failover plan."""
     if last is None:
         return True
     members = {each.device for each in new_plan.members}
@@ -336,18 +334,11 @@ def _is_urgent(last: Plan | None, new_plan: Plan) -> bool:
 
 
 def _needs(movable: Iterable[_Movable]) -> _Needs:
-    workloads = {
-        (deployment_of(each.slot.slot), each.workload.name): each.workload for each in movable
-    }
-    return _Needs(
-        secrets=frozenset(
-            f"{owner}/{name}" for (owner, _), each in workloads.items() for name in each.secrets
-        ),
-        devices=frozenset(d for each in workloads.values() for d in each.devices),
-        ports=frozenset(
-            (port.host, port.protocol) for each in workloads.values() for port in each.ports
-        ),
-    )
+    specs = {(deployment_of(each.slot.slot), each.workload.name): each.workload for each in movable}
+    secrets = (f"{owner}/{name}" for (owner, _), each in specs.items() for name in each.secrets)
+    devices = (path for each in specs.values() for path in each.devices)
+    ports = ((port.host, port.protocol) for each in specs.values() for port in each.ports)
+    return _Needs(secrets=frozenset(secrets), devices=frozenset(devices), ports=frozenset(ports))
 
 
 def _member(
@@ -379,9 +370,10 @@ def _fixed(inputs: FailoverPlanInput, status: DeviceStatus) -> Iterator[Workload
 
 
 def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Facts | None:
-    """Return a device's hardware details, without the volatile or unneeded ones."""
+    """Return the hardware details of a device that are stable and relevant for failover."""
     if facts is None:
         return None
+    paths = device_files.available_device_paths(needs.devices, facts.devices, facts.device_marks)
     used = [*facts.ports, *(port for each in fixed for port in each.ports)]
     return Facts(
         architecture=facts.architecture,
@@ -389,9 +381,7 @@ def _facts(facts: Facts | None, fixed: Iterable[Workload], needs: _Needs) -> Fac
         memory=0 if "memory" in facts.unlimited else facts.memory,
         cpus=0 if "cpu" in facts.unlimited else facts.cpus,
         model=facts.model,
-        devices=device_files.available_device_paths(
-            needs.devices, facts.devices, facts.device_marks
-        ),
+        devices=paths,
         ports=_ports(p for p in used if (p.host, p.protocol) in needs.ports),
     )
 

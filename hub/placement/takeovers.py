@@ -11,7 +11,7 @@ Each takeover raises the replica's term, a counter. The device with the highest 
   (`node.failover.conflicts`).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 
 from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus, Workload
@@ -20,42 +20,35 @@ from edge.placement import slot_kinds
 from edge.trust import Ledger
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.placement import colocation, moves
-from hub.placement.assignments import ReplicaOwner
+from hub.placement.assignments import ReplicaOwner, ReplicaOwners
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
 
 NOT_RUNNING_REPLICA_STATES = frozenset({"waiting", "stopping"})
 
 
-def find_unrecorded_failovers(
-    ledger: Ledger,
-    owners: Mapping[Slot, ReplicaOwner],
-    reports: Iterable[Report],
-    targets: DeploymentsToSchedule,
+def find_new_failovers(
+    ledger: Ledger, owners: ReplicaOwners, reports: Iterable[Report], targets: DeploymentsToSchedule
 ) -> TakenOverReplicas:
     """Return the replicas that devices took over without the hub having recorded it."""
     best: dict[Slot, tuple[tuple[int, str], NodeName, ReplicaPlace]] = {}
     for report in reports:
-        for replica in valid_reported_failovers(ledger, owners, report, targets):
+        for replica in reported_failovers(ledger, owners, report, targets):
             slot, rank = Slot(replica.slot), (replica.term, report.device)
             if slot not in best or rank > best[slot][0]:
                 best[slot] = (rank, NodeName(report.node), _place(replica))
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
-    return dict(
-        sorted(colocation.include_colocated_in_failover(targets.deployments, taken, terms).items())
-    )
+    extended = colocation.include_colocated_in_failover(targets.deployments, taken, terms)
+    return dict(sorted(extended.items()))
 
 
-def valid_reported_failovers(
-    ledger: Ledger,
-    owners: Mapping[Slot, ReplicaOwner],
-    report: Report,
-    targets: DeploymentsToSchedule,
+def reported_failovers(
+    ledger: Ledger, owners: ReplicaOwners, report: Report, targets: DeploymentsToSchedule
 ) -> Iterator[ReplicaStatus]:
-    """Yield the replicas that a device validly reports having taken over.
+    """Yield the replicas in a device's status report that it has validly taken over.
 
-    Their takeover counter (term) is higher than the one that the hub knows.
+    A takeover is new if the replica's takeover counter (term) is higher than the hub's record.
     """
     for replica in report.replicas:
         owner = owners.get(Slot(replica.slot))
@@ -68,7 +61,7 @@ def valid_reported_failovers(
             yield replica
 
 
-def highest_ownership_epochs(reports: Iterable[Report]) -> dict[Slot, int]:
+def highest_reported_terms(reports: Iterable[Report]) -> dict[Slot, int]:
     """Return the highest takeover counter (term) reported for each replica, valid or not.
 
     The hub uses a higher one when it next moves the replica.

@@ -16,17 +16,20 @@ WIREGUARD_MAC1_LABEL = b"mac1----"
 WIREGUARD_MAC_BYTES = 16
 INITIATION, RESPONSE, COOKIE, TRANSPORT = 1, 2, 3, 4
 HANDSHAKE_SIZES = {INITIATION: 148, RESPONSE: 92}
-"""Handshake message type → its size in bytes; the last 32 bytes are two MACs."""
+"""The size in bytes of each WireGuard handshake message, including the two MACs at its end."""
 FIRST_SESSION_INDEX_SLICE, SECOND_SESSION_INDEX_SLICE = slice(4, 8), slice(8, 12)
-"""Positions of the session indexes.
+"""The byte ranges of the session indexes in a WireGuard message.
 
-A handshake message starts with the sender's, all others with the receiver's; a response
-has the receiver's second.
+The first index is the sender's in a handshake message, and the receiver's in all other messages.
+A handshake response also has a second index, which is the receiver's.
 """
 MAX_SESSIONS = 64
 MAX_UNKNOWN_SOURCE_ADDRESSES = 4
 IDLE_CHECKS_UNTIL_INACTIVE = 14
-"""Checks without traffic from both ends; each end sends a keepalive every 25 s."""
+"""Activity checks without two-way traffic until a relay port counts as inactive.
+
+This spans more than two of the keepalives that each gateway sends every 25 s.
+"""
 
 
 class PortRouter(Struct, kw_only=True):
@@ -34,19 +37,19 @@ class PortRouter(Struct, kw_only=True):
 
     keys: tuple[bytes, bytes]
     confirmed: dict[int, Address] = field(default_factory=dict)
-    """End (0 or 1) → its address, confirmed by a reply from the other end."""
+    """The address of each gateway (0 or 1), once the other gateway has replied to it."""
     is_active: bool = False
-    """Whether both ends sent traffic recently; updated by `check_activity`."""
+    """Whether both gateways sent traffic recently."""
     _recent_senders: set[int] = field(default_factory=set)
-    """Ends that sent a packet since both were last seen."""
+    """The gateways (0 or 1) that sent a packet since two-way traffic was last recorded."""
     _idle_checks: int = 0
-    """Checks since both ends were last seen."""
+    """The number of activity checks since two-way traffic was last recorded."""
     _unconfirmed: dict[int, Address] = field(default_factory=dict)
-    """End → its latest address, not yet confirmed by a reply."""
+    """The latest source address of each gateway (0 or 1), not yet confirmed by a reply."""
     _sessions: dict[bytes, tuple[int, Address]] = field(default_factory=dict)
-    """Session index → the end that chose it, and the address it came from."""
+    """For each WireGuard session index, the gateway (0 or 1) that chose it and its address."""
     _unknown_sources: dict[Address, None] = field(default_factory=dict)
-    """Latest senders of unknown sessions; after a restart, all sessions are unknown."""
+    """Addresses that recently sent packets of unknown WireGuard sessions, as after a restart."""
 
     def route(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
         """Return the addresses to forward a datagram to."""
@@ -70,10 +73,9 @@ class PortRouter(Struct, kw_only=True):
 
     def _route_handshake(self, datagram: bytes, source: Address) -> tuple[Address, ...]:
         body = datagram[: -2 * WIREGUARD_MAC_BYTES]
+        mac1 = datagram[len(body) : -WIREGUARD_MAC_BYTES]
         for receiver, key in enumerate(self.keys):
-            if datagram[-2 * WIREGUARD_MAC_BYTES : -WIREGUARD_MAC_BYTES] == compute_wireguard_mac1(
-                body, key
-            ):
+            if mac1 == wireguard_mac1(body, key):
                 self._record_session(datagram[FIRST_SESSION_INDEX_SLICE], 1 - receiver, source)
                 if datagram[0] == RESPONSE:
                     return self._route_reply(datagram[SECOND_SESSION_INDEX_SLICE], source)
@@ -112,7 +114,7 @@ class PortRouter(Struct, kw_only=True):
         return tuple(each for each in targets if each != source)
 
 
-def compute_wireguard_mac1(body: bytes, key: bytes) -> bytes:
+def wireguard_mac1(body: bytes, key: bytes) -> bytes:
     """Return WireGuard's mac1 of a handshake message sent to the owner of a key."""
     secret = hashlib.blake2s(WIREGUARD_MAC1_LABEL + key).digest()
     return hashlib.blake2s(body, key=secret, digest_size=WIREGUARD_MAC_BYTES).digest()

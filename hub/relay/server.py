@@ -19,7 +19,7 @@ DATAGRAM_MAX = 65535
 DATAGRAMS_PER_READ = 64
 """Datagrams handled on one port before other ports are served."""
 MAX_PORT_TABLE_BYTES = 1 << 20
-"""Maximum bytes of a port table; a thousand ports need a tenth of this."""
+"""The size limit of the port configuration that the hub sends; 1,000 ports need a tenth of it."""
 ACTIVITY_CHECK_INTERVAL = 5.0
 """Seconds between checks which ports are active."""
 GatewayKeysByPort = dict[int, tuple[str, str]]
@@ -92,9 +92,8 @@ def _forward(sock: socket.socket, router: PortRouter) -> None:
 async def main() -> None:
     """Apply the port tables from stdin until it closes."""
     relay, reader = UdpRelay(), asyncio.StreamReader(limit=MAX_PORT_TABLE_BYTES)
-    await asyncio.get_running_loop().connect_read_pipe(
-        lambda: asyncio.StreamReaderProtocol(reader), sys.stdin
-    )
+    loop = asyncio.get_running_loop()
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     async with asyncio.TaskGroup() as group:
         watching = group.create_task(relay.report_active_ports())
         while line := await reader.readline():

@@ -16,11 +16,10 @@ from hub.intake.writer import StateWriter
 RELAY_SERVER_COMMAND = (sys.executable, "-Pm", "hub.relay.server")
 RESTART_DELAY = 5.0
 """Seconds before the relay is restarted after it exits."""
-GatewayKeysByPortView = Mapping[int, tuple[str, str]]
 
 
 def gateway_keys_by_port(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tuple[str, str]]:
-    """Return port → the WireGuard keys of the two gateways that use it."""
+    """Return the WireGuard public keys of the two site gateways on each relay port."""
     ports = {}
     for plan in plans:
         for gateway in plan.doors:
@@ -32,7 +31,7 @@ def gateway_keys_by_port(ledger: Ledger, plans: Iterable[Plan]) -> dict[int, tup
 
 
 async def run(writer: StateWriter, log: Callable[[str], None]) -> None:
-    """Keep the relay's ports in sync with the site gateways; start it once a gateway exists."""
+    """Run the UDP relay once a site has a gateway, and keep its ports up to date."""
     while True:
         latest = writer.changes.next_change_event()
         if not _current_ports(writer):
@@ -60,7 +59,8 @@ async def _run_process(writer: StateWriter) -> None:
     try:
         async with asyncio.TaskGroup() as group:
             sender = group.create_task(_send_ports(writer, process.stdin))
-            await _read_active_ports(writer, process.stdout)
+            while line := await process.stdout.readline():
+                _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
             await process.wait()
             sender.cancel()
     finally:
@@ -71,7 +71,7 @@ async def _run_process(writer: StateWriter) -> None:
 
 async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
     """Send the port table to the relay whenever it changes."""
-    before: GatewayKeysByPortView = {}
+    before: Mapping[int, tuple[str, str]] = {}
     while True:
         latest = writer.changes.next_change_event()
         ports = _current_ports(writer)
@@ -83,26 +83,20 @@ async def _send_ports(writer: StateWriter, stdin: asyncio.StreamWriter) -> None:
         await latest.wait()
 
 
-async def _read_active_ports(writer: StateWriter, stdout: asyncio.StreamReader) -> None:
-    """Record the ports on which both gateways are active, until the relay exits."""
-    while line := await stdout.readline():
-        _record_active_ports(writer, msgspec.json.decode(line, type=frozenset[int]))
-
-
 def _record_active_ports(writer: StateWriter, active: frozenset[int]) -> None:
     """Store the active ports, and emit an event for each change."""
     state = writer.state
-    for text, parts in site_tunnel_up_down_events(state.ledger, state.active_relay_ports, active):
+    for text, parts in tunnel_state_events(state.ledger, state.active_relay_ports, active):
         writer.emit_event("path", parts["site"], text, **parts)
     if state.active_relay_ports != active:
         state.active_relay_ports = active
         writer.changes.notify()
 
 
-def site_tunnel_up_down_events(
+def tunnel_state_events(
     ledger: Ledger, before: frozenset[int], now: frozenset[int]
 ) -> Iterator[tuple[str, EventFields]]:
-    """Yield an event for each pair of sites whose link went up or down."""
+    """Yield an event for each pair of sites whose relayed tunnel went up or down."""
     for site, plan in sorted(ledger.plans.items()):
         for gateway in plan.doors:
             if site < gateway.site and gateway.port in before ^ now:

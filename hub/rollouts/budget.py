@@ -1,13 +1,15 @@
-"""The disruption budget: which replicas (units) of a rollout may be updated now.
+"""The disruption budget: which replicas of a rollout may be updated now.
 
-- An updating unit counts as unavailable until it passes its health checks, and one that is rolling
-  back until it is healthy. Any other online, unhealthy unit counts too.
-- Units that were failing before, and new units, do not count and change at once.
-- An offline unit is not updated. One that goes offline while updating counts until the deadline; if
-  it never started the new revision, that is then withdrawn.
-- Once the rollout is done or rolling back, no unit counts beyond the deadline, so it cannot block
-  the others for ever.
-- With ``group_by = "site"``, only one device per site changes at a time.
+- A replica that is being updated counts as unavailable until it passes its health checks. One that
+  is rolling back counts until it is healthy. Any other unhealthy replica on an online device counts
+  too.
+- New replicas, and replicas that were failing before the rollout, do not count and are updated at
+  once.
+- An offline replica is not updated. If it goes offline during its update, it counts until the
+  progress deadline. Its update is then cancelled, unless it has started the new revision.
+- Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
+  block the others for ever.
+- With ``group_by = "site"``, only one device per site is updated at a time.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -27,14 +29,14 @@ from hub.rollouts.models import (
 )
 
 
-class DisruptionBudgetDecision(Struct, frozen=True, kw_only=True):
+class UpdateSelection(Struct, frozen=True, kw_only=True):
     """The replicas that a rollout starts updating now, and those already being updated."""
 
     starting: frozenset[str] = frozenset()
     changing: dict[str, float] = field(default_factory=dict)
-    """Replica → when it was assigned the revision that it has not reached yet."""
+    """The replicas that are being updated or rolled back, and when that started."""
     withdrawn: frozenset[str] = frozenset()
-    """Replicas that were assigned the new revision but never started it."""
+    """Replicas whose update is cancelled, because they went offline before starting it."""
     unavailable: int = 0
     allowed: int = 0
     wake_at: float | None = None
@@ -77,7 +79,7 @@ def max_unavailable(rollout: Rollout, scope: RolloutReplicasAndControls) -> int:
 
 def select_replicas_to_update(
     inputs: RolloutInput, candidates: Iterable[RolloutReplica]
-) -> DisruptionBudgetDecision:
+) -> UpdateSelection:
     """Select the candidate replicas that the disruption budget allows to update now."""
     scope, memory = inputs.scope, inputs.memory
     is_over = memory.verdict == "done"
@@ -109,7 +111,7 @@ def select_replicas_to_update(
 
 def select_replicas_to_roll_back(
     inputs: RolloutInput, candidates: Sequence[RolloutReplica]
-) -> DisruptionBudgetDecision:
+) -> UpdateSelection:
     """Select the replicas to roll back now; unhealthy ones roll back at once."""
     scope, memory = inputs.scope, inputs.memory
     changing = {
@@ -164,7 +166,7 @@ def _counts_as_unavailable(
 def _select(
     inputs: RolloutInput, usage: _BudgetUsage, candidates: Iterable[RolloutReplica]
 ) -> frozenset[str]:
-    """Return the replicas that fit in the disruption budget, in wave and hash order."""
+    """Return the replicas that fit in the disruption budget, taking earlier waves first."""
     rollout, scope = inputs.rollout, inputs.scope
     # With a budget of zero, the new replica starts beside the old one.
     free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
@@ -200,7 +202,7 @@ def _update_groups(
 
 
 class _SiteLimiter:
-    """Tracks the devices of each site that are changing or otherwise unavailable."""
+    """Limits a rollout to one unavailable device per site, if it uses ``group_by = "site"``."""
 
     def __init__(self, rollout: Rollout, usage: _BudgetUsage) -> None:
         self._is_enabled = rollout.group_by == "site"
@@ -235,11 +237,11 @@ def _order(
 
 def _decision(
     inputs: RolloutInput, usage: _BudgetUsage, starting: frozenset[str], withdrawn: frozenset[str]
-) -> DisruptionBudgetDecision:
+) -> UpdateSelection:
     ongoing = {slot: at for slot, at in usage.changing.items() if slot not in withdrawn}
     changing = {**dict.fromkeys(sorted(starting), inputs.now), **ongoing}
     deadlines = [inputs.progress_deadline_from(at) for at in changing.values()]
-    return DisruptionBudgetDecision(
+    return UpdateSelection(
         starting=starting,
         changing=changing,
         withdrawn=withdrawn,

@@ -4,10 +4,8 @@ from collections.abc import Iterator, Mapping
 
 from edge.text_utils import join_truncated
 from hub.rollouts.health_reports import RolloutHealthReports
-from hub.rollouts.manager import RolloutRecords, RolloutState
+from hub.rollouts.manager import RolloutRecords, RolloutState, RolloutStates
 from hub.rollouts.models import StoredRolloutProgress
-
-RolloutStates = Mapping[str, RolloutState]
 
 
 def progress_events(before: RolloutRecords, after: RolloutStates) -> Iterator[tuple[str, str]]:
@@ -25,7 +23,10 @@ def blocked_rollout_events(
     after: Mapping[str, RolloutHealthReports],
     rollouts: RolloutStates,
 ) -> Iterator[tuple[str, str]]:
-    """Yield (deployment, event text) when devices newly need a manual promote or abort."""
+    """Yield (deployment, event text) for each rollout that is now stuck on some devices.
+
+    An operator must then run `edgectl rollout promote` or `edgectl rollout abort`.
+    """
     for name, evidence in sorted(after.items()):
         previous = before.get(name)
         is_same = previous is not None and previous.version == evidence.version
@@ -38,9 +39,9 @@ def blocked_rollout_events(
 def _blocked_text(rollout: RolloutState, names: str) -> str:
     name, revision = rollout.scope.deployment, f"revision {rollout.scope.version}"
     if rollout.step.memory.is_rollback:
-        problem = f"{revision} stays on {names}: no valid report of its failure is left"
+        problem = f"{revision} stays on {names}: no valid health report shows that it failed"
         return f"{problem}; `edgectl rollout abort {name}` rolls it back"
-    problem = f"{revision} cannot reach {names}: no valid health proof is left"
+    problem = f"{revision} cannot reach {names}: too few valid health reports show it works"
     return f"{problem}; `edgectl rollout promote {name}` overrides this"
 
 

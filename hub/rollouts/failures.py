@@ -11,7 +11,6 @@
   rollback does that. So a hub that lost its record continues the rollback.
 """
 
-import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -23,20 +22,20 @@ from hub.rollouts.models import (
 )
 
 PREEXISTING_FAILURE_MIN_SECONDS = 30.0
-"""Seconds that a replica may fail on the old revision before it counts as having failed
-before. A port or file left by the new revision may take a moment to be freed."""
+"""Seconds that a rolled-back replica must keep failing to clear the new revision of blame.
+
+A shorter failure may be due to a port or file that the new revision has not released yet.
+"""
 
 
 class FailureAnalysis(Struct, frozen=True, kw_only=True):
-    """A rollout's updated progress record, and the replicas whose failure counts against it."""
+    """A rollout's updated progress, and the replicas whose failure the new revision caused."""
 
     memory: StoredRolloutProgress
     blamed: tuple[RolloutReplica, ...] = ()
 
 
-def initial_rollout_progress(
-    scope: RolloutReplicasAndControls, now: float
-) -> StoredRolloutProgress:
+def initial_progress(scope: RolloutReplicasAndControls, now: float) -> StoredRolloutProgress:
     """Return the initial progress record for a new rollout, or one whose record was lost."""
     failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
@@ -67,11 +66,11 @@ def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
 def _add_failure(
     analysis: FailureAnalysis, inputs: RolloutInput, unit: RolloutReplica
 ) -> FailureAnalysis:
-    """Return the failure analysis with one more failed replica classified."""
+    """Decide whether the new revision caused a replica's failure, and update the analysis."""
     memory, scope = analysis.memory, inputs.scope
     if memory.verdict == "done":
         harmless = (*memory.harmless, unit.slot)
-        return replace(analysis, memory=update_rollout_progress(memory, harmless=harmless))
+        return replace(analysis, memory=replace(memory, harmless=harmless))
     if unit.slot not in memory.unseen or unit.assigned not in {0, scope.version}:
         return replace(analysis, blamed=(*analysis.blamed, unit))
     is_rolled_back = unit.running != scope.version
@@ -79,7 +78,7 @@ def _add_failure(
     is_undecided = not (is_rolled_back and unit.healthy)
     if is_undecided and inputs.now < _undecided_until(inputs, unit, since):
         doubted = {**memory.doubted, unit.slot: since}
-        return replace(analysis, memory=update_rollout_progress(memory, doubted=doubted))
+        return replace(analysis, memory=replace(memory, doubted=doubted))
     if is_undecided and is_rolled_back:
         return replace(analysis, memory=_mark_failing_before(memory, unit))
     return replace(analysis, blamed=(*analysis.blamed, unit))
@@ -90,7 +89,7 @@ def _mark_failing_before(
 ) -> StoredRolloutProgress:
     """Record that a replica also fails with the previous revision."""
     doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
-    return update_rollout_progress(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
+    return replace(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
 
 
 def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -> float:
@@ -106,21 +105,16 @@ def _refresh_memory(
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
-    healthy = {
-        slot for slot, unit in units.items() if unit.proved or _is_healthy_on_old(scope, unit)
-    }
+    healthy = {u.slot for u in units.values() if u.proved or _is_healthy_on_old(scope, u)}
     unhealthy = {slot for slot in unseen & units.keys() if _is_failing_on_old(scope, units[slot])}
     finished = {slot for slot, unit in units.items() if unit.proved or unit.bad}
-    doubted = {
-        slot: since
-        for slot, since in memory.doubted.items()
-        if slot in units and units[slot].bad and slot not in failing
-    }
-    return update_rollout_progress(
+    bad = {slot for slot, unit in units.items() if unit.bad}
+    doubted = {s: since for s, since in memory.doubted.items() if s in bad and s not in failing}
+    return replace(
         memory,
         unseen=tuple(sorted((unseen & units.keys()) - healthy - unhealthy)),
         failing=tuple(sorted(((failing & units.keys()) | unhealthy) - healthy)),
-        harmless=tuple(s for s in memory.harmless if s in units and units[s].bad),
+        harmless=tuple(s for s in memory.harmless if s in bad),
         new=tuple(s for s in memory.new if s in units and s not in finished),
         doubted=doubted,
     )
@@ -139,19 +133,13 @@ def _is_failing_on_old(scope: RolloutReplicasAndControls, unit: RolloutReplica) 
 
 
 def _late_failures(scope: RolloutReplicasAndControls) -> tuple[str, ...]:
-    """Return the replicas that were updated after their rollout finished, and failed.
+    """Return the replicas that failed on the new revision only after its rollout had finished.
 
-    Had there been a rollback, they would have been assigned the old revision.
+    They are recognised by still being assigned the new revision, which a rollback would have
+    changed.
     """
     others = [unit for unit in scope.units if unit.online and not unit.bad]
     is_over = bool(others) and all(unit.proved for unit in others)
     bad = [unit for unit in scope.units if unit.bad]
     is_marked = any(unit.assigned not in {0, scope.version} for unit in bad)
     return tuple(unit.slot for unit in bad) if is_over and not is_marked else ()
-
-
-def update_rollout_progress(
-    memory: StoredRolloutProgress, **changes: object
-) -> StoredRolloutProgress:
-    """Return a copy of a rollout's progress record with these fields changed."""
-    return msgspec.structs.replace(memory, **changes)

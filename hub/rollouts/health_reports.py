@@ -33,7 +33,7 @@ from hub.rollouts.models import RolloutReplicasAndControls
 
 
 class SignedHealthReport(Struct, frozen=True, kw_only=True):
-    """A device's signed health report on a revision, with that device's identity at the time."""
+    """A device's signed report on whether a revision is healthy, with the device's identity."""
 
     device: str
     node: str
@@ -48,17 +48,17 @@ class SignedHealthReport(Struct, frozen=True, kw_only=True):
 
 
 class RolloutHealthReports(Struct, frozen=True, kw_only=True):
-    """The signed health reports that justify a revision's rollout waves or its rollback.
+    """The signed health reports that allow devices to start a rollout wave or to roll back.
 
     They are stored in the database.
     """
 
     version: int
     waves: Mapping[int, tuple[SignedHealthReport, ...]] = field(default_factory=dict)
-    """Wave → the reports that justify starting it."""
+    """For each wave, the health reports from earlier waves that allow it to start."""
     bad: tuple[SignedHealthReport, ...] = ()
     stranded: tuple[str, ...] = ()
-    """Devices that have yet to update or roll back, but lack valid health reports for it."""
+    """Devices that cannot update or roll back, because the health reports they need are missing."""
 
     @property
     def all_health_reports(self) -> Iterator[SignedHealthReport]:
@@ -68,8 +68,8 @@ class RolloutHealthReports(Struct, frozen=True, kw_only=True):
             yield from proofs
 
 
-class HealthReportSelectionInput(Struct, frozen=True, kw_only=True):
-    """The input for selecting a rollout's health reports, with the current selection."""
+class HealthReportSources(Struct, frozen=True, kw_only=True):
+    """The data from which the hub picks the health reports to forward to devices in rollouts."""
 
     ledger: Ledger
     cache: DocumentCache
@@ -77,44 +77,38 @@ class HealthReportSelectionInput(Struct, frozen=True, kw_only=True):
     evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The health reports selected so far, by deployment."""
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
-    """The newest report of each device, by its id."""
+    """The latest status report of each device, by device ID."""
 
 
 class HealthReportsForDevice(Struct, frozen=True, kw_only=True):
-    """The signed health reports and rollout commands sent with one device's list of replicas."""
+    """The signed health reports and operator commands that one device needs during rollouts."""
 
     documents: tuple[CachedDocument, ...] = ()
     surplus: frozenset[str] = frozenset()
     """Digests of the health reports that the device may have been sent before."""
 
 
-def select_health_reports(sources: HealthReportSelectionInput) -> dict[str, RolloutHealthReports]:
-    """Select the health reports that justify each rollout's steps, keeping earlier choices."""
-    return {
-        name: _select(sources, state, sources.evidence.get(name))
-        for name, state in sources.rollouts.items()
-    }
+def pick_reports_to_forward(sources: HealthReportSources) -> dict[str, RolloutHealthReports]:
+    """Return, for each rollout, the health reports that let devices update or roll back.
+
+    Reports that were chosen earlier are kept while they are valid.
+    """
+    rollouts = sources.rollouts.items()
+    return {name: _select(sources, state, sources.evidence.get(name)) for name, state in rollouts}
 
 
 def health_reports_for_device(
-    sources: HealthReportSelectionInput, status: DeviceStatus, assignment: Assignment | None
+    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> HealthReportsForDevice:
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
     if assignment is None or not names:
         return HealthReportsForDevice()
-    controls = [
-        each
-        for name in names
-        for each in status.filter_by_supported_schema(_control_document(sources, name))
-    ]
+    commands = (each for name in names for each in _control_document(sources, name))
+    controls = status.filter_by_supported_schema(commands)
+    proofs = (each for name in names for each in _needed_proofs(sources, name, status, assignment))
     needed = [
-        proof
-        for name in names
-        for proof in status.filter_by_supported_schema(
-            _needed_proofs(sources, name, status, assignment)
-        )
-        if proof.device != status.device
+        each for each in status.filter_by_supported_schema(proofs) if each.device != status.device
     ]
     all_proofs = [each for name in names for each in sources.evidence[name].all_health_reports]
     return HealthReportsForDevice(
@@ -124,16 +118,16 @@ def health_reports_for_device(
 
 
 def _relevant_rollouts(
-    sources: HealthReportSelectionInput, status: DeviceStatus, assignment: Assignment | None
+    sources: HealthReportSources, status: DeviceStatus, assignment: Assignment | None
 ) -> list[str]:
-    """Return the rollouts that affect a device, including replicas it must stop."""
+    """Return the deployments in a rollout that a device runs or is assigned."""
     running = status.latest.report.replicas if status.latest else ()
     names = {each.deployment for each in (assignment.replicas if assignment else ())}
     return sorted(names.union(e.deployment for e in running) & sources.rollouts.keys())
 
 
 def _select(
-    sources: HealthReportSelectionInput, state: RolloutState, before: RolloutHealthReports | None
+    sources: HealthReportSources, state: RolloutState, before: RolloutHealthReports | None
 ) -> RolloutHealthReports:
     scope, memory = state.scope, state.step.memory
     rollout, name = state.spec.rollout, scope.deployment
@@ -155,19 +149,18 @@ def _select(
 
 
 def _blocked_devices(
-    sources: HealthReportSelectionInput, state: RolloutState, selected: RolloutHealthReports
+    sources: HealthReportSources, state: RolloutState, selected: RolloutHealthReports
 ) -> tuple[str, ...]:
-    """Return the devices that can update or roll back only on a manual promote or abort.
+    """Return the devices that cannot update or roll back, because they lack valid health reports.
 
-    They lack valid health reports. Reports from devices that were revoked since do not count, nor
-    do those that a device cannot read.
+    An operator must run `edgectl rollout promote` or `abort` for them. A report is not valid if its
+    author was revoked, or if the device's edge-node is too old to parse it.
     """
     scope, memory = state.scope, state.step.memory
     if memory.is_rollback:
+        supported = schemas.supported_schemas()
         informed = {
-            n
-            for n in schemas.supported_schemas()
-            if any(devices.filter_by_supported_schema(selected.bad, n))
+            n for n in supported if any(devices.filter_by_supported_schema(selected.bad, n))
         }
         waiting = () if scope.is_aborted else scope.nodes_on_new_revision
         blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
@@ -183,7 +176,7 @@ def _blocked_devices(
     return tuple(sorted(stuck))
 
 
-def _device_schema(sources: HealthReportSelectionInput, node: str) -> int:
+def _device_schema(sources: HealthReportSources, node: str) -> int:
     """Return a device's document schema version, capped at the newest that the hub knows."""
     enrolled = sources.ledger.member_named(node)
     latest = sources.reports.get(enrolled.member.device) if enrolled else None
@@ -208,9 +201,7 @@ def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: 
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(
-    sources: HealthReportSelectionInput, scope: RolloutReplicasAndControls
-) -> list[Seen]:
+def _failure_results(sources: HealthReportSources, scope: RolloutReplicasAndControls) -> list[Seen]:
     """Return the health results of the devices on which the revision failed.
 
     This includes devices that no longer have a replica in the rollout: the failed replica may not
@@ -225,14 +216,14 @@ def _failure_results(
 
 
 def _wave_proofs(
-    sources: HealthReportSelectionInput,
+    sources: HealthReportSources,
     state: RolloutState,
     before: tuple[SignedHealthReport, ...],
     wave: int,
 ) -> tuple[SignedHealthReport, ...]:
-    """Return the health reports that let a wave start: the earlier ones, topped up if needed.
+    """Return the health reports that allow a rollout wave to start, adding more if needed.
 
-    A promoted wave can start before there are enough.
+    There may be too few if an operator started the wave with `edgectl rollout promote`.
     """
     selected = _still_valid(sources, before)
     name, rollout = state.scope.deployment, state.spec.rollout
@@ -240,11 +231,9 @@ def _wave_proofs(
         readable = tuple(devices.filter_by_supported_schema(selected, schema))
         if _is_enough(state, readable, wave):
             continue
-        proved = [
-            each for each in progress.health_results_by_device(state.scope.units) if each.proved
-        ]
+        results = progress.health_results_by_device(state.scope.units)
         included = {each.node for each in readable}
-        candidates = _readable_results(sources, proved, schema)
+        candidates = _readable_results(sources, [each for each in results if each.proved], schema)
         chosen = evidence.pick(name, rollout, wave, candidates)
         more = _current_proofs(sources, (node for node in chosen if node not in included))
         selected += more[: evidence.PROOFS_MAX - len(readable)]
@@ -252,7 +241,7 @@ def _wave_proofs(
 
 
 def _readable_results(
-    sources: HealthReportSelectionInput, results: Iterable[Seen], schema: int
+    sources: HealthReportSources, results: Iterable[Seen], schema: int
 ) -> list[Seen]:
     """Return the health results whose reports a device with this schema version can read."""
     by_node = {each.node: each for each in results}
@@ -261,7 +250,7 @@ def _readable_results(
 
 
 def _still_valid(
-    sources: HealthReportSelectionInput, proofs: tuple[SignedHealthReport, ...]
+    sources: HealthReportSources, proofs: tuple[SignedHealthReport, ...]
 ) -> tuple[SignedHealthReport, ...]:
     """Return the health reports whose devices are not revoked and still have the same keys."""
     return tuple(each for each in proofs if _is_valid(sources.ledger, each))
@@ -274,7 +263,7 @@ def _is_valid(ledger: Ledger, proof: SignedHealthReport) -> bool:
 
 
 def _current_proofs(
-    sources: HealthReportSelectionInput, nodes: Iterable[str]
+    sources: HealthReportSources, nodes: Iterable[str]
 ) -> tuple[SignedHealthReport, ...]:
     proofs: list[SignedHealthReport] = []
     for node in nodes:
@@ -282,14 +271,13 @@ def _current_proofs(
         device = enrolled.member.device if enrolled else ""
         report = sources.cache.get(f"report/{device}")
         if enrolled and report and not sources.ledger.is_revoked(device):
-            proof = SignedHealthReport(
-                device=device, node=node, member=enrolled.digest, report=report
-            )
+            member = enrolled.digest
+            proof = SignedHealthReport(device=device, node=node, member=member, report=report)
             proofs.append(proof)
     return tuple(proofs)
 
 
-def _control_document(sources: HealthReportSelectionInput, name: str) -> Iterator[CachedDocument]:
+def _control_document(sources: HealthReportSources, name: str) -> Iterator[CachedDocument]:
     control = sources.rollouts[name].scope.control
     cached = sources.cache.get(f"control/{name}")
     is_for_devices = control is not None and (control.action == "abort" or control.wave)
@@ -298,7 +286,7 @@ def _control_document(sources: HealthReportSelectionInput, name: str) -> Iterato
 
 
 def _needed_proofs(
-    sources: HealthReportSelectionInput, name: str, status: DeviceStatus, assignment: Assignment
+    sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment
 ) -> Iterable[SignedHealthReport]:
     """Return the health reports that a device needs for a pending update or rollback."""
     scope, selected = sources.rollouts[name].scope, sources.evidence[name]
@@ -307,8 +295,7 @@ def _needed_proofs(
     assigned = _slots_on_new_revision(assignment.replicas, scope)
     # Removing a slot of the new revision counts as a rollback too.
     updates, rolls_back = bool(assigned - running), bool(running - assigned)
-    rollout = sources.rollouts[name].spec.rollout
-    wave = wave_of(name, rollout, status.name)
+    wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
     return (*wave_proofs, *(selected.bad if rolls_back else ()))
 
@@ -317,27 +304,21 @@ def _slots_on_new_revision(
     replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutReplicasAndControls
 ) -> set[str]:
     """Return the replicas that run, or are assigned, the new revision."""
-    return {
-        each.slot
-        for each in replicas
-        if each.deployment == scope.deployment and each.version == scope.version
-    }
+    revision = (scope.deployment, scope.version)
+    return {each.slot for each in replicas if (each.deployment, each.version) == revision}
 
 
 def _documents(
-    sources: HealthReportSelectionInput, proofs: Iterable[SignedHealthReport]
+    sources: HealthReportSources, proofs: Iterable[SignedHealthReport]
 ) -> tuple[CachedDocument, ...]:
-    """Return health reports after their signers' identity documents, in verification order.
+    """Return health reports, preceded by the enrolment documents needed to verify them.
 
-    Two rollouts may have selected different reports from one device. The older one must come first,
-    or the device would refuse it as a replay.
+    Reports from the same device are sorted oldest first, or the receiver would reject the older one
+    as a replay.
     """
     ledger, cache = sources.ledger, sources.cache
-    reports = {
-        (each.device, each.report.counter, each.report.digest): each.report
-        for each in proofs
-        if each.device in ledger.members
-    }
+    known = (each for each in proofs if each.device in ledger.members)
+    reports = {(e.device, e.report.counter, e.report.digest): e.report for e in known}
     signer_ids = dict.fromkeys(device for device, _, _ in sorted(reports))
     vouchers = sorted({ledger.members[each].member.voucher for each in signer_ids})
     streams = [f"voucher/{each}" for each in vouchers]

@@ -15,7 +15,7 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
 from hub.rollouts.models import RolloutReplicasAndControls, RolloutStepResult, StoredRolloutProgress
-from hub.rollouts.units import RolloutFleetSnapshot, RolloutSpec
+from hub.rollouts.units import FleetSnapshot, RolloutSpec
 
 FINAL_PHASES = frozenset({"done", "failed", "aborted"})
 
@@ -28,7 +28,7 @@ class RolloutRecord(Struct, frozen=True, kw_only=True):
 
 
 RolloutRecords = Mapping[str, RolloutRecord]
-"""Stored rollout progress, by deployment; only the newest revision's record applies."""
+"""The stored rollout progress by deployment name. A record for an older revision is ignored."""
 
 
 class RolloutState(Struct, frozen=True, kw_only=True):
@@ -42,13 +42,13 @@ class RolloutState(Struct, frozen=True, kw_only=True):
 
     @property
     def is_in_progress(self) -> bool:
-        """Return whether the rollout still depends on status reports from devices."""
+        """Return whether the rollout is unfinished, or replicas are still changing revision."""
         memory = self.step.memory
         return memory.phase not in FINAL_PHASES or bool(memory.changing)
 
     @property
     def target_revision(self) -> int:
-        """Return the revision that all replicas are currently heading for."""
+        """Return the revision that all replicas should reach: the new or the rollback one."""
         is_rollback = self.step.memory.is_rollback
         return self.scope.fallback if is_rollback else self.scope.version
 
@@ -59,13 +59,17 @@ class RolloutState(Struct, frozen=True, kw_only=True):
         return {**self.pinned, **stepped}
 
 
+RolloutStates = Mapping[str, RolloutState]
+"""The state of each rollout, by deployment name."""
+
+
 def rollout_specs(
     deployments: Mapping[str, Deployment],
     history: RevisionHistory,
     controls: Mapping[str, Control],
     aborted: Mapping[str, int],
 ) -> dict[str, RolloutSpec]:
-    """Return the deployments that use a rollout, with operators' commands such as pause."""
+    """Return the rollout settings and latest operator command of each deployment with a rollout."""
     return {
         name: RolloutSpec(
             newest=newest,
@@ -98,15 +102,14 @@ def deployments_to_schedule(
 def advance_all_rollouts(
     specs: Mapping[str, RolloutSpec],
     records: RolloutRecords,
-    snapshot: RolloutFleetSnapshot,
+    snapshot: FleetSnapshot,
     places: Mapping[Slot, NodeName],
     now: float,
 ) -> dict[str, RolloutState]:
     """Advance every rollout by one step; return the states by deployment."""
     by_owner: dict[str, dict[Slot, NodeName]] = {name: {} for name in specs}
     for slot, node in places.items():
-        owned = by_owner.get(deployment_of(slot))
-        if owned is not None:
+        if (owned := by_owner.get(deployment_of(slot))) is not None:
             owned[slot] = node
     states: dict[str, RolloutState] = {}
     for name, spec in specs.items():
@@ -117,7 +120,7 @@ def advance_all_rollouts(
     return states
 
 
-def to_rollout_records(states: Mapping[str, RolloutState]) -> dict[str, RolloutRecord]:
+def to_rollout_records(states: RolloutStates) -> dict[str, RolloutRecord]:
     """Return the progress records to store in the database for these rollouts."""
     return {
         name: RolloutRecord(version=each.scope.version, memory=each.step.memory)
@@ -130,9 +133,7 @@ def revisions_by_replica(states: Iterable[RolloutState]) -> dict[Slot, int]:
     return {slot: each for state in states for slot, each in state.versions.items()}
 
 
-def report_affects_rollout(
-    states: Mapping[str, RolloutState], before: Report | None, after: Report
-) -> bool:
+def report_affects_rollout(states: RolloutStates, before: Report | None, after: Report) -> bool:
     """Return whether a device's status report changes anything for a rollout in progress.
 
     Ten thousand devices report constantly, and few of those reports need the scheduler to run.
@@ -143,16 +144,14 @@ def report_affects_rollout(
     return _rollout_facts(active, after) != (_rollout_facts(active, before) if before else set())
 
 
-def is_device_in_rollout(states: Mapping[str, RolloutState], assigned: Assignment | None) -> bool:
+def is_device_in_rollout(states: RolloutStates, assigned: Assignment | None) -> bool:
     """Return whether a device has a replica in a rollout that is in progress."""
     places = assigned.replicas if assigned else ()
     matches = (states.get(each.deployment) for each in places)
     return any(each is not None and each.is_in_progress for each in matches)
 
 
-def is_device_on_wrong_revision(
-    states: Mapping[str, RolloutState], assigned: Assignment | None
-) -> bool:
+def is_device_on_wrong_revision(states: RolloutStates, assigned: Assignment | None) -> bool:
     """Return whether a device has yet to update or roll back, although the rollout is over."""
     for place in assigned.replicas if assigned else ():
         state = states.get(place.deployment)

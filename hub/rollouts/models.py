@@ -1,10 +1,8 @@
 """Immutable data types of the hub's rollouts: inputs, stored progress and results.
 
-`hub.rollouts.units` builds a unit (a replica on its device) from assignments and device reports,
-and `hub.rollouts.state_machine` advances the rollout. Its progress (`StoredRolloutProgress`)
-is stored in the database with each scheduling decision.
-A hub that lost it continues from assignments and
-reports: more slowly, but to the same outcome.
+A rollout's progress is stored in the database after each scheduler run. A hub that loses it
+continues from the replica assignments and the devices' status reports. That is slower, but has the
+same outcome.
 """
 
 from collections.abc import Mapping
@@ -20,11 +18,13 @@ from edge.rollout.shapes import Rollout
 Phase = Literal[
     "rolling", "waiting", "paused", "promotable", "done", "going-back", "failed", "aborted"
 ]
-"""``waiting``: no window is open.
+"""The phase of a rollout.
 
-``paused``: by the operator, or for lack of progress. ``promotable``: both sets of a
-blue-green rollout run until the operator decides. ``going-back``: a rollback, which
-ends as ``failed`` or ``aborted``.
+* ``waiting``: its maintenance window is closed.
+* ``paused``: paused by the operator, or for lack of progress.
+* ``promotable``: the old and new replicas of a blue-green rollout both run, until the operator
+  promotes or aborts it.
+* ``going-back``: rolling back; this ends as ``failed`` or ``aborted``.
 """
 RolloutFinalResult = Literal["", "done", "failed", "aborted"]
 
@@ -37,19 +37,19 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     site: str = ""
     wave: int = 0
     rank: int = 0
-    """Its position in dependency order; lower ranks are updated first."""
+    """The replica's position in dependency order. Lower ranks are updated first."""
     running: int = 0
-    """The revision that its device reports, or 0 for none."""
+    """The revision that the replica runs according to its device, or 0 for none."""
     assigned: int = 0
-    """The revision last assigned to it on that device, or 0 for none."""
+    """The revision that the hub last assigned to the replica on this device, or 0 for none."""
     state: str = ""
     healthy: bool = False
     is_failing: bool = False
-    """Whether it was started but does not stay healthy."""
+    """Whether the replica was started but does not stay healthy."""
     proved: bool = False
-    """Whether the new revision passed its health checks here."""
+    """Whether this replica passed its health checks on the new revision."""
     bad: bool = False
-    """Whether the new revision failed here."""
+    """Whether this replica failed on the new revision."""
     online: bool = True
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
@@ -58,7 +58,7 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
 
     @property
     def is_first_start_on_device(self) -> bool:
-        """Return whether no revision of this replica ran on, or was assigned to, its device."""
+        """Return whether the replica is new on its device: neither running nor assigned there."""
         return not (self.running or self.assigned)
 
 
@@ -70,7 +70,7 @@ class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):
 
 
 class RolloutReplicasAndControls(Struct, frozen=True, kw_only=True):
-    """The replicas in one deployment's rollout, with operators' commands such as pause."""
+    """What one rollout covers: its revisions, its replicas and the operator's latest command."""
 
     deployment: str
     version: int
@@ -84,7 +84,7 @@ class RolloutReplicasAndControls(Struct, frozen=True, kw_only=True):
     """Whether an operator aborted the rollout, which cannot be undone."""
     strays: tuple[UnexpectedUpdatedReplica, ...] = ()
     presence_known_at: float = 0.0
-    """When the hub knows which devices are online; no update starts before then."""
+    """When a restarted hub will know which devices are online. No update starts before then."""
 
     def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
@@ -101,45 +101,45 @@ class StoredRolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defa
     """A rollout's stored progress; times are in seconds since the epoch."""
 
     since: float
-    """When it entered this phase or wave."""
+    """When the rollout entered its current phase or wave."""
     progress_at: float
     """When a replica last passed its health checks, or a wave started."""
     phase: Phase = "rolling"
     reason: str = ""
     wave: int = 0
     verdict: RolloutFinalResult = ""
-    """Final once set; ``failed`` and ``aborted`` are set when the rollback begins."""
+    """The rollout's final result, or "" if undecided. A failure is set when its rollback begins."""
     proved: int = 0
-    """How many replicas had passed their health checks at the last step."""
+    """How many replicas had passed their health checks when the rollout was last evaluated."""
     is_timed: bool = False
-    """Whether the progress deadline applied at the last step."""
+    """Whether the progress deadline was running when the rollout was last evaluated."""
     is_rested: bool = False
-    """Whether the hub was down and does not yet know which devices are online.
+    """Whether the hub has restarted and does not yet know which devices are online.
 
-    All timers restart while this is set.
+    The rollout's timers are reset for as long as this is true.
     """
     control: int = 0
     """The version of the latest operator command (such as pause) that was applied."""
     paused: str = ""
-    """Why the hub paused the rollout by itself."""
+    """Why the hub paused the rollout automatically, or "" if it did not."""
     accused: tuple[str, ...] = ()
-    """The replicas whose failure caused that pause."""
+    """The replicas whose failure made the hub pause the rollout."""
     failing: tuple[str, ...] = ()
     """Replicas that also failed on the previous revision."""
     unseen: tuple[str, ...] = ()
     """Replicas that were never seen healthy on the previous revision."""
     harmless: tuple[str, ...] = ()
-    """Replicas where the revision failed without stopping the rollout."""
+    """Replicas that failed on the new revision, but do not stop the rollout."""
     new: tuple[str, ...] = ()
     """New replicas that are not up yet; they do not count as unavailable."""
     changing: dict[str, float] = {}
     """Replicas that are changing revision, and when they started."""
     doubted: dict[str, float] = {}
-    """Failed replicas that may have been failing before, and since when."""
+    """Failed replicas that might fail on the old revision too, and when that check began."""
 
     @property
     def ignored_replica_ids(self) -> frozenset[str]:
-        """Return the replicas that are neither waited for nor counted as failures."""
+        """Return the replicas that the rollout does not wait for and whose failures it ignores."""
         return frozenset((*self.failing, *self.harmless))
 
     @property
@@ -171,11 +171,11 @@ class RolloutStepResult(Struct, frozen=True, kw_only=True):
 
     memory: StoredRolloutProgress
     versions: Mapping[str, int]
-    """Replica → its revision; 0 means that nothing may run there yet."""
+    """The revision that each replica should run; 0 if it must not start yet."""
     unavailable: int = 0
     """Replicas that are unavailable because of the rollout, as far as the hub knows."""
     allowed: int = 0
     deadline: float | None = None
-    """When it pauses for lack of progress, or when its window opens."""
+    """When the rollout will pause for lack of progress, or when its maintenance window opens."""
     wake_at: float | None = None
-    """When to step again even if nothing is reported."""
+    """When to evaluate the rollout again, even if no device sends a status report."""

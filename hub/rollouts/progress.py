@@ -9,21 +9,23 @@ blue-green rollout is done only when the operator promotes it.
 
 from collections.abc import Iterable, Mapping
 
+from msgspec.structs import replace
+
 from edge.rollout import strategies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
-from hub.rollouts.failures import update_rollout_progress
 from hub.rollouts.models import RolloutInput, RolloutReplica, StoredRolloutProgress
 
-MaintenanceStartByReplica = Mapping[str, float | None]
-"""Replica that is ready to update → when its window opens, or None for never."""
+WindowStartTimes = Mapping[str, float | None]
+"""For each replica that is ready to update: when its maintenance window opens; None for never."""
 
 
 def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProgress:
     """Start every rollout wave that may start, and mark the rollout done if it is complete.
 
-    A paused rollout never completes, or devices that come back would update at once.
+    A paused rollout is never marked done. If it were, offline devices would update as soon as they
+    came back.
     """
     scope, memory = inputs.scope, inputs.memory
     wave = memory.wave if is_halted else _current_wave(inputs)
@@ -32,7 +34,7 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProg
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
     is_done = is_last and proved and not (is_pending or awaits_manual_promotion(inputs))
-    return update_rollout_progress(
+    return replace(
         memory,
         wave=wave,
         proved=proved,
@@ -42,27 +44,27 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProg
 
 
 def update_progress_deadline(
-    inputs: RolloutInput, windows: MaintenanceStartByReplica, *, is_halted: bool
+    inputs: RolloutInput, windows: WindowStartTimes, *, is_halted: bool
 ) -> tuple[StoredRolloutProgress, float | None]:
-    """Return a rollout's updated progress record and its progress deadline, if it has one.
+    """Return a rollout's updated progress, and the time at which it counts as stalled, if any.
 
-    The timer restarts whenever a replica starts or passes its health checks, and when there is a
-    replica to wait for again.
+    The timer restarts whenever a replica starts or passes its health checks, and after any period
+    in which no replica could make progress.
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
-        return update_rollout_progress(memory, is_timed=False), None
+        return replace(memory, is_timed=False), None
     if not memory.is_timed:
-        memory = update_rollout_progress(memory, is_timed=True, progress_at=inputs.now)
+        memory = replace(memory, is_timed=True, progress_at=inputs.now)
     started = _start_times(inputs, _active_units(inputs, windows))
     return memory, inputs.progress_deadline_from(max([memory.progress_at, *started]))
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
-    """Return when the replicas that are being updated started.
+    """Return the times at which the replicas that are being updated started their update.
 
-    A replica may wait for the disruption budget that an offline replica holds. It starts when the
-    offline one times out.
+    If offline replicas use up the disruption budget, the next update can only start when they time
+    out, so that time is returned for them.
     """
     scope, changing = inputs.scope, inputs.memory.changing
     if any(scope.has_new_revision(unit) for unit in active):
@@ -72,7 +74,7 @@ def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iter
     return {**changing, **free_at}.values()
 
 
-def stall_reason(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> str:
+def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     """Describe the replicas that missed the rollout's progress deadline."""
     rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
@@ -90,11 +92,8 @@ def stall_reason(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> st
 def offline_pending_replicas(inputs: RolloutInput) -> list[RolloutReplica]:
     """Return the offline replicas in started waves that have not passed health checks."""
     excused, wave = inputs.memory.ignored_replica_ids, inputs.memory.wave
-    return [
-        unit
-        for unit in inputs.scope.units
-        if unit.wave <= wave and not (unit.online or unit.proved or unit.slot in excused)
-    ]
+    started = (unit for unit in inputs.scope.units if unit.wave <= wave)
+    return [unit for unit in started if not (unit.online or unit.proved or unit.slot in excused)]
 
 
 def awaits_health_checks(inputs: RolloutInput) -> bool:
@@ -103,14 +102,14 @@ def awaits_health_checks(inputs: RolloutInput) -> bool:
 
 
 def awaits_manual_promotion(inputs: RolloutInput) -> bool:
-    """Return whether the old (blue) replicas stay until the operator promotes."""
+    """Return whether a blue-green rollout still needs `edgectl rollout promote` to finish."""
     control = inputs.scope.control
     is_promoted = control is not None and control.action == "promote"
     return strategies.get_strategy(inputs.rollout.strategy).has_two_sets and not is_promoted
 
 
 def is_promotable(inputs: RolloutInput) -> bool:
-    """Return whether the new (green) replicas are healthy on all online devices."""
+    """Return whether a blue-green rollout's new replicas are healthy on all online devices."""
     memory = inputs.memory
     is_pending = memory.verdict or memory.paused or memory.doubted or awaits_health_checks(inputs)
     return awaits_manual_promotion(inputs) and memory.proved > 0 and not is_pending
@@ -123,12 +122,11 @@ def _current_wave(inputs: RolloutInput) -> int:
     if control is not None:
         wave = max(wave, min(control.wave, last))
     frontier = min((unit.wave for unit in _awaited(inputs, last)), default=last + 1)
-    if wave >= min(frontier, last):
+    limit = min(frontier, last)
+    if wave >= limit:
         return wave
     results = health_results_by_device(scope.units)
-    while wave < min(frontier, last) and evidence.is_enough(
-        scope.deployment, rollout, wave + 1, results
-    ):
+    while wave < limit and evidence.is_enough(scope.deployment, rollout, wave + 1, results):
         wave += 1
     return wave
 
@@ -141,29 +139,24 @@ def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
             yield unit
 
 
-def _is_timed(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> bool:
-    """Return whether the progress deadline applies: some replica could make progress."""
+def _is_timed(inputs: RolloutInput, windows: WindowStartTimes) -> bool:
+    """Return whether the progress deadline runs, which it does while progress is possible."""
     is_over = inputs.memory.verdict or is_promotable(inputs)
     if is_over or not inputs.scope.units:
         return False
     is_closed = any(at != inputs.now for at in windows.values())
-    return bool(_active_units(inputs, windows)) or not (
-        is_closed or offline_pending_replicas(inputs)
-    )
+    is_active = bool(_active_units(inputs, windows))
+    return is_active or not (is_closed or offline_pending_replicas(inputs))
 
 
-def _active_units(inputs: RolloutInput, windows: MaintenanceStartByReplica) -> list[RolloutReplica]:
-    """Return the replicas that could pass their health checks now."""
-    scope, wave = inputs.scope, inputs.memory.wave
-    return [
-        unit
-        for unit in _awaited(inputs, wave)
-        if scope.has_new_revision(unit) or windows.get(unit.slot) == inputs.now
-    ]
+def _active_units(inputs: RolloutInput, windows: WindowStartTimes) -> list[RolloutReplica]:
+    """Return the replicas that are being updated, or may start their update now."""
+    scope, awaited = inputs.scope, _awaited(inputs, inputs.memory.wave)
+    return [u for u in awaited if scope.has_new_revision(u) or windows.get(u.slot) == inputs.now]
 
 
 def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...]:
-    """Return whether the revision passed or failed on each device, as other devices see it."""
+    """Return whether the new revision passed or failed its health checks on each device."""
     by_node: dict[str, Seen] = {}
     for unit in units:
         before = by_node.get(unit.node, Seen(node=unit.node))
@@ -176,6 +169,6 @@ def health_results_by_device(units: Iterable[RolloutReplica]) -> tuple[Seen, ...
 def _describe(unit: RolloutReplica, *, is_given: bool) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     if not is_given:
-        return "waits for its turn"
+        return "waits for its turn in the rollout"
     state = "healthy, but not for long enough" if unit.healthy else unit.state or "silent"
     return f"{state}{why}"

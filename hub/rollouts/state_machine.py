@@ -27,12 +27,12 @@ from edge.rollout.shapes import Rollout
 from edge.text_utils import join_truncated
 from hub.rollouts import failures, progress
 from hub.rollouts.budget import (
-    DisruptionBudgetDecision,
+    UpdateSelection,
     maintenance_window_state,
     select_replicas_to_roll_back,
     select_replicas_to_update,
 )
-from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS, update_rollout_progress
+from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS
 from hub.rollouts.models import (
     Phase,
     RolloutInput,
@@ -41,7 +41,7 @@ from hub.rollouts.models import (
     RolloutStepResult,
     StoredRolloutProgress,
 )
-from hub.rollouts.progress import MaintenanceStartByReplica
+from hub.rollouts.progress import WindowStartTimes
 
 
 def step(
@@ -55,7 +55,7 @@ def step(
     ``memory`` is the progress record from the previous step; None for the first step or if it was
     lost.
     """
-    updated = memory or failures.initial_rollout_progress(scope, now)
+    updated = memory or failures.initial_progress(scope, now)
     inputs = RolloutInput(rollout=rollout, scope=scope, memory=updated, now=now)
     inputs = replace(inputs, memory=_restart_timers(inputs))
     inputs = replace(inputs, memory=_apply_control(inputs))
@@ -70,7 +70,7 @@ def _restart_timers(inputs: RolloutInput) -> StoredRolloutProgress:
     memory, now = inputs.memory, inputs.now
     if not memory.is_rested:
         return memory
-    return update_rollout_progress(
+    return replace(
         memory,
         is_rested=not inputs.knows_online_devices,
         progress_at=now,
@@ -84,13 +84,11 @@ def _apply_control(inputs: RolloutInput) -> StoredRolloutProgress:
     control, memory = inputs.scope.control, inputs.memory
     if control is None or control.version <= memory.control:
         return memory
-    memory = update_rollout_progress(memory, control=control.version)
+    memory = replace(memory, control=control.version)
     if control.action not in {"resume", "promote"}:
         return memory
     harmless = (*memory.harmless, *memory.accused)
-    return update_rollout_progress(
-        memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now
-    )
+    return replace(memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now)
 
 
 def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> StoredRolloutProgress:
@@ -99,23 +97,20 @@ def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> St
     if memory.is_rollback:
         return memory
     if scope.is_aborted:
-        reason = "the operator aborted it"
-        return update_rollout_progress(memory, verdict="aborted", reason=reason, changing={})
+        return replace(memory, verdict="aborted", reason="the operator aborted it", changing={})
     if not blamed:
         return memory
     reason = _failure_reason(scope, blamed)
     if inputs.rollout.on_failure == "rollback":
-        return update_rollout_progress(memory, verdict="failed", reason=reason, changing={})
-    accused = tuple(unit.slot for unit in blamed)
-    return update_rollout_progress(memory, paused=reason, accused=accused)
+        return replace(memory, verdict="failed", reason=reason, changing={})
+    return replace(memory, paused=reason, accused=tuple(unit.slot for unit in blamed))
 
 
 def _failure_reason(scope: RolloutReplicasAndControls, blamed: Sequence[RolloutReplica]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
-    failure = f"{first.slot} failed at revision {scope.version}"
-    return f"{failure} on {first.node}{why}{more}"
+    return f"{first.slot} failed at revision {scope.version} on {first.node}{why}{more}"
 
 
 def _step_rollback(inputs: RolloutInput) -> RolloutStepResult:
@@ -139,13 +134,13 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStepResult:
 
 
 def _rollback_revision(
-    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: DisruptionBudgetDecision
+    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: UpdateSelection
 ) -> int:
     """Return the revision that a replica should run during a rollback.
 
-    A serving replica keeps running until the disruption budget lets it roll back. An offline one is
-    left alone, or a whole site would change at once on reconnecting; but it never gets the new
-    revision.
+    A replica on the new revision keeps it until the disruption budget allows the rollback. That
+    includes offline replicas, so that a site does not roll back all at once when it reconnects. All
+    other replicas get the old revision.
     """
     if not unit.can_roll_back:
         return 0
@@ -155,7 +150,7 @@ def _rollback_revision(
     return unit.assigned or scope.fallback
 
 
-def _is_rollback_complete(inputs: RolloutInput, budget: DisruptionBudgetDecision) -> bool:
+def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool:
     """Return whether every online replica is healthy on the old revision or timed out."""
     scope, failing = inputs.scope, frozenset(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
@@ -173,7 +168,7 @@ def _is_rollback_complete(inputs: RolloutInput, budget: DisruptionBudgetDecision
 
 
 def _stray_deadline(inputs: RolloutInput) -> float | None:
-    """Return how long to wait for replicas that the previous revision does not have."""
+    """Return until when a rollback waits for replicas that exist only in the new revision."""
     if not any(each.online for each in inputs.scope.strays):
         return None
     memory = inputs.memory
@@ -192,18 +187,15 @@ def _step_forward(inputs: RolloutInput) -> RolloutStepResult:
     updated, deadline = progress.update_progress_deadline(inputs, windows, is_halted=not is_timed)
     if deadline is not None and deadline <= inputs.now:
         halted, deadline = progress.stall_reason(inputs, windows), None
-        updated = update_rollout_progress(updated, paused=halted)
+        updated = replace(updated, paused=halted)
     inputs = replace(inputs, memory=updated)
     is_held = bool(halted or inputs.memory.doubted) and updated.verdict != "done"
-    ready = [
-        unit
-        for unit in inputs.scope.units
-        if windows.get(unit.slot) == inputs.now and inputs.knows_online_devices and not is_held
-    ]
+    candidates = inputs.scope.units if inputs.knows_online_devices and not is_held else ()
+    ready = [unit for unit in candidates if windows.get(unit.slot) == inputs.now]
     budget = select_replicas_to_update(inputs, ready)
     phase = _phase(inputs, halted, is_moving=bool(ready or budget.changing), windows=windows)
     reason = halted if phase == "paused" else _wait_reason(inputs)
-    updated = update_rollout_progress(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
+    updated = replace(inputs.memory, reason=reason, new=_new_slots(inputs, budget))
     inputs = replace(inputs, memory=updated)
     versions = {u.slot: _forward_revision(inputs.scope, u, budget) for u in inputs.scope.units}
     result = _result(inputs, phase, versions, budget)
@@ -218,7 +210,7 @@ def _pause_reason(inputs: RolloutInput) -> str:
     return inputs.memory.paused
 
 
-def _window_times(inputs: RolloutInput) -> MaintenanceStartByReplica:
+def _window_times(inputs: RolloutInput) -> WindowStartTimes:
     """Return the replicas that are ready to update, and when their update windows open."""
     scope, wave = inputs.scope, inputs.memory.wave
     window = maintenance_window_state(inputs.rollout, inputs.now)
@@ -231,7 +223,7 @@ def _window_times(inputs: RolloutInput) -> MaintenanceStartByReplica:
 
 
 def _phase(
-    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: MaintenanceStartByReplica
+    inputs: RolloutInput, halted: str, *, is_moving: bool, windows: WindowStartTimes
 ) -> Phase:
     if inputs.memory.verdict == "done":
         return "done"
@@ -244,21 +236,20 @@ def _phase(
 
 
 def _wait_reason(inputs: RolloutInput) -> str:
-    """Describe what the rollout waits for besides updating devices, or return ""."""
+    """Return an explanation of the rollout's status for users, or "" if it needs none."""
     scope, memory = inputs.scope, inputs.memory
     if memory.verdict == "done":
         alone = [unit.node for unit in scope.units if unit.bad]
         bad = f"revision {scope.version} failed on {join_truncated(alone)}"
-        return f"{bad}, which rolled back alone" if alone else ""
+        return f"{bad} and was rolled back only there" if alone else ""
     if memory.doubted:
         return f"checking whether {join_truncated(memory.doubted)} also fails on the old revision"
     if not inputs.knows_online_devices:
         return "waiting to learn which devices are online"
     if not scope.units:
         return "no device runs this deployment yet"
-    offline = (
-        [] if progress.awaits_health_checks(inputs) else progress.offline_pending_replicas(inputs)
-    )
+    is_checking = progress.awaits_health_checks(inputs)
+    offline = [] if is_checking else progress.offline_pending_replicas(inputs)
     names = join_truncated(unit.node for unit in offline)
     if progress.is_promotable(inputs):
         both = f"revision {scope.version} runs beside revision {scope.fallback}"
@@ -266,19 +257,16 @@ def _wait_reason(inputs: RolloutInput) -> str:
     return f"waiting for {names}: offline" if offline else ""
 
 
-def _new_slots(inputs: RolloutInput, budget: DisruptionBudgetDecision) -> tuple[str, ...]:
-    starting = (
-        u.slot
-        for u in inputs.scope.units
-        if u.slot in budget.starting and u.is_first_start_on_device
-    )
-    return tuple(dict.fromkeys((*inputs.memory.new, *starting)))
+def _new_slots(inputs: RolloutInput, budget: UpdateSelection) -> tuple[str, ...]:
+    starting = (unit for unit in inputs.scope.units if unit.slot in budget.starting)
+    new = (unit.slot for unit in starting if unit.is_first_start_on_device)
+    return tuple(dict.fromkeys((*inputs.memory.new, *new)))
 
 
 def _forward_revision(
-    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: DisruptionBudgetDecision
+    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: UpdateSelection
 ) -> int:
-    """Return the new revision if a replica has or now gets it, else its current revision."""
+    """Return the revision that a replica should run while its rollout is moving forward."""
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
         return scope.version
@@ -291,12 +279,12 @@ def _forward_revision(
 
 
 def _result(
-    inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: DisruptionBudgetDecision
+    inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: UpdateSelection
 ) -> RolloutStepResult:
     memory = inputs.memory
     since = memory.since if phase == memory.phase else inputs.now
     return RolloutStepResult(
-        memory=update_rollout_progress(memory, phase=phase, since=since, changing=budget.changing),
+        memory=replace(memory, phase=phase, since=since, changing=budget.changing),
         versions=versions,
         unavailable=budget.unavailable,
         allowed=budget.allowed,
@@ -307,7 +295,7 @@ def _result(
 def _with_deadlines(
     result: RolloutStepResult,
     inputs: RolloutInput,
-    windows: MaintenanceStartByReplica,
+    windows: WindowStartTimes,
     deadline: float | None,
 ) -> RolloutStepResult:
     """Add the progress deadline and the next wake-up time to a rollout step's result."""

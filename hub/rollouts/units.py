@@ -1,8 +1,8 @@
-"""Collects the replicas (units) of a rollout from the placement and the devices' reports.
+"""Collects the replicas that a rollout updates, from the placement and the devices' reports.
 
-A unit is a replica on the device where it is placed. While the replica still runs on another
-device, its state is taken from there. A replica that the newest revision cannot place is not a
-unit, and keeps its revision until the rollout is over.
+While a moving replica still runs on its old device, its state is taken from that device's report. A
+replica that cannot be scheduled with the new revision is left out, and keeps its revision until the
+rollout is over.
 """
 
 from collections.abc import Iterable, Mapping
@@ -25,12 +25,12 @@ FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
 
 
-ReplicaAndDevicePair = tuple[str, str]
-"""A replica, and a device that reports it."""
+ReplicaOnDevice = tuple[str, str]
+"""A replica ID, and the name of a device that reports running the replica."""
 
 
 class RolloutSpec(Struct, frozen=True, kw_only=True):
-    """A deployment being rolled out, its previous revision, and commands such as pause."""
+    """A deployment being rolled out, with its previous revision and the latest operator command."""
 
     newest: Deployment
     rollout: Rollout
@@ -39,10 +39,10 @@ class RolloutSpec(Struct, frozen=True, kw_only=True):
     control: Control | None = None
     """The operator's latest rollout command (such as pause), for any revision."""
     aborted: int = 0
-    """The newest revision that was aborted."""
+    """The newest revision whose rollout an operator aborted, or 0 for none."""
 
 
-class RolloutFleetSnapshot(Struct, frozen=True, kw_only=True):
+class FleetSnapshot(Struct, frozen=True, kw_only=True):
     """A snapshot of the fleet for rollouts, with cached lookups in devices' status reports."""
 
     statuses: Mapping[NodeName, DeviceStatus]
@@ -50,9 +50,9 @@ class RolloutFleetSnapshot(Struct, frozen=True, kw_only=True):
     """The devices that were assigned each replica."""
     current: CurrentPlacement
     presence_known_at: float = 0.0
-    """When the hub knows which devices are online."""
+    """When a restarted hub will know which devices are online."""
     _reports: dict[str, "_Reported"] = field(default_factory=dict)
-    _runs: dict[tuple[str, int], list[ReplicaAndDevicePair]] = field(default_factory=dict)
+    _runs: dict[tuple[str, int], list[ReplicaOnDevice]] = field(default_factory=dict)
 
     def reported_replica_statuses(self, node: str) -> "_Reported":
         """Return the replica statuses and failures that a device reported."""
@@ -60,7 +60,7 @@ class RolloutFleetSnapshot(Struct, frozen=True, kw_only=True):
             self._reports[node] = _reported(self.statuses.get(NodeName(node)))
         return self._reports[node]
 
-    def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaAndDevicePair]:
+    def replicas_at_revision(self, deployment: str, version: int) -> Iterable[ReplicaOnDevice]:
         """Return the replicas that are reported at a revision, with their devices."""
         if not self._runs:
             for status in self.statuses.values():
@@ -82,9 +82,9 @@ class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
     pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
-def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> RolloutFleetSnapshot:
+def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> FleetSnapshot:
     """Return a snapshot of the fleet that all rollouts can share."""
-    return RolloutFleetSnapshot(
+    return FleetSnapshot(
         statuses=current.statuses,
         previous_places=assignments.previous_replica_placements(current),
         current=current,
@@ -93,7 +93,7 @@ def take_fleet_snapshot(current: CurrentPlacement, known_at: float = 0.0) -> Rol
 
 
 def collect_rollout_replicas(
-    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, places: Mapping[Slot, NodeName]
+    spec: RolloutSpec, snapshot: FleetSnapshot, places: Mapping[Slot, NodeName]
 ) -> DeploymentRolloutReplicas:
     """Return a deployment's replicas for its rollout; ``places`` maps them to devices."""
     newest, control = spec.newest, spec.control
@@ -101,11 +101,8 @@ def collect_rollout_replicas(
     units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
     workloads = {each.name: each for each in newest.workloads}
-    ranks = {
-        name: dependencies.count_dependencies(workloads, name)
-        for name, each in workloads.items()
-        if each.needs
-    }
+    dependants = (name for name, each in workloads.items() if each.needs)
+    ranks = {name: dependencies.count_dependencies(workloads, name) for name in dependants}
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
@@ -142,14 +139,11 @@ def is_replica_failing(status: ReplicaStatus) -> bool:
 
 def status_fields_used_by_rollouts(statuses: Iterable[ReplicaStatus]) -> set[tuple[object, ...]]:
     """Return the parts of these replica statuses that can affect a rollout."""
-    return {
-        (each.slot, each.version, each.healthy, each.proved, is_replica_failing(each))
-        for each in statuses
-    }
+    return {(s.slot, s.version, s.healthy, s.proved, is_replica_failing(s)) for s in statuses}
 
 
 def _unit(
-    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, slot: Slot, device: DeviceStatus, wave: int
+    spec: RolloutSpec, snapshot: FleetSnapshot, slot: Slot, device: DeviceStatus, wave: int
 ) -> RolloutReplica:
     newest, name = spec.newest, device.name
     source, place = _source(snapshot, slot, name)
@@ -177,7 +171,7 @@ def _unit(
 
 
 def _strays(
-    spec: RolloutSpec, snapshot: RolloutFleetSnapshot, units: Iterable[RolloutReplica]
+    spec: RolloutSpec, snapshot: FleetSnapshot, units: Iterable[RolloutReplica]
 ) -> tuple[UnexpectedUpdatedReplica, ...]:
     """Return the replicas that run the newest revision where the rollout does not expect it."""
     newest, unit_keys = spec.newest, {(unit.slot, unit.node) for unit in units}
@@ -192,7 +186,7 @@ def _strays(
 
 
 def _source(
-    snapshot: RolloutFleetSnapshot, slot: Slot, node: NodeName
+    snapshot: FleetSnapshot, slot: Slot, node: NodeName
 ) -> tuple[NodeName, ReplicaPlace | None]:
     """Return the device whose report describes a replica, and the replica's assignment.
 
@@ -212,7 +206,7 @@ def _source(
 def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
     """Return whether the previous revision has this replica and may run on the device.
 
-    If the hub lost that revision, the devices still have it on disk.
+    If the hub has lost that revision, the answer is yes, because devices keep it on disk.
     """
     before = spec.previous
     if before is None:

@@ -80,16 +80,16 @@ def restore_backup(
     *,
     revoke_at: float | None = None,
 ) -> tuple[str, ...]:
-    """Restore a hub into the folder of ``database``, with the files in ``contents``.
+    """Restore a hub from the backup ``source`` into the folder of ``database``.
 
-    If ``revoke_at`` (the current time) is given, all read credentials are revoked, and
-    a line is returned for each. Raises `ConfigError` if the folder already has a hub,
-    and `StoreError` if the file is not a backup, is damaged or is from a newer release.
+    ``contents`` are the key and config files to write. If ``revoke_at`` (the current time) is
+    given, all read-only credentials are revoked, and a message is returned for each. Raises
+    `ConfigError` if the folder already has a hub, and `StoreError` if the backup is invalid,
+    damaged or from a newer release.
     """
     folder = database.parent
     if identity.hub_identity_exists(folder):
-        problem = f"cannot restore a hub in {folder}: there is one already"
-        raise ConfigError(f"{problem}; stop that hub and move the folder aside first")
+        raise ConfigError(f"{folder} already contains a hub; stop it and move the folder aside")
     files.make_folder(folder)
     revoked: tuple[str, ...] = ()
     with _translate_errors("write", database), _temp_folder(folder) as temp_folder:
@@ -121,10 +121,9 @@ def restore_backup(
 
 
 def chown_to_folder_owner(folder: Path) -> None:
-    """When running as root, give the folder's files to the folder's owner.
+    """When running as root, change the owner of a folder's files to the owner of the folder.
 
-    systemd gives the state folder to the unit's user, but does not look inside a folder
-    that this user already owns.
+    systemd does not do this if the service user already owns the state folder.
     """
     if os.geteuid() != 0:
         return
@@ -135,23 +134,21 @@ def chown_to_folder_owner(folder: Path) -> None:
 
 def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...]:
     disk = database_thread.read_snapshot(store)
-    batch = credentials.revoke_read_only_credentials(state.load_state(key, disk), disk.meta, now)
+    batch = credentials.revoke_read_credentials(state.load_state(key, disk), disk.meta, now)
     store.commit(batch)
     return tuple(event.text for event in batch.events)
 
 
 def _copy_from_server(config: Settings, path: Path, key: str) -> None:
     """Copy a PostgreSQL database into an SQLite file."""
-    with (
-        closing(connect.open_database(config, writes=False)) as postgres,
-        closing(Database(path)) as copy,
-    ):
+    postgres = connect.open_database(config, writes=False)
+    with closing(postgres), closing(Database(path)) as copy:
         connect.check_database_belongs_to_hub(postgres.engine.name, postgres.meta(), key)
         copy.copy_from(postgres, {})
 
 
 def _copy_to_server(config: Settings, path: Path, key: str) -> bool:
-    """Copy an SQLite file into PostgreSQL; False if this fleet is already there."""
+    """Copy an SQLite file into PostgreSQL; return False if that already has this hub's data."""
     with closing(connect.open_database(config)) as postgres, closing(Database(path)) as copy:
         is_empty = not postgres.meta().get(OWNER_META_KEY)
         if is_empty:
@@ -167,10 +164,8 @@ def _public_key(contents: Mapping[str, bytes]) -> str:
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    pairs = (
-        (n, files.read(folder / n, at_most=identity.IDENTITY_FILE_MAX_BYTES))
-        for n in BACKED_UP_FILES
-    )
+    limit = identity.IDENTITY_FILE_MAX_BYTES
+    pairs = ((name, files.read(folder / name, at_most=limit)) for name in BACKED_UP_FILES)
     return {name: content for name, content in pairs if content is not None}
 
 
@@ -183,8 +178,7 @@ def _check_replaceable(target: Path, key: bytes) -> None:
     except StoreError:
         is_ours = False
     if not is_ours:
-        problem = f"cannot write {target}: the file exists and is not a backup of this hub"
-        raise StoreError(f"{problem}; choose another name")
+        raise StoreError(f"{target} exists and is not a backup of this hub; choose another name")
 
 
 def _open_read_only(path: Path) -> sqlite3.Connection:
@@ -212,5 +206,5 @@ def _translate_errors(verb: str, path: Path) -> Iterator[None]:
         cause = "it is not a hub backup, or is damaged" if verb == "read" else "failed"
         raise StoreError(f"cannot {verb} {path}: {cause} ({error})") from error
     except OSError as error:
-        problem = f"cannot {verb} {path}: {error.strerror}"
-        raise StoreError(f"{problem}; check the folder and its free space") from error
+        problem = f"cannot {verb} {path}: {error.strerror}; check the folder and its free space"
+        raise StoreError(problem) from error

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 SQLITE_FILE, PGPASS_FILE = "hub.db", "pgpass"
 OWNER_META_KEY, DB_STATUS_META_KEY = "hub", "standing"
-"""Keys in the meta table: the owning hub's public key, and one of the values below."""
+"""Database metadata keys for the owning hub's public key, and for whether the data is in use."""
 DB_IN_USE, DB_UNUSED_COPY, DB_MOVED_AWAY = "", "copy", "left"
-"""In use; copied but not yet used by a hub; its fleet moved to another database."""
+"""A database's status: in use, a copy that no hub has used yet, or replaced by another one."""
 
 
 def open_database(settings: Settings, *, writes: bool = True) -> Database:
@@ -43,11 +43,11 @@ def check_database_belongs_to_hub(name: str, meta: Mapping[str, str], key: str) 
     """Raise `StoreError` unless a shared database belongs to the hub with this key."""
     if not meta.get(OWNER_META_KEY):
         problem = "it is empty"
-        advice = f"remove `database` from {SETTINGS_FILE} and run `edge-hub move-database`, or"
-        advice += " fill the database with `edge-hub restore`"
+        advice = "fill it with `edge-hub restore`, or run `edge-hub move-database`"
+        advice += f" after removing the `database` setting from {SETTINGS_FILE}"
     elif meta[OWNER_META_KEY] != key:
         problem = "it belongs to a hub with other keys"
-        advice = "use another database, or `edge-hub restore` that hub's backup here"
+        advice = "use another database, or run `edge-hub restore` here with that hub's backup"
     elif meta.get(DB_STATUS_META_KEY) == DB_MOVED_AWAY:
         problem = "this hub's fleet was moved to another database"
         advice = f"set the new database in {SETTINGS_FILE}, or remove this hub"
@@ -58,9 +58,9 @@ def check_database_belongs_to_hub(name: str, meta: Mapping[str, str], key: str) 
 
 def check_safe_to_overwrite(name: str, meta: Mapping[str, str], key: str) -> None:
     """Raise `StoreError` if overwriting this database would lose data."""
-    is_spare = (
-        meta.get(OWNER_META_KEY) == key and meta.get(DB_STATUS_META_KEY, DB_IN_USE) != DB_IN_USE
-    )
-    if meta.get(OWNER_META_KEY) and not is_spare:
+    owner, status = meta.get(OWNER_META_KEY), meta.get(DB_STATUS_META_KEY, DB_IN_USE)
+    if owner and (owner != key or status == DB_IN_USE):
         advice = "use an empty database; to add another hub, run `edge-hub restore`"
-        raise StoreError(f"cannot fill {name}: it holds a hub already; {advice}")
+        raise StoreError(
+            f"cannot copy data into {name}: it already contains a hub's data; {advice}"
+        )

@@ -14,27 +14,22 @@ from hub.store.records import WriteBatch
 from hub.store.state import HubState
 
 REVOKED_TOKENS_DB_KEY = "revoked-tokens"
-"""Key in the meta table: digests of revoked metrics tokens, separated by spaces."""
+"""The database metadata key for the space-separated digests of revoked metrics tokens."""
 
 
-def revoke_read_only_credentials(
-    state: HubState, meta: Mapping[str, str], now: float
-) -> WriteBatch:
+def revoke_read_credentials(state: HubState, meta: Mapping[str, str], now: float) -> WriteBatch:
     """Return the database writes that revoke all read-only credentials, with an event for each."""
     ledger = state.ledger
     revoked_tokens = set(meta.get(REVOKED_TOKENS_DB_KEY, "").split())
-    integrations = [
-        each
-        for _, each in sorted(ledger.integrations.items())
-        if each.is_on and each.token and each.token not in revoked_tokens
-    ]
+    enabled = (each for _, each in sorted(ledger.integrations.items()) if each.is_on)
+    integrations = [each for each in enabled if each.token and each.token not in revoked_tokens]
     revoked_tokens.update(each.token for each in integrations)
-    valid_links = links.valid_share_links(
-        links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, "")), ledger, now
-    )
+    stored_links = links.decode_share_links(meta.get(links.SHARE_LINKS_DB_KEY, ""))
     rows = state.viewers.rows(state.issued, ledger, now)
     names = {
-        "dashboard link": [each.name for each in valid_links],
+        "dashboard link": [
+            each.name for each in links.valid_share_links(stored_links, ledger, now)
+        ],
         "metrics token": [each.name for each in integrations],
         "MQTT certificate": sorted({row.name for row in rows if not row.is_revoked}),
     }

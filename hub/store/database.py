@@ -26,7 +26,7 @@ from edge.api.hub import Event
 from edge.documents import kinds
 from edge.errors import StoreError
 from edge.events.query import EventFilter
-from edge.names import NodeName, Slot
+from edge.names import Slot
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
@@ -35,20 +35,13 @@ from hub.rollouts.models import StoredRolloutProgress
 from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
 from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
-from hub.store.tables import (
-    CERTIFICATES,
-    DEVICE_REPORTS,
-    EVENTS,
-    METADATA_TABLE,
-    SIGNED_DOCUMENTS,
-    SQLALCHEMY_METADATA,
-)
+from hub.store.tables import CERTIFICATES, DEVICE_REPORTS, EVENTS, METADATA_TABLE, SIGNED_DOCUMENTS
 
 SCHEMA_REVISION = "0004"
 """The latest Alembic revision in ``hub/store/migrations/versions``."""
 MIGRATIONS_FOLDER = Path(__file__).parent / "migrations"
 STORED_EVENTS_MAX = 10_000
-"""Events kept; at about 150 bytes each, 1.5 MB."""
+"""How many events the database keeps. At about 150 bytes each, they take 1.5 MB."""
 NO_EVENT_FILTER = EventFilter()
 ROWS_PER_BATCH = 500
 
@@ -103,7 +96,7 @@ class Database:
     def copy_from(self, other: "Database", meta: Mapping[str, str]) -> None:
         """Atomically replace all data with a copy of database ``other``, plus ``meta`` entries."""
         with self.engine.transaction("write") as connection:
-            for table in SQLALCHEMY_METADATA.sorted_tables:
+            for table in tables.SQLALCHEMY_METADATA.sorted_tables:
                 connection.execute(sa.delete(table))
             with closing(other.dump_rows()) as batches:
                 for table, rows in batches:
@@ -116,7 +109,7 @@ class Database:
         """Yield all rows of one snapshot, in batches."""
         with self.engine.transaction("read") as connection:
             self.engine.begin_snapshot(connection)
-            for table in SQLALCHEMY_METADATA.sorted_tables:
+            for table in tables.SQLALCHEMY_METADATA.sorted_tables:
                 result = connection.execute(sa.select(table)).mappings()
                 for rows in result.partitions(ROWS_PER_BATCH):
                     yield table, [dict(row) for row in rows]
@@ -152,22 +145,16 @@ class Database:
 
         The new timestamp may be earlier, because the clocks of two leader hubs may disagree.
         """
-        with self.engine.transaction("read") as connection:
-            times = connection.execute(
-                sa.select(DEVICE_REPORTS.c.device, DEVICE_REPORTS.c.at)
-            ).all()
-        new = [device for device, at in times if known.get(device) != at]
+        times = self._read(sa.select(DEVICE_REPORTS.c.device, DEVICE_REPORTS.c.at))
+        new = [row["device"] for row in times if known.get(row["device"]) != row["at"]]
         batches = (new[n : n + ROWS_PER_BATCH] for n in range(0, len(new), ROWS_PER_BATCH))
         queries = (sa.select(DEVICE_REPORTS).where(DEVICE_REPORTS.c.device.in_(e)) for e in batches)
         return tuple(_report_row(row) for query in queries for row in self._read(query))
 
     def slot_owners(self) -> dict[Slot, ReplicaOwner]:
-        """Return the device that runs, or last ran, each numbered replica (``web/web.2``)."""
+        """Return the device that runs or last ran each replica that can change device."""
         rows = self._read(sa.select(tables.REPLICA_PLACEMENTS))
-        return {
-            Slot(row["slot"]): ReplicaOwner(node=NodeName(row["node"]), term=row["term"])
-            for row in rows
-        }
+        return {Slot(row["slot"]): ReplicaOwner(node=row["node"], term=row["term"]) for row in rows}
 
     def rollouts(self) -> dict[str, RolloutRecord]:
         """Return the stored rollout records, skipping damaged ones."""
@@ -176,21 +163,18 @@ class Database:
         return {name: record for name, record in records.items() if record}
 
     def read_rollout_health_reports(self) -> dict[str, RolloutHealthReports]:
-        """Return the health reports stored for rollouts; corrupt entries are later rebuilt."""
+        """Return the health reports stored for rollouts, skipping corrupt entries."""
         rows = self._read(sa.select(tables.ROLLOUT_HEALTH_REPORTS))
         decoded = {row["deployment"]: _evidence(row) for row in rows}
         return {name: each for name, each in decoded.items() if each}
 
     def certificates(self) -> tuple[IssuedCertificate, ...]:
         """Return the certificates issued, oldest first."""
-        query = sa.select(CERTIFICATES).order_by(CERTIFICATES.c.issued_at)
-        return tuple(
-            IssuedCertificate(**{**row, "serial": int(row["serial"], 16)})
-            for row in self._read(query)
-        )
+        rows = self._read(sa.select(CERTIFICATES).order_by(CERTIFICATES.c.issued_at))
+        return tuple(IssuedCertificate(**{**row, "serial": int(row["serial"], 16)}) for row in rows)
 
     def delete_expired_certificates(self, before: float) -> None:
-        """Delete certificates that expired ``before``; no CRL needs to list them."""
+        """Delete the certificates that expired before a time; the CRL no longer needs them."""
         is_expired = CERTIFICATES.c.not_after < before
         with self.engine.transaction("write") as connection:
             connection.execute(sa.delete(CERTIFICATES).where(is_expired))
@@ -198,14 +182,14 @@ class Database:
     def events(
         self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER
     ) -> tuple[Event, ...]:
-        """Return the events after an id, oldest first; None returns the latest."""
+        """Return the events after the ID ``after``, or the latest if it is None; oldest first."""
         query = sa.select(EVENTS).where(EVENTS.c.id > (after or 0), *_event_filters(sought))
         order = EVENTS.c.id.desc() if after is None else EVENTS.c.id.asc()
         matches = (Event(**row) for row in self._read(query.order_by(order).limit(limit)))
         return tuple(sorted(matches, key=lambda event: event.id))
 
     def meta(self) -> dict[str, str]:
-        """Return the meta table: the hub's own key-value data."""
+        """Return all entries of the hub's key-value metadata table."""
         return {row["key"]: row["value"] for row in self._read(sa.select(METADATA_TABLE))}
 
     def _read(self, query: sa.Select[Any]) -> list[dict[str, Any]]:
@@ -279,15 +263,14 @@ def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow
     is_old = SIGNED_DOCUMENTS.c.version <= sa.bindparam("up_to")
     is_pinned = SIGNED_DOCUMENTS.c.version == sa.bindparam("spared")
     of_stream = SIGNED_DOCUMENTS.c.stream == sa.bindparam("of")
-    is_obsolete = of_stream & is_old & ~is_pinned
-    connection.execute(sa.delete(SIGNED_DOCUMENTS).where(is_obsolete), parameters)
+    connection.execute(sa.delete(SIGNED_DOCUMENTS).where(of_stream, is_old, ~is_pinned), parameters)
 
 
 def _newest_obsolete(document: DocumentRow) -> int:
-    """Return the highest old version to delete when a new version of a document is stored.
+    """Return the highest stored version to delete when a new version of a document is stored.
 
-    If only one version is kept, that is the new version's own number: all documents signed by
-    the hub have the same number, the generation that the fleet's root key has signed.
+    If only one version is kept, this is the new document's own version number. Documents that the
+    hub signs all share that number, which is the fleet's generation.
     """
     limit = kinds.versions_to_keep(document.stream)
     return document.counter[0] - (limit if limit > 1 else 0)
@@ -305,7 +288,7 @@ def _upsert(connection: Connection, table: sa.Table, rows: Sequence[Mapping[str,
 
 
 def _write_records(connection: Connection, batch: WriteBatch) -> None:
-    """Write the parts of a batch that replace earlier rows with the same key."""
+    """Upsert the rows of a write batch, except its documents and events."""
     owners = [{"slot": slot, **structs.asdict(each)} for slot, each in batch.slot_owners.items()]
     issued = [{**structs.asdict(each), "serial": f"{each.serial:x}"} for each in batch.certificates]
     reports = [{**asdict(each), "instances": " ".join(each.instances)} for each in batch.reports]
@@ -338,11 +321,8 @@ def _evidence(row: Mapping[str, Any]) -> RolloutHealthReports | None:
         evidence = msgspec.json.decode(row["proofs"], type=RolloutHealthReports)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return (
-        evidence
-        if all(each.report.matches_digest for each in evidence.all_health_reports)
-        else None
-    )
+    is_intact = all(each.report.matches_digest for each in evidence.all_health_reports)
+    return evidence if is_intact else None
 
 
 def _meta_rows(meta: Mapping[str, str]) -> list[dict[str, object]]:

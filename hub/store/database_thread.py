@@ -42,13 +42,13 @@ class DatabaseThread:
         return await self._run(lambda: read_snapshot(self._store))
 
     async def meta(self) -> dict[str, str]:
-        """Return the meta table: the hub's own key-value data."""
+        """Return all entries of the hub's key-value metadata table."""
         return await self._run(self._store.meta)
 
     async def events(
         self, after: int | None, limit: int, sought: EventFilter = NO_EVENT_FILTER
     ) -> tuple[Event, ...]:
-        """Return the events after an id, oldest first; None returns the latest."""
+        """Return the events after the ID ``after``, or the latest if it is None; oldest first."""
         return await self._run(lambda: self._store.events(after, limit, sought))
 
     async def delete_expired_certificates(self, before: float) -> None:

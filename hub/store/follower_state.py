@@ -16,7 +16,7 @@ class FollowerStateLoader:
     """Loads the hub's state from a database incrementally; all methods block."""
 
     def __init__(self, store: Database, hub: str) -> None:
-        """``hub`` is the hub's public key."""
+        """Start with an empty state; ``hub`` is the hub's public key."""
         self._store = store
         self._state = state.load_state(hub, DatabaseSnapshot(meta={}))
         self._document = 0

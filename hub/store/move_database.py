@@ -16,22 +16,16 @@ from edge.settings import FILE_BYTES_MAX
 from hub import settings
 from hub.settings import SETTINGS_FILE, Settings
 from hub.store import connect
-from hub.store.connect import (
-    DB_IN_USE,
-    DB_MOVED_AWAY,
-    DB_STATUS_META_KEY,
-    DB_UNUSED_COPY,
-    OWNER_META_KEY,
-    SQLITE_FILE,
-)
+from hub.store.connect import DB_IN_USE, DB_STATUS_META_KEY, OWNER_META_KEY, SQLITE_FILE
 from hub.store.database import Database
 from hub.store.records import WriteBatch
 
 
 def move_to_new_database(config: Settings, target: str, key: str) -> str:
-    """Move to a PostgreSQL URL, or "" for SQLite; return the old database's name.
+    """Move the hub's data to the database ``target``, and return the old database's name.
 
-    ``key`` is the hub's public key. Raises `StoreError` if data would be lost.
+    ``target`` is a PostgreSQL URL, or "" for SQLite. ``key`` is the hub's public key. Raises
+    `StoreError` if data would be lost.
     """
     path = config.state / SETTINGS_FILE
     text = _updated_toml(config, target)
@@ -44,12 +38,12 @@ def move_to_new_database(config: Settings, target: str, key: str) -> str:
         _lock_target(new, old, path),
     ):
         if config.database:
-            connect.check_database_belongs_to_hub(
-                old.engine.name, old.meta() | {DB_STATUS_META_KEY: DB_IN_USE}, key
-            )
+            meta = old.meta() | {DB_STATUS_META_KEY: DB_IN_USE}
+            connect.check_database_belongs_to_hub(old.engine.name, meta, key)
         connect.check_safe_to_overwrite(new.engine.name, new.meta(), key)
-        new.copy_from(old, {OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_UNUSED_COPY})
-        old.commit(WriteBatch(meta={OWNER_META_KEY: key, DB_STATUS_META_KEY: DB_MOVED_AWAY}))
+        new.copy_from(old, {OWNER_META_KEY: key, DB_STATUS_META_KEY: connect.DB_UNUSED_COPY})
+        moved = {OWNER_META_KEY: key, DB_STATUS_META_KEY: connect.DB_MOVED_AWAY}
+        old.commit(WriteBatch(meta=moved))
         files.write(path, text)
         new.commit(WriteBatch(meta={DB_STATUS_META_KEY: DB_IN_USE}))
         return old.engine.name
@@ -64,9 +58,7 @@ def _lock_target(new: Database, old: Database, path: Path) -> Iterator[None]:
         except StoreAway as error:
             if new.engine.name != old.engine.name:
                 raise
-            problem = (
-                f"cannot move the fleet to {new.engine.name}: the hub already uses that database"
-            )
+            problem = f"cannot move to {new.engine.name}: the hub already uses that database"
             advice = f"to change the database password or options, edit {path}"
             raise ConfigError(f"{problem}; {advice}") from error
         yield

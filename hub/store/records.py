@@ -25,9 +25,9 @@ class DocumentRow:
     digest: str
     envelope: bytes = field(repr=False)
     at: float
-    """When the hub accepted it, in seconds since the epoch."""
+    """When the hub accepted the document, in Unix time."""
     pinned_version: int = 0
-    """An older version of the stream that must be kept for rollback."""
+    """An older revision of the deployment that must be kept for rollback, or 0 for none."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +37,7 @@ class DeviceReportRow:
     device: str
     envelope: bytes = field(repr=False)
     facts: bytes
-    """The last facts that the device reported, as JSON; b"" for none."""
+    """The device's last reported hardware and system details, as JSON; b"" for none."""
     instances: tuple[str, ...]
     at: float
 
@@ -51,27 +51,27 @@ class WriteBatch:
     certificates: tuple[IssuedCertificate, ...] = ()
     reports: tuple[DeviceReportRow, ...] = ()
     events: tuple[Event, ...] = ()
-    """Their ``id`` is 0 until they are stored."""
+    """New events for the event log. The database assigns their IDs."""
     meta: Mapping[str, str] = field(default_factory=dict)
     rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
-    """By deployment."""
+    """The progress of rollouts, by deployment name."""
     evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
-    """By deployment."""
+    """The health reports that rollouts forward to devices, by deployment name."""
 
     def __bool__(self) -> bool:
         return any(getattr(self, name) for name in self.__slots__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class HubDatabaseSession:
+class HubDbSession:
     """A hub's connection to a shared database; times use the server's clock."""
 
     pid: int
     address: str
-    """``address:port`` at which other hubs reach its API."""
+    """The ``host:port`` at which other hubs reach this hub's API."""
     since: float
     last_seen: float
-    """When its last query began or ended; 0.0 if the server does not report it."""
+    """When the hub's last query began or ended; 0.0 if PostgreSQL does not report it."""
     has_lock: bool
 
 

@@ -30,18 +30,21 @@ from hub.placement.assignments import ReplicaOwner
 from hub.store.unknown_devices import UnknownDevices
 
 REQUEST_TIMEOUT = 60.0
-"""Seconds for a device to return what it listed; a slow uplink needs half of that."""
-RECOVERY_SETTLE_SECONDS = 10.0
-"""Seconds to wait after the last document arrived or was found missing.
+"""Seconds that a restored hub waits for a device to send back lost documents.
 
-Devices reconnect one by one, and each may hold something that the others did not.
+A device on a slow uplink needs about half of this.
+"""
+RECOVERY_SETTLE_SECONDS = 10.0
+"""Seconds that a restored hub waits for further lost documents before it resumes signing.
+
+Devices reconnect one by one, and each may have a document that the others do not.
 """
 UNRESPONSIVE_DEVICE_BACKOFF = 3600.0
-"""Seconds in which a device that returned nothing cannot pause the hub again."""
+"""Seconds for which a device that failed to send back lost documents is not asked again."""
 DEVICES_ASKED_PER_DOCUMENT = 3
-"""Devices asked for the same stream, in case one does not answer."""
+"""How many devices are asked for the same lost document, in case one does not answer."""
 DOCUMENTS_PER_REQUEST_MAX = 256
-"""Streams per request; the next ones are requested once these have arrived."""
+"""How many lost documents are requested from a device at a time."""
 MAX_DOCUMENT_REQUESTS = 20_000
 
 
@@ -53,31 +56,31 @@ class LostDocumentRequest(Struct, frozen=True, kw_only=True):
     until: float
 
 
-class ExpiredDocumentRequests(Struct, frozen=True, kw_only=True):
-    """The outcome of a restored hub's requests to devices for lost documents that timed out."""
+class ExpiredRequests(Struct, frozen=True, kw_only=True):
+    """The lost documents that a restored hub requested in vain, and the devices at fault."""
 
     streams: tuple[str, ...] = ()
-    """Streams that no device returned."""
+    """The names of the lost documents that no device sent back."""
     distrusted: tuple[str, ...] = ()
-    """Devices that were online but returned nothing."""
+    """The IDs of the devices that were online but did not send back the requested documents."""
 
 
 class LostDocumentTracker(Struct, kw_only=True):
     """Tracks a restored hub's requests to devices for lost documents; signing pauses meanwhile."""
 
     requests: dict[str, LostDocumentRequest] = field(default_factory=dict)
-    """By stream."""
+    """The open requests for lost documents, by document name."""
     refused: dict[str, Held] = field(default_factory=dict)
-    """Stream → the returned document that failed verification."""
+    """The recovered documents that failed verification and are not requested again, by name."""
     distrusted: dict[str, float] = field(default_factory=dict)
-    """Device id → until when its claims to hold lost documents are ignored."""
+    """Until when the hub ignores each device's claims to have lost documents, by device ID."""
 
     quiet_at: float = 0.0
-    """When the quiet period ends; 0.0 while nothing is lost."""
+    """When to stop waiting for reports of further lost documents; 0.0 if none are lost."""
     unknown_devices: UnknownDevices = field(default_factory=UnknownDevices)
-    """Devices whose own enrolment the hub lost."""
+    """The devices whose enrolment records the hub has lost."""
     boot_counters: dict[str, int] = field(default_factory=dict)
-    """Device with a restored disk → the boot counter that it must continue after."""
+    """For each device with a restored disk, the value that its boot counter must exceed."""
 
     @property
     def is_recovering(self) -> bool:
@@ -96,7 +99,7 @@ class LostDocumentTracker(Struct, kw_only=True):
         streams = kinds.in_verification_order(self.requests)
         streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
-            return "lost documents that more devices may hold" if self.is_recovering else ""
+            return "any other lost documents that devices still have" if self.is_recovering else ""
         return join_truncated(streams)
 
     def requested_document_names(self, device: str) -> tuple[str, ...]:
@@ -105,7 +108,7 @@ class LostDocumentTracker(Struct, kw_only=True):
         return tuple(kinds.in_verification_order(streams)[:DOCUMENTS_PER_REQUEST_MAX])
 
     def request_missing_documents(self, cache: DocumentCache, report: Report, now: float) -> bool:
-        """Request documents that a device reports having and the hub lacks; return whether any."""
+        """Request the documents that a device has but the hub lacks; return True if any."""
         if now < self.distrusted.get(report.device, 0.0):
             return False
         lost = [held for held in report.held if self._is_lost(cache, held)]
@@ -117,7 +120,7 @@ class LostDocumentTracker(Struct, kw_only=True):
     def record_returned_documents(
         self, cache: DocumentCache, device: str, versions: Mapping[str, int]
     ) -> None:
-        """Record the document versions that a device sent back; any still missing was rejected."""
+        """Close the requests that a device has answered, and remember any rejected documents."""
         for stream, number in versions.items():
             request = self.requests.get(stream)
             cached = cache.get(stream)
@@ -137,7 +140,7 @@ class LostDocumentTracker(Struct, kw_only=True):
 
     def expire_requests(
         self, cache: DocumentCache, online: Iterable[str], now: float
-    ) -> ExpiredDocumentRequests:
+    ) -> ExpiredRequests:
         """Drop fulfilled and timed-out requests for lost documents.
 
         Devices in ``online`` that did not answer are ignored for a while. An offline device could
@@ -152,7 +155,7 @@ class LostDocumentTracker(Struct, kw_only=True):
         self.distrusted.update(dict.fromkeys(distrusted, now + UNRESPONSIVE_DEVICE_BACKOFF))
         for stream in expired:
             del self.requests[stream]
-        return ExpiredDocumentRequests(
+        return ExpiredRequests(
             streams=tuple(kinds.in_verification_order(expired)), distrusted=tuple(distrusted)
         )
 
@@ -193,10 +196,10 @@ def encode_document_request(streams: tuple[str, ...], behind: int = 0) -> bytes:
     return msgspec.json.encode(Question(streams=streams, behind=behind))
 
 
-def recovered_replica_placements(
+def recovered_owners(
     assignments: Iterable[Assignment], current: Mapping[Slot, ReplicaOwner]
 ) -> dict[Slot, ReplicaOwner]:
-    """Return new or changed replica-to-device mappings from assignments recovered from devices."""
+    """Return the changes in replica ownership that follow from recovered replica assignments."""
     owners: dict[Slot, ReplicaOwner] = {}
     for assignment in assignments:
         for place in assignment.replicas:

@@ -18,7 +18,7 @@ from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
 from edge.trust import Accepted, Known, Ledger, Refused, judge
 from edge.trust.versions import VERSION_JUMP_MAX
-from hub.autoscaling.autoscaler import AutoscalerStatusByWorkload
+from hub.autoscaling.autoscaler import AutoscalerStatuses
 from hub.fleet import devices, neighbours
 from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState, DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
@@ -30,22 +30,25 @@ from hub.placement.assignments import ReplicaOwner
 from hub.placement.gateways import RelayAddress
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import manager
-from hub.rollouts.health_reports import HealthReportSelectionInput, RolloutHealthReports
+from hub.rollouts.health_reports import HealthReportSources, RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
 from hub.rollouts.units import RolloutSpec
 from hub.store.records import DeviceReportRow, DocumentRow
 from hub.store.recovery import LostDocumentTracker
 
 FLEET_NAME_META_KEY, TRUST_ANCHOR_META_KEY = "fleet", "anchor"
-"""Keys in the meta table, set when an operator adopts the hub."""
+"""Database metadata keys for the fleet's name and the fingerprint of its root key."""
 LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY = "term", "leads-since"
-"""Keys in the meta table, set by each newly elected leader."""
+"""Database metadata keys for the leader hub's election term and the time of its election."""
 LEADER_TERM_MAX = VERSION_JUMP_MAX
-"""A new device rejects higher terms; sequence numbers keep rising regardless."""
-FAILOVER_PLAN_HISTORY_MAX = 2_000
-"""Older site plans whose dependencies are remembered.
+"""The cap on the leader election term, because a newly enrolled device rejects higher values.
 
-A device that holds a forgotten plan is sent all dependencies.
+Sequence numbers still order the hub's documents once the cap is reached.
+"""
+FAILOVER_PLAN_HISTORY_MAX = 2_000
+"""For how many older failover plans the hub remembers which documents they refer to.
+
+A device with an even older plan is sent all the documents that the current plan needs.
 """
 
 
@@ -56,22 +59,22 @@ class FleetView(Struct, frozen=True, kw_only=True):
     cache: DocumentCache
     statuses: Mapping[NodeName, DeviceStatus]
     assignments: Mapping[str, Assignment]
-    """Device id → its latest signed assignment."""
+    """The latest signed list of replicas for each device, by device ID."""
     placement: Placement
     sealed: Mapping[str, frozenset[str]]
-    """Device id → names of the secrets sealed to it."""
+    """The names of the secrets that each device can decrypt, by device ID."""
     alarms: Mapping[str, str]
-    """Device id → an alarm about its identity, such as a cloned key."""
+    """Warnings about a device's identity, such as a cloned key, by device ID."""
     connectivity: Mapping[NodeName, Connectivity] = field(default_factory=dict)
-    """Each device's connectivity state, with the evidence for it."""
+    """Each device's connectivity state, with an explanation for users."""
     issued: Mapping[str, Sequence[IssuedCertificate]] = field(default_factory=dict)
     """Device name → its certificates."""
     scales: Mapping[str, str] = field(default_factory=dict)
     """``deployment/workload`` → a summary of its replica count and CPU load."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
-    """Device name → the replicas that ran there last and are assigned nowhere now."""
+    """The unassigned replicas that last ran on each device, by device name."""
     left_behind: Sequence[LeftBehindVolume] = ()
-    """Volumes whose replica is assigned to another device."""
+    """Volumes that stay on a device although their replica is assigned to another device."""
 
 
 class HubState(Struct, kw_only=True):
@@ -80,32 +83,36 @@ class HubState(Struct, kw_only=True):
     hub: str
     ledger: Ledger
     term: int = 1
-    """The leader term in signed documents; each new leader uses a higher one."""
+    """The leader election term that the hub puts in its documents. Each new leader raises it."""
     stale_terms: frozenset[int] = frozenset()
-    """Terms that this hub used before it learned of a higher one that its database had
-    lost. Devices may have refused the documents signed in them."""
+    """Leader election terms that this hub used before it recovered a higher one from devices.
+
+    Devices may have rejected the documents from these terms, so they are signed again.
+    """
     cache: DocumentCache = field(default_factory=DocumentCache)
     reports: dict[str, ReceivedReport] = field(default_factory=dict)
     presence: dict[str, DeviceOnlineState] = field(default_factory=dict)
     broker_since: float = 0.0
     subscribed_since: float = 0.0
-    """This and ``broker_since`` are as in `hub.fleet.devices.DeviceLivenessData`."""
+    """When the hub subscribed to the devices' MQTT topics; infinite until it has."""
     instances: dict[str, tuple[str, ...]] = field(default_factory=dict)
-    """Device id → the daemon instances (starts) that have reported."""
+    """The IDs of each device's recent daemon runs, by device ID."""
     assignments: dict[str, Assignment] = field(default_factory=dict)
-    """Device id → the last assignment signed for it."""
+    """The latest signed list of replicas for each device, by device ID."""
     slot_owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     seq_floors: dict[str, int] = field(default_factory=dict)
-    """Device id, or ``plan/<site>`` → the sequence number of a damaged assignment or
-    plan."""
+    """The sequence numbers of damaged replica assignments and failover plans, never to be reused.
+
+    The keys are device IDs and ``plan/<site>``.
+    """
     plan_dependencies: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Digest of a recent site plan → digests of the documents it depends on."""
+    """The digests of the documents that each recent failover plan refers to, by plan digest."""
     planned_at: dict[str, float] = field(default_factory=dict)
-    """Site → when its newest plan was signed, since the hub started."""
+    """When each site's last failover plan was signed, if that was since the hub started."""
     relay: RelayAddress | None = RelayAddress()
     """The address of the UDP relay between sites; None if it is off."""
     active_relay_ports: frozenset[int] = frozenset()
-    """The relay ports on which both sites are active."""
+    """The ports of the UDP relay that currently carry two-way traffic between sites."""
     recovery: LostDocumentTracker = field(default_factory=LostDocumentTracker)
     """The requests for documents that were lost by restoring an old backup."""
     placed: dict[str, Deployment] = field(default_factory=dict)
@@ -113,30 +120,30 @@ class HubState(Struct, kw_only=True):
     placement: Placement = field(default_factory=lambda: Placement(places={}))
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     left_behind: Sequence[LeftBehindVolume] = ()
-    """This and ``former_slots`` are as in `FleetView`, as of the last decision."""
+    """Volumes that stay on a device although their replica is assigned to another device."""
     is_handing_over: bool = False
     """Whether a drained device is waiting for a replacement to report healthy."""
     aborted: dict[str, int] = field(default_factory=dict)
-    """Deployment → its newest revision that an operator aborted."""
+    """The newest revision of each deployment whose rollout an operator aborted."""
     rollout_records: dict[str, RolloutRecord] = field(default_factory=dict)
-    """Deployment → the stored record of its rollout."""
+    """The stored progress of each rollout, by deployment name."""
     rollout_states: Mapping[str, RolloutState] = field(default_factory=dict)
-    """Deployment → the state of its rollout after the last decision."""
+    """The state of each rollout after the last scheduler run, by deployment name."""
     evidence: dict[str, RolloutHealthReports] = field(default_factory=dict)
-    """Deployment → the health reports that its rollout forwards to devices."""
-    scales: AutoscalerStatusByWorkload = field(default_factory=dict)
-    """The autoscaled workloads, with their load."""
+    """The health reports that each rollout forwards to devices, by deployment name."""
+    scales: AutoscalerStatuses = field(default_factory=dict)
+    """The autoscaler's status for each autoscaled workload."""
     next_decision_at: float | None = None
-    """When to decide again even if nothing happens."""
+    """When to run the scheduler again, even if nothing triggers it."""
     issued: dict[str, list[IssuedCertificate]] = field(default_factory=dict)
-    """Subject → its certificates."""
+    """The client certificates that the hub has issued, by subject name."""
     viewers: ReadOnlyCertificates = field(default_factory=ReadOnlyCertificates)
     alarms: dict[str, str] = field(default_factory=dict)
-    """Device id → an alarm about its identity, such as a cloned key."""
+    """Warnings about a device's identity, such as a cloned key, by device ID."""
     heartbeats: dict[str, ForwardedHeartbeat] = field(default_factory=dict)
-    """Device id → its latest heartbeat forwarded by neighbours."""
+    """The latest heartbeat of each device that its neighbours forwarded, by device ID."""
     damaged: list[str] = field(default_factory=list)
-    """Streams whose latest stored document failed verification on loading."""
+    """The names of the stored documents that failed verification when they were loaded."""
 
     @property
     def is_trusted_by_fleet(self) -> bool:
@@ -146,22 +153,20 @@ class HubState(Struct, kw_only=True):
 
     @property
     def rollout_specs(self) -> dict[str, RolloutSpec]:
-        """Return the deployments that roll out in waves, with operators' signed commands."""
+        """Return the settings and latest operator command of each deployment that has a rollout."""
         ledger, history = self.ledger, self.cache.history
-        deployments, controls = ledger.deployments, ledger.controls
-        return manager.rollout_specs(deployments, history, controls, self.aborted)
+        return manager.rollout_specs(ledger.deployments, history, ledger.controls, self.aborted)
 
     @property
     def targets(self) -> DeploymentsToSchedule:
         """Return the deployment revisions that the scheduler should place on devices."""
-        return manager.deployments_to_schedule(
-            self.ledger.deployments, self.rollout_specs, self.rollout_records
-        )
+        specs, records = self.rollout_specs, self.rollout_records
+        return manager.deployments_to_schedule(self.ledger.deployments, specs, records)
 
     @property
-    def rollout_health_sources(self) -> HealthReportSelectionInput:
-        """Return the data from which the health reports that advance a rollout are picked."""
-        return HealthReportSelectionInput(
+    def rollout_health_sources(self) -> HealthReportSources:
+        """Return the data from which the hub picks the health reports to forward in rollouts."""
+        return HealthReportSources(
             ledger=self.ledger,
             cache=self.cache,
             rollouts=self.rollout_states,
@@ -199,11 +204,9 @@ class HubState(Struct, kw_only=True):
 
     def revoked_read_only_certs(self, now: float) -> list[IssuedCertificate]:
         """Return the read-only MQTT certificates that are revoked and have not expired."""
-        return [
-            each
-            for each in viewers.read_only_certificates(self.issued)
-            if each.not_after > now and self.viewers.is_revoked(each, self.ledger)
-        ]
+        issued = viewers.read_only_certificates(self.issued)
+        unexpired = (each for each in issued if each.not_after > now)
+        return [each for each in unexpired if self.viewers.is_revoked(each, self.ledger)]
 
     def revoked_serials(self, now: float) -> frozenset[int]:
         """Return the serials of revoked device and read-only MQTT certificates, for the CRL."""
@@ -289,10 +292,8 @@ class DatabaseSnapshot(Struct, frozen=True, kw_only=True):
 
 def load_state(hub: str, stored: DatabaseSnapshot) -> HubState:
     """Build the hub's state from the database, verifying every document again."""
-    fleet, anchor = (
-        stored.meta.get(FLEET_NAME_META_KEY, ""),
-        stored.meta.get(TRUST_ANCHOR_META_KEY, ""),
-    )
+    fleet = stored.meta.get(FLEET_NAME_META_KEY, "")
+    anchor = stored.meta.get(TRUST_ANCHOR_META_KEY, "")
     ledger = Ledger(fleet=fleet, anchor=anchor, counts_uses=True)
     return update_state_from_snapshot(HubState(hub=hub, ledger=ledger), stored)
 
@@ -306,9 +307,7 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     for row in snapshot.reports:
         _replay_report(state, row)
     state.slot_owners = dict(snapshot.slot_owners)
-    state.rollout_records = {
-        name: _with_timers_reset(record) for name, record in snapshot.rollouts.items()
-    }
+    state.rollout_records = {name: _reset_timers(each) for name, each in snapshot.rollouts.items()}
     state.evidence = dict(snapshot.evidence)
     state.issued = {}
     for issued in snapshot.certificates:
@@ -318,8 +317,8 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     return state
 
 
-def _with_timers_reset(record: RolloutRecord) -> RolloutRecord:
-    """Restart a rollout's deadlines: no reports arrived while the hub was down."""
+def _reset_timers(record: RolloutRecord) -> RolloutRecord:
+    """Restart a rollout's deadlines, because no reports could arrive while the hub was down."""
     memory = msgspec.structs.replace(record.memory, is_timed=False, is_rested=True)
     return RolloutRecord(version=record.version, memory=memory)
 

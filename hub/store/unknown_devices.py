@@ -30,15 +30,13 @@ class UnknownDevice:
 
 @dataclass(slots=True, kw_only=True)
 class UnknownDevices:
-    """The devices missing from a restored hub that it has asked for their enrolment records."""
+    """The devices that a restored hub does not know and has asked for their enrolment records."""
 
     waiting: dict[str, UnknownDevice] = field(default_factory=dict)
     distrusted: dict[str, float] = field(default_factory=dict)
-    """Name → until when it is not asked again."""
+    """Until when each device is not asked for its enrolment records again, by name."""
 
-    def request_enrolment_records(
-        self, node: str, message: MqttMessage, until: float, now: float
-    ) -> bool:
+    def request_enrolment(self, node: str, message: MqttMessage, until: float, now: float) -> bool:
         """Ask an unknown device for its enrolment records; return whether a request was made."""
         is_full = node not in self.waiting and len(self.waiting) >= MAX_UNKNOWN_DEVICES
         if now < self.distrusted.get(node, 0.0) or is_full:
@@ -64,10 +62,11 @@ class UnknownDevices:
         """Return whether the broker may still hold this hub's document request to a device."""
         return node in self.waiting or node in self.distrusted
 
-    def mark_records_received(
-        self, node: str, distrust_until: float, *, is_known: bool
-    ) -> UnknownDevice:
-        """Note that a device sent its enrolment records; if still unknown, ignore it a while."""
+    def finish_request(self, node: str, distrust_until: float, *, is_known: bool) -> UnknownDevice:
+        """End the request for a device's enrolment records.
+
+        If the hub still does not know the device, it is ignored until ``distrust_until``.
+        """
         if not is_known:
             self.distrusted[node] = distrust_until
         return self.waiting.pop(node)
@@ -76,7 +75,7 @@ class UnknownDevices:
         """Temporarily ignore devices that sent no enrolment records in time; return their names."""
         expired = sorted(n for n, each in self.waiting.items() if now >= each.until)
         for node in expired:
-            self.mark_records_received(node, distrust_until, is_known=False)
+            self.finish_request(node, distrust_until, is_known=False)
         return tuple(expired)
 
 
@@ -91,7 +90,10 @@ def parse_unverified_report(data: bytes) -> Report | None:
 
 
 def _identity_streams(report: Report) -> tuple[str, ...]:
-    """Return the enrolment documents to request, if the device reports having its own record."""
+    """Return the names of the enrolment documents to request from an unknown device.
+
+    The result is empty if the device does not report having its own enrolment record.
+    """
     identity = {f"member/{report.device}", f"node/{report.device}", "trust", "revocation"}
     streams = (each.stream for each in report.held)
     listed = [stream for stream in streams if stream in identity or stream.startswith("voucher/")]

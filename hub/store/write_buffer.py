@@ -1,7 +1,7 @@
 """Buffers device status reports and events until they are written to the database.
 
-It holds at most one report per device and the latest `EVENTS_MAX` events. Every rejected document
-is counted, but the events for rejections are rate-limited per reason.
+It holds at most one report per device and the latest `BUFFERED_EVENTS_MAX` events. Every rejected
+document is counted, but the events for rejections are rate-limited per reason.
 """
 
 from collections import Counter, deque
@@ -19,21 +19,19 @@ from hub.store.records import DeviceReportRow, WriteBatch
 
 BUFFERED_EVENTS_MAX = 2_000
 """Events buffered until the next flush; beyond this, the oldest are dropped."""
-REJECTION_EVENT_RATE_LIMIT = RateLimit(burst=50.0, per_second=0.1)
-"""Rate limit on refusal events, per reason."""
+REJECTION_RATE_LIMIT = RateLimit(burst=50.0, per_second=0.1)
+"""The rate limit on events about rejected documents, applied to each reason separately."""
 
 
 class WriteBuffer(Struct, kw_only=True):
     """Device reports and events not yet written to the database; ``now`` is Unix time."""
 
     counters: Counter[str] = field(default_factory=Counter)
-    """Counts of refusals, by ``<kind>: <reason>``."""
+    """How many documents and messages were rejected, by ``<kind>: <reason>``."""
     reports: dict[str, DeviceReportRow] = field(default_factory=dict)
-    """Device id → its newest report."""
+    """The latest unwritten status report of each device, by device ID."""
     events: deque[Event] = field(default_factory=lambda: deque(maxlen=BUFFERED_EVENTS_MAX))
-    refusals: RateLimiter = field(
-        default_factory=lambda: RateLimiter(rate=REJECTION_EVENT_RATE_LIMIT)
-    )
+    refusals: RateLimiter = field(default_factory=lambda: RateLimiter(REJECTION_RATE_LIMIT))
 
     def add_event(
         self, kind: str, subject: str, text: str, now: float, **parts: Unpack[EventFields]

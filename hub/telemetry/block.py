@@ -17,12 +17,11 @@ from edge.telemetry.aggregation import SeriesSummary
 RESOLUTION_SECONDS = 300.0
 METRICS_BLOCK_SECONDS = 3600
 DECOMPRESSED_MAX_BYTES = 1024 * 1024
-"""Bytes of a decompressed block.
+"""The size limit of one decompressed hour of a device's metrics.
 
-A device with the most metrics allowed (`hub.telemetry.history.METRICS_PER_DEVICE_MAX`) needs a
-tenth of this.
+A device with the maximum number of metrics needs a tenth of this.
 """
-FIELDS_PER_DATA_POINT = 4  # at, low, last, high
+FIELDS_PER_POINT = 4  # at, low, last, high
 UncompressedBlock = dict[str, "array[float]"]
 DECODE_ERRORS = (msgspec.MsgspecError, zlib.error, struct.error, ValueError)
 
@@ -37,31 +36,26 @@ def add_point(rows: UncompressedBlock, key: str, at: float, span: SeriesSummary)
     row = rows.setdefault(key, array("d"))
     begins_at = at // RESOLUTION_SECONDS * RESOLUTION_SECONDS
     index = len(row)
-    while index and row[index - FIELDS_PER_DATA_POINT] > begins_at:
-        index -= FIELDS_PER_DATA_POINT
-    if index and row[index - FIELDS_PER_DATA_POINT] == begins_at:
-        _, low, _, high = row[index - FIELDS_PER_DATA_POINT : index]
+    while index and row[index - FIELDS_PER_POINT] > begins_at:
+        index -= FIELDS_PER_POINT
+    if index and row[index - FIELDS_PER_POINT] == begins_at:
+        _, low, _, high = row[index - FIELDS_PER_POINT : index]
         merged = (begins_at, min(low, span.low), span.last, max(high, span.high))
-        row[index - FIELDS_PER_DATA_POINT : index] = array("d", merged)
+        row[index - FIELDS_PER_POINT : index] = array("d", merged)
     else:
         row[index:index] = array("d", (begins_at, *span))
 
 
 def iter_data_points(row: "array[float]") -> Iterator[Point]:
     """Yield the points of one metric, oldest first."""
-    for index in range(0, len(row), FIELDS_PER_DATA_POINT):
-        at, low, last, high = row[index : index + FIELDS_PER_DATA_POINT]
+    for index in range(0, len(row), FIELDS_PER_POINT):
+        at, low, last, high = row[index : index + FIELDS_PER_POINT]
         yield Point(at=at, low=low, last=last, high=high)
 
 
 def compress_block(rows: UncompressedBlock) -> bytes:
     """Compress one hour of a device's metrics for storage."""
-    columns = {
-        key: b"".join(
-            row[column::FIELDS_PER_DATA_POINT].tobytes() for column in range(FIELDS_PER_DATA_POINT)
-        )
-        for key, row in rows.items()
-    }
+    columns = {key: _columns(row) for key, row in rows.items()}
     return zlib.compress(msgspec.msgpack.encode(columns), level=1)
 
 
@@ -78,14 +72,18 @@ def decompress_block(data: bytes) -> UncompressedBlock:
         raise ValueError(f"cannot read a block of telemetry: {error}") from error
 
 
+def _columns(row: "array[float]") -> bytes:
+    return b"".join(row[n::FIELDS_PER_POINT].tobytes() for n in range(FIELDS_PER_POINT))
+
+
 def _row(column: bytes) -> "array[float]":
     """Rebuild one metric's array of data points from its four stored columns."""
     values = array("d")
     values.frombytes(column)
-    count, odd = divmod(len(values), FIELDS_PER_DATA_POINT)
+    count, odd = divmod(len(values), FIELDS_PER_POINT)
     if odd:
         raise ValueError("the metrics data ends in an incomplete data point")
     row = array("d", bytes(len(column)))
-    for offset in range(FIELDS_PER_DATA_POINT):
-        row[offset::FIELDS_PER_DATA_POINT] = values[offset * count : (offset + 1) * count]
+    for offset in range(FIELDS_PER_POINT):
+        row[offset::FIELDS_PER_POINT] = values[offset * count : (offset + 1) * count]
     return row

@@ -16,13 +16,10 @@ from hub.telemetry.history import MetricsHistory
 
 MESSAGE_OVERHEAD_BYTES = 200
 """Bytes of overhead per message, with its acknowledgement; measured at QoS 1."""
-RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC = (
-    "net_rx_bytes",
-    "net_tx_bytes",
-    "disk_written_bytes",
-)
+RX_BYTES_METRIC, TX_BYTES_METRIC = "net_rx_bytes", "net_tx_bytes"
+DISK_WRITES_METRIC = "disk_written_bytes"
 BYTE_COUNTER_METRICS = (RX_BYTES_METRIC, TX_BYTES_METRIC, DISK_WRITES_METRIC)
-FEATURES: Mapping[str, str] = {
+TRAFFIC_CATEGORY_BY_TOPIC: Mapping[str, str] = {
     "report": "reports",
     "status": "reports",
     "event": "events",
@@ -33,19 +30,19 @@ FEATURES: Mapping[str, str] = {
     "wanted": "documents",
     "secrets": "secrets",
 }
-"""Topic segment after the device's name → the feature that it is counted for."""
+"""The category under which MQTT traffic is reported, by the topic level after the device name."""
 
 
 class MqttTraffic(Struct, kw_only=True):
-    """Bytes exchanged over the broker, by device and feature."""
+    """Counts the bytes of MQTT traffic with each device, by category such as events."""
 
     since: float
     """When the hub started counting, in Unix time."""
     nodes: dict[str, Counter[str]] = {}
 
     def count(self, node: str, leaf: str, size: int) -> None:
-        """Count a message of ``size`` bytes, including its topic."""
-        feature = FEATURES.get(leaf.partition("/")[0])
+        """Count one MQTT message; ``size`` is the length of its topic and payload in bytes."""
+        feature = TRAFFIC_CATEGORY_BY_TOPIC.get(leaf.partition("/")[0])
         if feature:
             self.nodes.setdefault(node, Counter())[feature] += size + MESSAGE_OVERHEAD_BYTES
 

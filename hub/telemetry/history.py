@@ -21,9 +21,9 @@ from hub.telemetry.block import UncompressedBlock
 
 RETENTION = DAY
 NETWORK_TRAFFIC_METRICS = ("net_rx_bytes", "net_tx_bytes")
-"""The device counters for which a current rate is computed."""
+"""The byte counters from which a device's current network throughput is computed."""
 METRICS_PER_DEVICE_MAX = 256
-"""Metrics per device: its own 30, and those of 20 workloads."""
+"""The limit on metrics per device: enough for 30 system metrics plus those of 20 workloads."""
 
 
 class _CounterSample(Struct, frozen=True):
@@ -32,18 +32,18 @@ class _CounterSample(Struct, frozen=True):
     at: float
     value: float
     speed: float | None = None
-    """Its increase per second since the previous report."""
+    """The counter's increase per second since the previous report."""
 
 
 class _Device(Struct):
     """The stored metrics of one device."""
 
     at: float = 0.0
-    """Time of its newest metrics, by the hub's clock."""
+    """The time of the device's newest metrics, by the hub's clock."""
     latest: dict[str, float] = {}
     traffic: dict[str, _CounterSample] = {}
     open: dict[int, UncompressedBlock] = {}
-    """Uncompressed blocks, by hour index."""
+    """The hours of metrics that are not compressed yet, by hours since the Unix epoch."""
     packed: dict[int, SupportsBytes] = {}
 
 
@@ -66,11 +66,8 @@ class MetricsHistory:
         if measured_at <= now - RETENTION:
             return 0
         device = self._devices.setdefault(node, _Device())
-        accepted = {
-            key: span
-            for key, span in values.items()
-            if key in device.latest or len(device.latest) < METRICS_PER_DEVICE_MAX
-        }
+        has_room = len(device.latest) < METRICS_PER_DEVICE_MAX
+        accepted = {key: span for key, span in values.items() if has_room or key in device.latest}
         hour = block.hour_index(measured_at)
         rows = self._open_hour(device, hour)
         for key, span in accepted.items():
@@ -106,16 +103,11 @@ class MetricsHistory:
         device = self._devices.get(node) or _Device()
         hours = [rows for _, rows in sorted(_hours(device))]
         since = device.at - RETENTION
-        return {
-            key: tuple(
-                point
-                for rows in hours
-                if key in rows
-                for point in block.iter_data_points(rows[key])
-                if point.at > since
-            )
-            for key in keys
-        }
+
+        def points(key: str) -> Iterator[Point]:
+            return (p for rows in hours if key in rows for p in block.iter_data_points(rows[key]))
+
+        return {key: tuple(point for point in points(key) if point.at > since) for key in keys}
 
     @property
     def device_names(self) -> tuple[str, ...]:
@@ -156,7 +148,7 @@ class MetricsHistory:
         for device in self._devices.values():
             rows = _rows(device.packed[max(device.packed)]) if device.packed else {}
             for key, row in rows.items():
-                *_, last = block.iter_data_points(row[-block.FIELDS_PER_DATA_POINT :])
+                *_, last = block.iter_data_points(row[-block.FIELDS_PER_POINT :])
                 device.latest[sys.intern(key)] = last.last
                 device.at = max(device.at, last.at)
 

@@ -8,7 +8,7 @@ the hub. For a finished hour, memory holds only its position in the file.
 import asyncio
 import os
 import weakref
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -22,14 +22,14 @@ from hub.telemetry.history import RETENTION, MetricsHistory
 TELEMETRY_FOLDER = "telemetry"
 SAVE_INTERVAL = 1800.0
 DEVICES_PER_SAVE_BATCH = 20
-"""Devices compressed before yielding to the event loop: 2 ms."""
+"""How many devices' metrics are compressed before yielding to the event loop; it takes 2 ms."""
 FILE_MAX_BYTES = 256 * 1024 * 1024
 Clock = Callable[[], float]
 LogFunction = Callable[[str], None]
 
 
 class _OpenFile:
-    """Keeps a metrics file open while `_FileSlice` objects use it, even if it is replaced."""
+    """Keeps a metrics file open while it is in use, so it stays readable after being replaced."""
 
     def __init__(self, path: Path) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -57,12 +57,10 @@ async def save_periodically(
         try:
             await asyncio.sleep(SAVE_INTERVAL)
         finally:
-            await save_metrics_history(history, state, clock(), log)
+            await save_history(history, state, clock(), log)
 
 
-async def save_metrics_history(
-    history: MetricsHistory, state: Path, now: float, log: LogFunction
-) -> None:
+async def save_history(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
     """Write the metrics history's changed hourly files, and delete those older than a day."""
     for count, node in enumerate(history.device_names):
         history.compact(node, now)
@@ -81,7 +79,7 @@ async def save_metrics_history(
 
 
 async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
-    """Write one hourly metrics file; hours are saved singly, as late data can change all 24."""
+    """Write one hour of all devices' metrics to its own file."""
     history.unsaved_hours.discard(hour)
     blocks: dict[str, bytes] = {}
     try:
@@ -95,7 +93,7 @@ async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
     except BaseException:
         history.unsaved_hours.add(hour)
         raise
-    for node, part in _parts(path, data, blocks):
+    for node, part in _slices(path, data, blocks):
         history.evict_to_disk(node, hour, part)
 
 
@@ -108,16 +106,14 @@ def load_metrics_history(
             try:
                 data = files.read(path, at_most=FILE_MAX_BYTES) or b""
                 blocks = msgspec.msgpack.decode(data, type=dict[str, bytes])
-                for node, part in _parts(path, data, blocks):
+                for node, part in _slices(path, data, blocks):
                     history.load_saved_hour(node, hour, part)
             except (StoreError, OSError, msgspec.MsgspecError) as error:
                 log(f"charts will miss an hour of metrics: cannot read {path}: {error}")
     history.rebuild_latest_values()
 
 
-def _parts(
-    path: Path, data: bytes, blocks: Mapping[str, bytes]
-) -> Iterator[tuple[str, _FileSlice]]:
+def _slices(path: Path, data: bytes, blocks: dict[str, bytes]) -> Iterator[tuple[str, _FileSlice]]:
     """Yield the position of each device's metrics in an hourly file whose content is ``data``."""
     file, end = _OpenFile(path), 0
     for node, packed in blocks.items():

@@ -29,6 +29,6 @@ class DaemonContext:
     on_event: Callable[[Event], None]
     send: Callable[[bytes, Address], None]
     name_of: Callable[[str], str]
-    """Device id → name."""
+    """Returns the name of the device with a given ID."""
     instance: str
     """Identifies this start of the daemon, and seeds its random numbers."""

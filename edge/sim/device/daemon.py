@@ -28,7 +28,7 @@ from node.device.wallclock import ClockJumpDetector
 from node.uplink.neighbours.exchange import DocumentSync
 
 MAIN_LOOP_WAKE_DELAY = 0.002
-"""Seconds from a wake-up to the next pass of the main loop."""
+"""Seconds from waking the simulated daemon until its main loop runs."""
 STATUS_REPORT_DELAY = 0.02
 STATUS_REPORT_INTERVAL = 600.0
 FSYNC_SECONDS = (0.002, 0.03)
@@ -61,24 +61,21 @@ class SimDaemon:
     _is_reporting: bool = False
 
     def __post_init__(self) -> None:
-        """Start like the real daemon: load stored state and run the main loop once."""
+        """Start the simulated daemon: load its stored state and run its main loop once."""
         context = self.context
         self.wall = ClockJumpDetector(context.wall() - self.now)
-        self.rng = context.kernel.random_generator_for(f"daemon {context.instance}")
+        self.rng = context.kernel.seeded_rng(f"daemon {context.instance}")
         self.agent = self._read_disk()
         self.mesh = self._make_mesh()
         self.site = self._make_site()
         self.reconciler = self._make_reconciler()
         self.uplink = SimUplink(
-            context=context,
-            agent=self.agent,
-            receive=self._receive,
-            on_connection=self._on_connection,
+            context=context, agent=self.agent, receive=self._receive, on_connection=self._on_connect
         )
         self.exchange = DocumentSync(
             agent=self.agent,
             mesh=self.mesh,
-            rng=context.kernel.random_generator_for(f"exchange {context.instance}"),
+            rng=context.kernel.seeded_rng(f"exchange {context.instance}"),
             clock=lambda: self.now,
             call_later=self.call_later,
             on_bundle=self._accept_document,
@@ -186,7 +183,7 @@ class SimDaemon:
         if is_new or self.agent.journal.last_seq > newest:
             self.schedule_status_report()
 
-    def _on_connection(self, is_up: bool) -> None:
+    def _on_connect(self, is_up: bool) -> None:
         def update() -> None:
             self.mesh.set_links(is_up=is_up)
             if is_up:
@@ -237,13 +234,8 @@ class SimDaemon:
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=context.spec.id)
         context.disk.load(ledger)
         machine = context.spec
-        identity = Identity(
-            sign=machine.signing_key,
-            seal=machine.secret_decryption_key,
-            public=machine.keys,
-            tls=b"",
-            mesh=b"",
-        )
+        sign, seal = machine.signing_key, machine.secret_decryption_key
+        identity = Identity(sign=sign, seal=seal, public=machine.keys, tls=b"", mesh=b"")
         device = Device(identity=identity, store=context.disk, ledger=ledger, clock=context.wall)
         return Agent(
             device=device,
@@ -257,7 +249,7 @@ class SimDaemon:
         return SimMesh(
             device=context.spec.id,
             kernel=context.kernel,
-            rng=context.kernel.random_generator_for(f"mesh {context.instance}"),
+            rng=context.kernel.seeded_rng(f"mesh {context.instance}"),
             callbacks=MeshCallbacks(
                 on_change=self.wake,
                 on_message=self._on_message,

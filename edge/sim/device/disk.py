@@ -28,14 +28,14 @@ class DiskContent:
     """A snapshot of everything on a simulated disk."""
 
     envelopes: dict[str, tuple[Document, bytes]] = field(default_factory=dict)
-    """File name → the document in it, and its signed envelope."""
+    """The signed documents on the disk, both parsed and as raw bytes, by file name."""
     heads: dict[str, Head] = field(default_factory=dict)
     floor: float = 0.0
     places: tuple[model.ReplicaPlace, ...] = ()
     trials: bytes = b""
     boots: int = 0
     files: dict[str, bytes] = field(default_factory=dict)
-    """The durable files other than documents."""
+    """The content of all other files that have been synced to the disk, by name."""
 
 
 class SimDisk(StateStore):
@@ -56,8 +56,8 @@ class SimDisk(StateStore):
     def restore(self, old: DiskContent) -> None:
         """Restore the disk from a snapshot, but keep the device's boot counter.
 
-        If a device reported the same boot number twice, the hub would raise an alert and wait for
-        an operator.
+        The hub would otherwise see the same boot number twice, and raise an alert that only an
+        operator can clear.
         """
         boots, self.content = self.content.boots, deepcopy(old)
         self.content.boots = boots
@@ -89,7 +89,7 @@ class SimDisk(StateStore):
         return self.content.files.get(name, b"")
 
     def load(self, ledger: Ledger) -> None:
-        """Verify all stored documents again; add them to the in-memory store ``ledger``."""
+        """Verify all stored documents, and add the valid ones to the device's in-memory state."""
         self.damaged, self.repaired, self.missing = [], [], set()
         self.new_secrets = set()
         stored = self.content.envelopes
@@ -124,7 +124,7 @@ class SimDisk(StateStore):
         self.content.floor = ledger.floor
 
     def document(self, stream: str) -> Document | None:
-        """Return the stored document with this key (``stream``), or None."""
+        """Return the stored signed document with this name, or None."""
         entry = self.content.envelopes.get(stream)
         return entry[0] if entry else None
 

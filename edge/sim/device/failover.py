@@ -17,34 +17,33 @@ from node.lease.protocol import LeaseVote
 
 @dataclass(slots=True, kw_only=True)
 class SimTmpfs:
-    """State that survives a daemon restart but not a reboot."""
+    """A simulated tmpfs: state that survives a daemon restart but not a reboot."""
 
     leases: dict[Slot, LeaseFileContent] = field(default_factory=dict)
     promises: dict[str, LeaseVote] | None = None
 
 
 class SimLeaseFiles(LeaseGuard):
-    """Simulated lease files, which say until when a container may run.
+    """Simulated lease files, which set the time until which an at-most-once container may run.
 
-    `SimRuntime` simulates the lease guard, which kills a container when its lease expires.
+    `SimRuntime` simulates the watchdog that kills a container when its lease expires.
     """
 
     def __init__(self, ram: SimTmpfs, containers: SimRuntime, booted_at: float) -> None:
-        """Deadlines are in the machine's own clock, which starts at ``booted_at``."""
+        """Create the lease store. Deadlines count from ``booted_at``, the device's boot."""
         super().__init__(FAKE_PATH)
         self._ram = ram
         self._containers = containers
         self._booted_at = booted_at
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
-        """Have the lease guard kill a replica's container at ``deadline``."""
-        self._ram.leases[slot] = LeaseFileContent(
-            deadline=deadline, pidfile=pidfile, container=container
-        )
+        """Write a replica's lease, so that the watchdog kills its container at ``deadline``."""
+        lease = LeaseFileContent(deadline=deadline, pidfile=pidfile, container=container)
+        self._ram.leases[slot] = lease
         self._containers.set_lease_deadline(slot, deadline + self._booted_at)
 
     def remove(self, slot: Slot) -> None:
-        """Remove a replica's lease, so that the lease guard no longer watches it."""
+        """Remove a replica's lease, so that the lease watchdog ignores its container."""
         self._ram.leases.pop(slot, None)
         self._containers.set_lease_deadline(slot, None)
 
@@ -52,15 +51,15 @@ class SimLeaseFiles(LeaseGuard):
         return dict(self._ram.leases)
 
     def is_guarded(self, now: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return True: the simulated lease guard (a watchdog) is always running."""
+        """Return True, because the simulated lease watchdog is always running."""
         return True
 
     def has_seen(self, since: float) -> bool:  # noqa: ARG002 - as the real one
-        """Return True: the simulated lease guard always notices a new lease in time."""
+        """Return True, because the simulated lease watchdog notices every new lease at once."""
         return True
 
     def ensure_running(self, now: float) -> None:
-        """Do nothing: the simulated machine starts its lease guard at boot."""
+        """Do nothing, because a simulated device starts its lease watchdog at boot."""
 
 
 class SimFailoverStore(FailoverStore):
@@ -93,7 +92,7 @@ class SimFailoverLoop(FailoverLoop):
     booted_at: float
 
     def admit_now(self, slot: Slot, container: str) -> None:
-        """Check synchronously that a container may start; a simulation never blocks."""
+        """Run the check that a container may start, synchronously; raise if it may not."""
 
         async def inspect(container: str) -> tuple[str, Path]:
             return container, FAKE_PATH

@@ -11,15 +11,14 @@ JOB_RUNS_DIR = "runs/"
 
 
 class SimJobRunStore(JobScheduler, kw_only=True):
-    """The job runs of a simulated device. Jobs pass no output to each other."""
+    """The job scheduler of a simulated device. Output passed between jobs is not simulated."""
 
     disk: SimDisk
 
     def now(self) -> JobStateMachineInput:
         """Return the device's time, and whether its clock can be trusted.
 
-        The clock is trusted unless it is earlier than the device's signed documents show it must
-        be.
+        The clock is not trusted if it is behind the timestamps in the device's signed documents.
         """
         wall = self.wall()
         has_clock = wall >= self.floor()

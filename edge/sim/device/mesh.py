@@ -22,7 +22,7 @@ from netmesh.transport import SendDatagram, SendViaMqttBroker
 from netmesh.view import Address, MeshView, SiteMemberList
 
 MEMBERSHIP_VIEW_MAX_AGE = 1.0
-"""Seconds after which an unchanged membership view is rebuilt, as in `netmesh.mesh`."""
+"""Seconds for which the list of a site's devices and their gossip states is cached."""
 NEVER = float("inf")
 CLOCK_TOLERANCE = 1e-6
 """Seconds of rounding error between the simulation's clock and a machine's."""
@@ -41,7 +41,7 @@ class MeshCallbacks:
 
 @dataclass(slots=True, kw_only=True)
 class SimMesh:
-    """Gossip membership for a simulated device, as its failover loop uses it."""
+    """The gossip layer of a simulated device, which tracks which neighbours are alive."""
 
     device: str
     kernel: SimEventLoop
@@ -52,7 +52,7 @@ class SimMesh:
     frozen_until: float = 0.0
     is_ended: bool = False
     deferred: list[DeferredMembershipCall] | None = None
-    """Calls that wait until the daemon's current writes are on disk."""
+    """Gossip operations that are postponed until the daemon's writes are synced to disk."""
     membership: Membership = field(init=False)
     _view: MeshView | None = None
     _armed: float = NEVER
@@ -80,32 +80,30 @@ class SimMesh:
 
     def set_roster(self, roster: SiteMemberList) -> None:
         """Set which devices belong to the site."""
-        self._submit(lambda machine, now: machine.set_roster(roster, now))
+        self._submit(lambda mesh, now: mesh.set_roster(roster, now))
 
     def set_links(self, *, is_up: bool) -> None:
         """Set whether the hub and the broker are reachable."""
-        self._perform(
-            lambda machine, now: machine.set_hub_connectivity(hub=is_up, broker=is_up, now=now)
-        )
+        self._perform(lambda mesh, now: mesh.set_hub_connectivity(hub=is_up, broker=is_up, now=now))
 
     def announce(self, key: str, body: bytes) -> None:
         """Gossip a value to all devices, including those that join later."""
-        self._submit(lambda machine, now: machine.announce(key, body, now))
+        self._submit(lambda mesh, now: mesh.announce(key, body, now))
 
     def withdraw(self, key: str) -> None:
         """Stop gossiping the value that was announced under ``key``."""
-        self._submit(lambda machine, now: machine.withdraw(key, now))
+        self._submit(lambda mesh, now: mesh.withdraw(key, now))
 
     def send_message(self, device: str, body: bytes) -> None:
         """Send one message to another device, without a delivery guarantee."""
-        self._submit(lambda machine, now: machine.send_message(device, body, now))
+        self._submit(lambda mesh, now: mesh.send_message(device, body, now))
 
     def leave(self) -> None:
         """Announce that this device is leaving."""
-        self._submit(lambda machine, now: machine.leave(now))
+        self._submit(lambda mesh, now: mesh.leave(now))
 
     def defer_membership_calls(self) -> None:
-        """Queue all operations on the gossip membership until `run_deferred` is called."""
+        """Queue all gossip operations until `run_deferred_membership_calls` is called."""
         self.deferred = self.deferred or []
 
     def run_deferred_membership_calls(self) -> None:
@@ -158,7 +156,7 @@ class SimMesh:
             self.kernel.at(due, lambda: self._wake(due))
 
     def _wake(self, due: float) -> None:
-        """Run the timer, unless it has been rescheduled since."""
+        """Run the gossip protocol's timer, unless it has been rescheduled since."""
         if self.is_ended or self._armed != due:
             return
         if self.kernel.now < self.frozen_until:

@@ -44,11 +44,11 @@ class SimEnvironment:
     trace: SimTrace
     container_runs: list[ContainerRun]
     names: dict[str, str]
-    """Device id → name."""
+    """The name of each device, by device ID."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
-    """Network address → device."""
+    """The device at each network address."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -76,7 +76,7 @@ class SimDevice:
     def __post_init__(self) -> None:
         """Create the device, enrolled and powered off."""
         name, shared = self.spec.name, self.environment
-        self.disk = SimDisk(shared.kernel.random_generator_for(f"disk {name}"))
+        self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
         self.containers = SimRuntime(
             host=ContainerHostSettings(
@@ -88,7 +88,7 @@ class SimDevice:
             ),
             kernel=shared.kernel,
             trace=shared.trace,
-            rng=shared.kernel.random_generator_for(f"containers {name}"),
+            rng=shared.kernel.seeded_rng(f"containers {name}"),
             on_change=self._wake_daemon,
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,

@@ -28,7 +28,7 @@ QUORUM_POLL_INTERVAL = 0.02
 
 @dataclass(slots=True, kw_only=True)
 class SimReconciler:
-    """Plans container actions in `reconcile`, and performs them asynchronously."""
+    """The simulated reconcile loop, which starts and stops containers to match desired state."""
 
     agent: Agent
     site: SimFailoverLoop
@@ -41,7 +41,7 @@ class SimReconciler:
     _history: RestartHistory = field(default_factory=dict)
     _probes: dict[str, ProbeState] = field(default_factory=dict)
     _busy: set[str] = field(default_factory=set)
-    """Keys of the sequences of container actions that are in progress."""
+    """The replicas for which container actions are in progress."""
     _vote_deadlines: dict[str, float] = field(default_factory=dict)
     """For each job attempt that waits to start, the deadline for a quorum to record it."""
 
@@ -82,15 +82,12 @@ class SimReconciler:
         return min(each for each in times if each is not None)
 
     def _inventory(self) -> RuntimeSnapshot:
-        """Return the containers, except those whose signed deployment was lost."""
+        """Return the device's images and containers, except those of lost deployments."""
         agent = self.agent
         untouchable = agent.replicas_missing_revision()
         lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
-        containers = (
-            each
-            for each in self.runtime.created.values()
-            if each.slot not in untouchable and (each.slot, each.version) not in lost
-        )
+        known = (each for each in self.runtime.created.values() if each.slot not in untouchable)
+        containers = (each for each in known if (each.slot, each.version) not in lost)
         return RuntimeSnapshot(containers=tuple(containers), images=frozenset(self.runtime.images))
 
     def _probe(self, replicas: tuple[Replica, ...], now: float) -> float:
@@ -147,7 +144,7 @@ class SimReconciler:
         self.wake()
 
     def _begin(self, action: Action, proceed: Callable[[], None]) -> None:
-        """Begin a container action. A start must first pass the admission check."""
+        """Begin a container action. Starting a container first checks that it is allowed to run."""
         if isinstance(action, Start):
             self.site.admit_now(action.slot, action.container)
             self.agent.rollouts.mark_revision_started(action.slot, action.version)
@@ -177,6 +174,4 @@ class SimReconciler:
         if now < deadline:
             return False
         del self._vote_deadlines[note]
-        raise RuntimeFailure(
-            f"cannot start {action.slot}: a majority of devices did not confirm the job run"
-        )
+        raise RuntimeFailure(f"cannot start {action.slot}: no quorum confirmed the job run")

@@ -1,13 +1,13 @@
-"""A simulated container runtime, with the watchdog that enforces leases (lease guard).
+"""A simulated container runtime, with the watchdog that enforces leases.
 
-A start takes a random time. Containers survive the end of the daemon, but not a power loss. The
-guard is a separate process: twice a second it kills containers whose lease has expired, whatever
-the daemon's state. While the machine is suspended, nothing runs and nothing is killed.
-`ContainerRun.sleeps` records those periods, because a container runs briefly after a resume before
-the guard kills it.
+A container start takes a random time. Containers survive the end of the daemon, but not a power
+loss. The lease watchdog is a separate process: twice a second it kills containers whose lease has
+expired, whatever the daemon's state. While the machine is suspended, nothing runs and nothing is
+killed. `ContainerRun.sleeps` records those periods, because a container runs briefly after a resume
+before the watchdog kills it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from edge.names import WorkloadName
 from edge.sim import fleet
-from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
+from edge.sim.event_loop import Callback, SimEventLoop, SimTrace, TraceEntry
 from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
@@ -24,7 +24,7 @@ from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import Container, JobAttempt
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
-"""Range of seconds for a container start: 0.17 to 0.4 as measured, plus a margin."""
+"""Range of seconds that a container takes to start. Real starts take 0.17 to 0.4 s."""
 CONTAINER_READY_SECONDS = (0.05, 0.3)
 """Range of seconds from a container's start to its first response."""
 CONTAINER_STOP_SECONDS = (0.05, 0.6)
@@ -61,7 +61,7 @@ class ContainerRun:
     attempt: JobAttempt | None = None
     """For a job: the run and attempt that this container performs."""
     exit_code: int | None = None
-    """None if the container was stopped, or its exit could not be observed."""
+    """The container's exit code, or None if the daemon stopped it or the power was cut."""
     was_stopped: bool = False
     """Whether the daemon asked the container to stop."""
 
@@ -78,7 +78,7 @@ class SimRuntime:
     kernel: SimEventLoop
     trace: SimTrace
     rng: Random
-    on_change: Callable[[], None]
+    on_change: Callback
     """Called when a container starts or exits, to wake the daemon."""
     container_runs: list[ContainerRun]
     job_failure_rate: float = 0.0
@@ -88,19 +88,19 @@ class SimRuntime:
     strict: set[str] = field(default_factory=set)
     """The containers of at-most-once (``strict``) replicas."""
     running: dict[str, ContainerRun] = field(default_factory=dict)
-    """Container → its current run."""
+    """The current run of each running container, by container ID."""
     images: set[str] = field(default_factory=set)
     provided: dict[str, str] = field(default_factory=dict)
-    """Container → digest of its secrets in memory."""
+    """The digest of the secrets that each container has been given, by container ID."""
     leases: dict[str, float] = field(default_factory=dict)
     """For each replica ID, the simulated time at which its lease expires."""
     slept_at: float | None = None
     woke_at: float = 0.0
     epoch: int = 0
-    """Increases with each power loss, which cancels all pending actions."""
+    """The number of power losses so far. Pending actions from before the last one are dropped."""
 
     def perform_container_action(
-        self, action: Action, terms: Mapping[str, int], done: Callable[[], None]
+        self, action: Action, terms: Mapping[str, int], done: Callback
     ) -> None:
         """Perform a container action after a simulated delay, then call ``done``.
 
@@ -180,7 +180,7 @@ class SimRuntime:
         self.slept_at = self.kernel.now
 
     def resume_from_suspend(self) -> None:
-        """Resume the machine. Its containers continue until something ends them."""
+        """Resume the machine, and record in each running container how long it was suspended."""
         if self.slept_at is None:
             return
         for run in self.running.values():
@@ -199,9 +199,7 @@ class SimRuntime:
                 end = self._exit_action(container, "killed: its lease expired")
                 self._later(self.rng.uniform(*CONTAINER_KILL_SECONDS), end)
 
-    def _later(
-        self, seconds: float, effect: Callable[[], None], done: Callable[[], None] = lambda: None
-    ) -> None:
+    def _later(self, seconds: float, effect: Callback, done: Callback = lambda: None) -> None:
         """Run ``effect`` after a delay, unless the power is cut first."""
         epoch = self.epoch
 
@@ -267,7 +265,7 @@ class SimRuntime:
         """Schedule the exit of a job's container, with success or failure."""
         current = self.created[container]
         self.created[container] = replace(current, started_at=self._wall, exited_at=0)
-        rng = self.kernel.random_generator_for(f"{self.host.node} {container} {attempt}")
+        rng = self.kernel.seeded_rng(f"{self.host.node} {container} {attempt}")
         code = int(rng.random() < self.job_failure_rate)
         end = self._exit_action(container, f"exited with code {code}", code)
         self._later(rng.uniform(*JOB_DURATION_SECONDS), end)
@@ -283,7 +281,7 @@ class SimRuntime:
 
     def _exit_action(
         self, container: str, reason: str, code: int | None = SIGTERM_EXIT_CODE
-    ) -> Callable[[], None]:
+    ) -> Callback:
         """Return an action that ends the container's current run, if it still runs.
 
         ``code`` is None if the exit cannot be observed.

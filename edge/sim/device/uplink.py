@@ -60,7 +60,7 @@ class SimUplink:
         return self.context.broker.publish(self.session, topic, data, retain=True)
 
     def _count_boot(self) -> bool:
-        """Increment the stored boot counter for this daemon start; that needs a disk write."""
+        """Increment the boot counter once per daemon start; return False if the disk is full."""
         if not self._boot:
             with suppress(StoreError):
                 self._boot = self.context.disk.next_boot_number()

@@ -20,7 +20,7 @@ class ReplicaAvailability:
 
     slot: str
     gaps: tuple[TimeSpan, ...] = ()
-    """The periods in which no copy responded although one should have."""
+    """The periods in which the replica was down: no copy of it was ready to respond."""
     takeovers: int = 0
     duplicate_seconds: float = 0.0
     """Seconds during which more than one copy of the replica ran."""

@@ -22,17 +22,14 @@ from edge.model import Workload
 from edge.names import deployment_of
 from edge.placement import colocation, slot_kinds
 from edge.runs import dependencies
-from edge.sim.device.runtime import (
-    CONTAINER_KILL_SECONDS,
-    LEASE_CHECK_INTERVAL,
-    NEVER,
-    ContainerRun,
-)
+from edge.sim.device.runtime import CONTAINER_KILL_SECONDS, LEASE_CHECK_INTERVAL, ContainerRun
 
 FENCED_AFTER_RESUME_SECONDS = LEASE_CHECK_INTERVAL + CONTAINER_KILL_SECONDS[1] + 0.01
-"""Time after a resume within which the guard must kill containers without a lease."""
-FencedTimeSpan = tuple[float, float, bool]
-"""Start, end, and whether the copy may be fenced in that period."""
+"""Seconds after a resume from suspend within which containers with expired leases are killed."""
+SignedRevisions = Mapping[tuple[str, int], Deployment]
+"""Every deployment that the operator signed, by name and revision."""
+RunningPeriod = tuple[float, float, bool]
+"""The start and end of a period in which a container ran, and whether it had just resumed."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,32 +46,27 @@ class SplitBrain:
         first = f"{self.first.node} (term {self.first.term})"
         second = f"{self.second.node} (term {self.second.term})"
         period = f"for {self.seconds:.3f} s from {self.at:.3f} s"
-        return f"strict {self.slot} ran on {first} and on {second} {period}"
+        return f"at-most-once replica {self.slot} ran on both {first} and {second} {period}"
 
 
 def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitBrain]:
     """Return every period in which two copies of an at-most-once replica ran together.
 
-    A copy that is fenced, just after its machine resumed from suspend, does not count.
+    An outdated copy may run briefly after its machine resumes from suspend, until the lease
+    watchdog kills it. That does not count.
     """
     by_slot: dict[str, list[ContainerRun]] = {}
     for run in history:
         if run.is_strict:
             by_slot.setdefault(run.slot, []).append(run)
-    return [
-        overlap
-        for _, runs in sorted(by_slot.items())
-        for one, other in combinations(runs, 2)
-        if (overlap := _overlap(one, other, now))
-    ]
+    pairs = (pair for _, runs in sorted(by_slot.items()) for pair in combinations(runs, 2))
+    return [overlap for one, other in pairs if (overlap := _overlap(one, other, now))]
 
 
 def find_unsigned_revisions_run(
-    history: Iterable[ContainerRun],
-    signed: Mapping[tuple[str, int], Deployment],
-    sites: Mapping[str, str],
+    history: Iterable[ContainerRun], signed: SignedRevisions, sites: Mapping[str, str]
 ) -> list[str]:
-    """Report containers that ran unsigned, or at the wrong site.
+    """Report containers that ran a revision that no operator signed, or ran at the wrong site.
 
     ``sites`` maps each device to its site.
     """
@@ -104,9 +96,7 @@ def find_wrong_replica_counts(
     ]
 
 
-def find_repeated_jobs(
-    history: Iterable[ContainerRun], signed: Mapping[tuple[str, int], Deployment]
-) -> list[str]:
+def find_repeated_jobs(history: Iterable[ContainerRun], signed: SignedRevisions) -> list[str]:
     """Report job runs that were started too often, or again after success.
 
     If a device dies before it reports a finished run, another device may use up the retries. A job
@@ -132,7 +122,7 @@ def find_repeated_jobs(
 
 
 def find_jobs_run_out_of_order(
-    history: Iterable[ContainerRun], signed: Mapping[tuple[str, int], Deployment]
+    history: Iterable[ContainerRun], signed: SignedRevisions
 ) -> list[str]:
     """Report workflow steps that began before a dependency finished on their device.
 
@@ -148,11 +138,9 @@ def find_jobs_run_out_of_order(
         jobs = (e.name for e in signed[deployment, each.version].workloads if e.run)
         for need in dependencies.job_dependencies(workload, jobs):
             before = f"{deployment}/{need.workload}@{run.partition('@')[2]}"
-            done_at = done.get((each.node, before), NEVER)
+            done_at = done.get((each.node, before), float("inf"))
             if need.outcome == "done" and each.began_at < done_at:
-                violations.append(
-                    f"job {run} started on {each.node} before its dependency {before} finished"
-                )
+                violations.append(f"job {run} started on {each.node} before {before} had finished")
         if each.exit_code == 0 and each.ended_at is not None:
             done.setdefault((each.node, run), each.ended_at)
     return violations
@@ -175,7 +163,7 @@ def find_colocation_violations(
             group = (name, colocation.colocation_group_key(each.slot))
             nodes.setdefault(group, set()).add(each.node)
     return [
-        f"{name} ({group}) is on {', '.join(sorted(devices))}, not on one device"
+        f"co-located workloads of {name} ({group}) are split across {', '.join(sorted(devices))}"
         for (name, group), devices in sorted(nodes.items())
         if len(devices) > 1
     ]
@@ -191,7 +179,7 @@ def _overlap(one: ContainerRun, other: ContainerRun, now: float) -> SplitBrain |
     return None
 
 
-def _spans(run: ContainerRun, now: float) -> Iterator[FencedTimeSpan]:
+def _spans(run: ContainerRun, now: float) -> Iterator[RunningPeriod]:
     """Yield the periods in which a container ran, leaving out suspends of its machine."""
     begin = run.began_at
     end = run.ended_at if run.ended_at is not None else now
@@ -201,8 +189,8 @@ def _spans(run: ContainerRun, now: float) -> Iterator[FencedTimeSpan]:
         begin, woke = woke_at, woke_at
 
 
-def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedTimeSpan]:
-    """Yield a container's running period; just after a resume, it is marked as fenced."""
+def _awake(begin: float, end: float, woke: float | None) -> Iterator[RunningPeriod]:
+    """Yield a container's running period, split at the end of the grace time after a resume."""
     if woke is None:
         if end > begin:
             yield (begin, end, False)
@@ -214,7 +202,7 @@ def _awake(begin: float, end: float, woke: float | None) -> Iterator[FencedTimeS
         yield (middle, end, False)
 
 
-def _workload(run: ContainerRun, signed: Mapping[tuple[str, int], Deployment]) -> Workload | None:
+def _workload(run: ContainerRun, signed: SignedRevisions) -> Workload | None:
     """Return the signed workload of a container run, or None."""
     deployment = signed.get((deployment_of(run.slot), run.version))
     workloads = deployment.workloads if deployment else ()

@@ -50,11 +50,9 @@ def run_healthy_scenario(scenario: Scenario) -> SimResult:
 
 
 def _unsettled(simulation: Simulation) -> list[str]:
-    """Report replicas with a wrong copy count or not co-located, and unstarted jobs."""
-    runs = simulation.container_runs
-    problems = invariants.find_wrong_replica_counts(
-        runs, simulation.movable_replica_ids, is_down=frozenset()
-    )
+    """Report what has not converged yet: replica counts, co-location and unstarted jobs."""
+    runs, replicas = simulation.container_runs, simulation.movable_replica_ids
+    problems = invariants.find_wrong_replica_counts(runs, replicas, is_down=frozenset())
     problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
     return problems + invariants.find_colocation_violations(runs, simulation.scenario.together)
 

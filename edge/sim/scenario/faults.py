@@ -25,14 +25,14 @@ FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
     "voters", "restart", "weather", "stop", "address", "leave",
 ]  # fmt: skip
-"""The kinds of fault.
+"""The kinds of fault that the simulator can inject.
 
-kill: power loss. crash: the daemon dies. pause: the daemon hangs (SIGSTOP). suspend:
-the machine sleeps. clock: the wall clock jumps. full: the disk is full. cut: links go
-down. wipe: the broker loses its database. old-disk: a power loss, then a restored or
-damaged disk. voters: the operator changes the voters. restart: the hub restarts.
-weather: packet loss. stop: a container exits. address: DHCP assigns a new address.
-leave: an orderly shutdown.
+On a device: ``kill`` (power loss), ``crash`` (the daemon dies), ``pause`` (the daemon hangs),
+``suspend`` (the machine sleeps), ``clock`` (the wall clock jumps), ``full`` (the disk is full),
+``old-disk`` (a restored or damaged disk), ``stop`` (a container exits), ``address`` (a new IP
+address) and ``leave`` (an orderly shutdown).
+Elsewhere: ``cut`` (network links go down), ``weather`` (packet loss), ``wipe`` (the broker loses
+its data), ``voters`` (the quorum members change) and ``restart`` (the hub restarts).
 """
 
 DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
@@ -55,7 +55,7 @@ class SimFault:
     value: float = 0.0
     """The clock offset in seconds, or the fraction of datagrams that are lost."""
     names: tuple[str, ...] = ()
-    """The devices to add to or remove from the site's lease quorum."""
+    """The devices to add to or remove from the site's quorum members."""
     text: str = ""
 
     def __str__(self) -> str:
@@ -124,7 +124,7 @@ class RandomFaultConfig:
     max_faults: int = 9
     has_voters: bool = True
     weights: Mapping[FaultKind, int] | None = None
-    """The relative likelihood of each kind, or None for `GENERAL_WEIGHTS`."""
+    """The relative likelihood of each kind of fault, or None for the defaults."""
 
     @property
     def faults_end_at(self) -> float:
@@ -133,7 +133,7 @@ class RandomFaultConfig:
 
 
 def random_faults(config: RandomFaultConfig, rng: Random) -> tuple[SimFault, ...]:
-    """Generate random faults that all end before the settling period."""
+    """Generate random faults that all end early enough for the fleet to recover."""
     drawn = [_random_fault(config, rng) for _ in range(rng.randint(2, config.max_faults))]
     if config.has_voters:
         drawn += _voter_changes(config, rng)
@@ -145,7 +145,7 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
     duration = rng.choice([rng.uniform(0.2, 3), rng.uniform(3, 20), rng.uniform(20, 90)])
     until = min(at + duration, config.faults_end_at)
     at, until = round(at, 3), round(until, 3)
-    weights = config.weights or GENERAL_WEIGHTS
+    weights = config.weights or DEFAULT_FAULT_WEIGHTS
     (kind,) = rng.choices(list(weights), list(weights.values()))
     if kind in _ON_NODE:
         value = rng.choice([-1e9, -3600.0, 40.0, 86400.0, 1e9])
@@ -163,16 +163,16 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
 _ON_NODE = frozenset(
     {"kill", "crash", "pause", "suspend", "clock", "full", "old-disk", "stop", "address"}
 )
-GENERAL_WEIGHTS: Mapping[FaultKind, int] = {
+DEFAULT_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 6, "crash": 4, "pause": 5, "suspend": 3, "clock": 1, "full": 1, "cut": 14,
     "wipe": 1, "old-disk": 1, "restart": 1, "weather": 3, "stop": 2, "address": 1,
 }  # fmt: skip
-STRICT_WEIGHTS: Mapping[FaultKind, int] = {
+STRICT_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 6, "crash": 5, "pause": 8, "suspend": 8, "cut": 16, "weather": 2, "stop": 1,
     "old-disk": 1,
 }  # fmt: skip
 """Likelihoods of the faults that might make an at-most-once replica run twice."""
-JOBS_WEIGHTS: Mapping[FaultKind, int] = {
+JOB_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 12, "crash": 8, "pause": 4, "suspend": 2, "clock": 2, "full": 2, "cut": 8,
     "restart": 1, "weather": 1, "stop": 4,
 }  # fmt: skip
@@ -204,7 +204,7 @@ def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...]
 
 
 def _voter_changes(config: RandomFaultConfig, rng: Random) -> Iterable[SimFault]:
-    """Yield random faults that each add or remove one member of a lease quorum."""
+    """Yield random faults that each add or remove one of a site's quorum members."""
     for _ in range(rng.choice([0, 0, 1, 2, 3])):
         at, name = (rng.uniform(WARM_UP_SECONDS, config.faults_end_at), rng.choice(config.nodes))
         text = f"toggle voter {name}"
@@ -224,6 +224,4 @@ def _split_times(text: str) -> tuple[str, float, float | None]:
 
 def _check_host(name: str, hosts: Sequence[str], text: str) -> None:
     if name not in hosts:
-        raise ConfigError(
-            f"cannot read {text!r}: there is no {name!r} among the hosts {', '.join(hosts)}"
-        )
+        raise ConfigError(f"cannot read {text!r}: unknown host {name!r}; use {', '.join(hosts)}")

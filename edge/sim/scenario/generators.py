@@ -12,12 +12,15 @@ from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.scenario import Scenario
 from edge.units import HOUR
 
-MIXED_FAULTS_SCENARIO_SECONDS = 200.0
-AT_MOST_ONCE_SCENARIO_SECONDS = 360.0
+MIXED_SCENARIO_SECONDS = 200.0
+STRICT_SCENARIO_SECONDS = 360.0
 JOBS_SCENARIO_SECONDS = 300.0
 HEALTHY_SCENARIO_SECONDS = HOUR
-BAD_NETWORK_QUALITY = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
+BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
+
+
+LINK_QUALITY_CHOICES = (*[GOOD_LAN_QUALITY] * 2, LinkQuality(loss=0.05), BAD_NETWORK)
 
 
 def fake_workload(name: str, failover: str, replicas: int = 0, **more: object) -> Workload:
@@ -32,19 +35,17 @@ def mixed_faults_scenario(seed: int) -> Scenario:
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
     web = fake_workload("web", "available", rng.randint(1, 3), rejoin=policy)
     fixed = fake_workload("fixed", "none", 1)
-    quality = rng.choice(
-        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
-    )
+    quality = rng.choice(LINK_QUALITY_CHOICES)
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     names = tuple(each.name for each in fleet.device_specs(sites))
     config = RandomFaultConfig(
-        nodes=names, duration=MIXED_FAULTS_SCENARIO_SECONDS, has_voters=len(sites) == 1
+        nodes=names, duration=MIXED_SCENARIO_SECONDS, has_voters=len(sites) == 1
     )
     return Scenario(
         seed=seed,
         sites=sites,
         deployments={"web": (web, fixed), "rec": (rec,)},
-        duration=MIXED_FAULTS_SCENARIO_SECONDS,
+        duration=MIXED_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
@@ -58,9 +59,7 @@ def multi_site_scenario(seed: int) -> Scenario:
     rng = _rng(seed, "sites")
     sizes = rng.choice([{"a": 2, "b": 2}, {"a": 3, "b": 2}, {"a": 3, "b": 1, "c": 2}])
     policy: Rejoin = rng.choice(["keep_original", "keep_taker", "keep_longest"])
-    quality = rng.choice(
-        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
-    )
+    quality = rng.choice(LINK_QUALITY_CHOICES)
     broker = fake_workload("broker", "available", rejoin=policy, every="site")
     till = fake_workload("till", "strict", lease=_lease(quality, rng), every="site")
     fixed = fake_workload("fixed", "none", sites=("a",), every="site")
@@ -69,9 +68,7 @@ def multi_site_scenario(seed: int) -> Scenario:
     api = fake_workload("api", "available", 2, rejoin=policy)
     near = [fake_workload(each, "available", every="site") for each in ("log", "view")]
     names = tuple(each.name for each in fleet.device_specs(sizes))
-    config = RandomFaultConfig(
-        nodes=names, duration=MIXED_FAULTS_SCENARIO_SECONDS, has_voters=False
-    )
+    config = RandomFaultConfig(nodes=names, duration=MIXED_SCENARIO_SECONDS, has_voters=False)
     return Scenario(
         seed=seed,
         sites=sizes,
@@ -83,7 +80,7 @@ def multi_site_scenario(seed: int) -> Scenario:
             "near": tuple(near),
         },
         together=frozenset({"shop", "near"}),
-        duration=MIXED_FAULTS_SCENARIO_SECONDS,
+        duration=MIXED_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),
     )
@@ -96,29 +93,21 @@ def at_most_once_scenario(seed: int) -> Scenario:
     """
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
-    quality = rng.choice(
-        [
-            GOOD_LAN_QUALITY,
-            GOOD_LAN_QUALITY,
-            GOOD_LAN_QUALITY,
-            LinkQuality(loss=0.1),
-            BAD_NETWORK_QUALITY,
-        ]
-    )
+    quality = rng.choice([*[GOOD_LAN_QUALITY] * 3, LinkQuality(loss=0.1), BAD_NETWORK])
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,
         sites={"a": count},
         deployments={"rec": (rec,)},
-        duration=AT_MOST_ONCE_SCENARIO_SECONDS,
+        duration=STRICT_SCENARIO_SECONDS,
         link_quality=quality,
     )
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
         nodes=names,
-        duration=AT_MOST_ONCE_SCENARIO_SECONDS,
+        duration=STRICT_SCENARIO_SECONDS,
         max_faults=30,
-        weights=faults.STRICT_WEIGHTS,
+        weights=faults.STRICT_FAULT_WEIGHTS,
     )
     return replace(scenario, faults=faults.random_faults(config, rng))
 
@@ -134,9 +123,7 @@ def jobs_scenario(seed: int) -> Scenario:
         fake_workload("backup", "none", 1, run=minutely),
         fake_workload("count", "available", 1, run=once),
     )
-    quality = rng.choice(
-        [GOOD_LAN_QUALITY, GOOD_LAN_QUALITY, LinkQuality(loss=0.05), BAD_NETWORK_QUALITY]
-    )
+    quality = rng.choice(LINK_QUALITY_CHOICES)
     lease = _lease(quality, rng)
     pay = (
         fake_workload("pay", "strict", 1, lease=lease, run=once),
@@ -146,7 +133,7 @@ def jobs_scenario(seed: int) -> Scenario:
     evening = _workflow(rng.choice([minutely, once]), rng)
     names = tuple(f"n{each + 1}" for each in range(count))
     config = RandomFaultConfig(
-        nodes=names, duration=JOBS_SCENARIO_SECONDS, max_faults=20, weights=faults.JOBS_WEIGHTS
+        nodes=names, duration=JOBS_SCENARIO_SECONDS, max_faults=20, weights=faults.JOB_FAULT_WEIGHTS
     )
     return Scenario(
         seed=seed,
@@ -169,7 +156,7 @@ def healthy_scenario(seed: int, lasts: float = HEALTHY_SCENARIO_SECONDS) -> Scen
         sites={"a": 5},
         deployments={"web": (web,), "rec": (rec,)},
         duration=lasts,
-        link_quality=BAD_NETWORK_QUALITY,
+        link_quality=BAD_NETWORK,
         busy=("n3",),
     )
 
@@ -195,7 +182,7 @@ def _workflow(trigger: Run, rng: Random) -> tuple[Workload, ...]:
 
 
 def _lease(quality: LinkQuality, rng: Random) -> float:
-    """Return a lease duration. Short leases need a network without loss."""
+    """Return a random lease duration in seconds; short ones only on a network without loss."""
     return rng.choice([8.0, 15.0] if quality.loss else [3.0, 4.0, 8.0, 8.0, 15.0])
 
 

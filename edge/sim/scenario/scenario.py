@@ -14,7 +14,7 @@ class Scenario:
 
     seed: int
     sites: Mapping[str, int]
-    """Site → number of devices."""
+    """The number of devices at each site."""
     deployments: Mapping[str, tuple[Workload, ...]]
     duration: float
     together: frozenset[str] = frozenset()
@@ -22,9 +22,9 @@ class Scenario:
     link_quality: LinkQuality = GOOD_LAN_QUALITY
     faults: tuple[SimFault, ...] = ()
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
-    """Device name → labels."""
+    """The labels of each device, by device name."""
     voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """The devices that form the lease quorum, for each site where not all devices do."""
+    """The quorum members of each site. By default, all devices of a site are members."""
     busy: tuple[str, ...] = ()
     """Devices whose CPU is overloaded by another process."""
     job_failure_rate: float = 0.0

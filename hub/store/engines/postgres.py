@@ -23,12 +23,12 @@ from sqlalchemy.exc import DBAPIError, SQLAlchemyError
 from edge.errors import StoreAway, StoreError
 from edge.mqtt import dial
 from hub.settings import redact_database_url
-from hub.store.records import HubDatabaseSession
+from hub.store.records import HubDbSession
 
 LEADER_LOCK_ID = 0x74757474
 """The id of the leader's advisory lock: "tutt" in ASCII."""
 TCP_TIMEOUT_MS = 4000
-"""Milliseconds until each end treats the other as unreachable."""
+"""Milliseconds without a TCP acknowledgement until hub or PostgreSQL drops the connection."""
 CLIENT_CONNECTION_OPTIONS = {
     "connect_timeout": 3,
     "target_session_attrs": "read-write",  # of several hosts, the primary
@@ -57,14 +57,14 @@ WHERE datname = current_database() AND usename = session_user
     AND starts_with(application_name, %s)
 ORDER BY backend_start
 """
-"""Lists the connected hubs from the server's own statistics, which work on a full disk.
+"""SQL that lists the connected hubs. It reads only statistics, so it works on a full disk.
 
-A hub that is waiting for the server counts as active.
+A hub whose query is still running counts as active.
 """
 HINTS_BY_ERROR_TEXT = {
-    "No space left": "free up space on its disk",
-    "read-only": "make it writable, or connect to the primary server",
-    "password": "check the user, and the password in the address or in `pgpass`",
+    "No space left": "free up space on the database server's disk",
+    "read-only": "make the database writable, or connect to the primary server",
+    "password": "check the user and the password in the database URL or the `pgpass` file",
     "permission denied": "make the hub's user the owner of the database",
     "does not exist": "create the user and the database first",
 }
@@ -119,26 +119,24 @@ class PostgresEngine:
 
     def register_hub(self, address: str) -> None:
         """Publish this hub's API address to the other hubs."""
-        self._query(
-            "SELECT set_config('application_name', %s, false)", APPLICATION_NAME_PREFIX + address
-        )
+        name = APPLICATION_NAME_PREFIX + address
+        self._query("SELECT set_config('application_name', %s, false)", name)
 
-    def hub_sessions(self) -> tuple[HubDatabaseSession, ...]:
-        """Return the connected hubs; this query is also this hub's heartbeat."""
+    def hub_sessions(self) -> tuple[HubDbSession, ...]:
+        """Return the hubs connected to the database. The query is also this hub's heartbeat."""
+        rows = self._query(HUB_SESSIONS_QUERY, LEADER_LOCK_ID, APPLICATION_NAME_PREFIX)
         return tuple(
-            HubDatabaseSession(
+            HubDbSession(
                 pid=process,
                 address=name.removeprefix(APPLICATION_NAME_PREFIX),
                 since=since,
                 last_seen=last_seen,
                 has_lock=has_lock,
             )
-            for process, name, since, last_seen, has_lock in self._query(
-                HUB_SESSIONS_QUERY, LEADER_LOCK_ID, APPLICATION_NAME_PREFIX
-            )
+            for process, name, since, last_seen, has_lock in rows
         )
 
-    def terminate_session(self, session: HubDatabaseSession) -> None:
+    def terminate_session(self, session: HubDbSession) -> None:
         """Terminate another hub's database connection, which releases its leader lock."""
         self._query("SELECT pg_terminate_backend(%s)", session.pid)
 
@@ -146,8 +144,7 @@ class PostgresEngine:
     def hold_leader_lock(self) -> Iterator[None]:
         """Stop any hub from becoming leader; raise `StoreAway` if there is a leader already."""
         if not self.try_acquire_leader_lock():
-            problem = f"cannot lock {self.name}: another hub is its leader"
-            raise StoreAway(f"{problem}; stop every other hub first")
+            raise StoreAway(f"cannot lock {self.name}: it is in use; stop every other hub first")
         try:
             yield
         finally:
@@ -181,12 +178,12 @@ class PostgresEngine:
             " current_setting('synchronous_commit')"
         )
         if process != self._raw.info.backend_pid:  # a pooler reports its own PID
-            problem = "a connection pooler is in between and would share the leader lock among hubs"
+            problem = "hub leader election does not work through a connection pooler"
             advice = "use PostgreSQL's own port; each hub needs one connection"
             raise StoreError(f"cannot use {self.name}: {problem}; {advice}")
         if encoding not in {"UTF8", "SQL_ASCII"}:
             advice = "recreate the database: createdb --encoding UTF8 --template template0"
-            raise StoreError(f"cannot use {self.name}: it uses {encoding}; {advice}")
+            raise StoreError(f"cannot use {self.name}: its encoding is {encoding}; {advice}")
         durable = {"synchronous_commit": "on"} if synchronous == "off" else {}
         for name, value in (*SERVER_OPTIONS.items(), *durable.items()):
             self._query("SELECT set_config(%s, %s, false)", name, str(value))
@@ -202,8 +199,6 @@ class PostgresEngine:
         except (SQLAlchemyError, psycopg.Error) as error:
             full = str(error.orig if isinstance(error, DBAPIError) else error)
             cause = " ".join(full.partition("\n")[0].split())
-            matches = (
-                advice for pattern, advice in HINTS_BY_ERROR_TEXT.items() if pattern in cause
-            )
+            matches = (hint for pattern, hint in HINTS_BY_ERROR_TEXT.items() if pattern in cause)
             advice = next(matches, "check that PostgreSQL is running, and read its log")
             raise StoreAway(f"cannot {verb} {self.name}: {cause}; {advice}") from error

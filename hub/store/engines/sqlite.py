@@ -13,7 +13,7 @@ from edge import files
 from edge.errors import StoreError
 
 BUSY_TIMEOUT_MS = 5_000
-"""Milliseconds to wait for `edge-hub status` to finish reading."""
+"""Milliseconds to wait while another process, such as `edge-hub status`, locks the database."""
 CORRUPTION_ERRORS = ("malformed", "not a database")  # SQLITE_CORRUPT and SQLITE_NOTADB
 
 
@@ -51,7 +51,7 @@ class SqliteEngine:
         return nullcontext()
 
     def begin_snapshot(self, connection: Connection) -> None:
-        """Begin a transaction now; Python's driver would wait for a write."""
+        """Begin a transaction explicitly, because Python's driver begins one only on a write."""
         connection.exec_driver_sql("BEGIN")
 
     def reset_id_sequence(self, connection: Connection, table: sa.Table) -> None:
@@ -75,7 +75,7 @@ class SqliteEngine:
 
 
 def remove_database(path: Path) -> None:
-    """Delete a database with its WAL files, which a new one would otherwise use."""
+    """Delete an SQLite database and its WAL files, so that a new database cannot pick them up."""
     for suffix in ("", "-wal", "-shm"):
         files.remove(path.with_name(path.name + suffix))
 

@@ -11,7 +11,7 @@ def recommendation_after(shares: list[float], count: int = 2) -> int:
     for minute, share in enumerate(shares):
         for node in tracker.replicas:
             tracker.record_cpu_usage(node, share * 0.5, minute * 60.0)
-    return tracker.recommended_replica_change(len(shares) * 60.0)
+    return tracker.recommended_change(len(shares) * 60.0)
 
 
 @pytest.mark.parametrize(

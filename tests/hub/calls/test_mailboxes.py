@@ -5,10 +5,10 @@ import pytest
 from edge.errors import RequestError
 from hub.calls import mailboxes
 from hub.calls.mailboxes import (
-    CONCURRENT_REMOTE_CALLS_MAX,
     REMOTE_CALL_IDLE_TIMEOUT,
+    REMOTE_CALLS_MAX,
     REPLY_BUFFER_MAX_BYTES,
-    RemoteCallReplyBuffers,
+    ReplyBuffers,
 )
 
 CALL = bytes(16)
@@ -18,7 +18,7 @@ FRAME = CALL + b"\x03..."
 @pytest.fixture
 def boxes():
     """Mailboxes with one open call to n1."""
-    result = RemoteCallReplyBuffers()
+    result = ReplyBuffers()
     result.open(CALL, "n1", 0.0)
     return result
 
@@ -47,7 +47,7 @@ def test_full_mailbox_closes_its_call(boxes):
 
 
 def test_abandoned_calls_are_closed_at_the_limit(boxes):
-    for number in range(1, CONCURRENT_REMOTE_CALLS_MAX):
+    for number in range(1, REMOTE_CALLS_MAX):
         boxes.open(number.to_bytes(16, "big"), "n1", 1.0)
     with pytest.raises(RequestError) as busy:
         boxes.open(b"?" * 16, "n1", 1.0)

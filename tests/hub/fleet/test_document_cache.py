@@ -3,7 +3,7 @@ from hub.fleet.document_cache import (
     CachedDocument,
     DocumentCache,
     documents_within_size_limit,
-    split_into_batches,
+    split_by_size,
 )
 from tests.support import builders
 from tests.support.builders import Device, signed
@@ -76,5 +76,5 @@ def test_split_into_bundles_keeps_order_and_size() -> None:
     """An oversized document gets a bundle of its own."""
     sizes = (40, 40, 40, 500, 40)
     many = [cached(f"s/{n}", size) for n, size in enumerate(sizes)]
-    result = [[each.stream for each in part] for part in split_into_batches(many, 100)]
+    result = [[each.stream for each in part] for part in split_by_size(many, 100)]
     assert result == [["s/0", "s/1"], ["s/2"], ["s/3"], ["s/4"]]

@@ -211,7 +211,7 @@ def beats_after(
     """Return the heartbeats that the hub knows after these (heartbeat, time) reports."""
     known: dict[str, ForwardedHeartbeat] = {}
     for beat, at in steps:
-        known |= neighbours.new_forwarded_heartbeats(known, ledger, forwarding_report(beat), at)
+        known |= neighbours.newer_heartbeats(known, ledger, forwarding_report(beat), at)
     return known
 
 
@@ -233,10 +233,7 @@ def test_ignores_a_replayed_heartbeat() -> None:
     first, second = heartbeats_of(N2, 2)
     before = beats_after((first, NOW), (second, NOW + 15))
     for again in (first, second):
-        assert (
-            neighbours.new_forwarded_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90)
-            == {}
-        )
+        assert neighbours.newer_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90) == {}
 
 
 def test_heartbeat_in_a_retained_report_is_not_fresh() -> None:
@@ -250,7 +247,7 @@ def test_ignores_forged_and_malformed_heartbeats() -> None:
     assert beats_after((forged, NOW), (others, NOW), ("x", NOW), ("é", NOW)) == {}
     (strange,) = heartbeats_of(Device("n9"), 1)
     report = forwarding_report(strange, Device("n9"))
-    assert neighbours.new_forwarded_heartbeats({}, LEDGER, report, NOW) == {}
+    assert neighbours.newer_heartbeats({}, LEDGER, report, NOW) == {}
 
 
 def test_ignores_heartbeats_of_a_revoked_device() -> None:

@@ -7,8 +7,8 @@ from hub.intake import adoption
 from hub.intake.adoption import (
     META_ADOPTION_CODE,
     META_ROOT_FINGERPRINT,
-    AttachHubToFleetRequest,
-    AttachHubToFleetResult,
+    AttachHubRequest,
+    AttachHubResult,
     HubAwaitingFleet,
 )
 from tests.support import builders
@@ -27,13 +27,13 @@ def trust(version: int = 1, **changes: object) -> bytes:
 
 def adopt(
     *envelopes: bytes, code: str = "secret", meta: dict[str, str] = BY_CODE
-) -> AttachHubToFleetResult | Refused:
+) -> AttachHubResult | Refused:
     """Try to adopt a new hub with these documents."""
-    request = AttachHubToFleetRequest(envelopes=envelopes, code=code, now=NOW)
+    request = AttachHubRequest(envelopes=envelopes, code=code, now=NOW)
     return adoption.attach_hub_to_fleet(request, HubAwaitingFleet(key=HUB.public, ca=CA, meta=meta))
 
 
-def problem(result: AttachHubToFleetResult | Refused) -> str:
+def problem(result: AttachHubResult | Refused) -> str:
     """Return the reason for a refusal."""
     assert isinstance(result, Refused)
     assert result.reason in {"not-authorised", "malformed"}
@@ -42,12 +42,12 @@ def problem(result: AttachHubToFleetResult | Refused) -> str:
 
 def test_correct_code_adopts_the_hub_and_is_erased() -> None:
     adopted = adopt(trust())
-    assert isinstance(adopted, AttachHubToFleetResult)
+    assert isinstance(adopted, AttachHubResult)
     assert adopted.meta == {"fleet": "shop", "anchor": root_fingerprint(), META_ADOPTION_CODE: ""}
 
 
 def test_expected_root_needs_no_code() -> None:
-    assert isinstance(adopt(trust(), code="", meta=BY_ROOT), AttachHubToFleetResult)
+    assert isinstance(adopt(trust(), code="", meta=BY_ROOT), AttachHubResult)
 
 
 @pytest.mark.parametrize("code", ["", "Secret", "secret "])
@@ -71,7 +71,7 @@ def test_rejects_another_root_even_with_the_code() -> None:
 def test_accepts_a_whole_chain_that_ends_with_this_hub() -> None:
     chain = (trust(1, hubs=()), trust(2))
     adopted = adopt(*chain)
-    assert isinstance(adopted, AttachHubToFleetResult)
+    assert isinstance(adopted, AttachHubResult)
     assert [each.document.counter for each in adopted.chain] == [(1,), (2,)]
 
 

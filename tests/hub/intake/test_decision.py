@@ -7,7 +7,7 @@ from edge.trust import Accepted, judge
 from hub.fleet.devices import DeviceOnlineState
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.intake import decision
-from hub.placement.assignments import ReplicaAssignmentChanges
+from hub.placement.assignments import AssignmentChanges
 from hub.store.state import HubState
 from tests.support import builders
 from tests.support.builders import HUB, NOW, Device, empty_ledger, enrolled, signed
@@ -42,8 +42,8 @@ def test_deployment_is_placed_and_assigned() -> None:
 
 def test_second_decision_changes_nothing() -> None:
     hub_state = state(signed(builders.deployment()))
-    assert decide_and_apply(hub_state).plan != ReplicaAssignmentChanges()
-    assert decision.compute_scheduling_decision(hub_state, NOW).plan == ReplicaAssignmentChanges()
+    assert decide_and_apply(hub_state).plan != AssignmentChanges()
+    assert decision.compute_scheduling_decision(hub_state, NOW).plan == AssignmentChanges()
 
 
 def test_devices_accept_the_assignments_that_the_hub_signs() -> None:
@@ -89,7 +89,7 @@ def test_replica_stays_placed_when_its_host_device_is_unplugged() -> None:
     decide_and_apply(hub_state)
     hub_state.reports[N1.id] = received_report(N1)
     decided = decide_and_apply(hub_state)
-    assert decided.plan == ReplicaAssignmentChanges()
+    assert decided.plan == AssignmentChanges()
     assert decided.placement.unplaced == ()
 
 
@@ -115,7 +115,7 @@ def test_replica_of_a_revoked_device_that_fits_nowhere_is_unplaced() -> None:
 @pytest.mark.parametrize("hub", [builders.STRANGER.public, "x"])
 def test_hub_missing_from_the_trust_document_decides_nothing(hub: str) -> None:
     hub_state = state(signed(builders.deployment()), hub=hub)
-    assert decision.compute_scheduling_decision(hub_state, NOW).plan == ReplicaAssignmentChanges()
+    assert decision.compute_scheduling_decision(hub_state, NOW).plan == AssignmentChanges()
 
 
 def test_beacon_sequence_numbers_increase() -> None:

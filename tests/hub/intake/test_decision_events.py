@@ -64,16 +64,16 @@ def test_unplaced_event_is_emitted_once():
 
 def test_accepted_event_names_the_operator():
     hub_state = state(signed(WEB))
-    (event,) = decision_events.events_for_accepted_documents(hub_state.ledger, [WEB])
+    (event,) = decision_events.accepted_document_events(hub_state.ledger, [WEB])
     assert event.subject == "deployment/web"
     assert event.parts == {"version": 1, "operator": "operator"}
 
 
 def test_assigned_event_has_a_node_field_only_for_a_single_device():
     assignments = [builders.assignment(each) for each in (N1, N2)]
-    (both,) = decision_events.events_for_signed_documents(assignments)
+    (both,) = decision_events.signed_document_events(assignments)
     assert (both.subject, both.parts) == ("n1, n2", {})
-    (one,) = decision_events.events_for_signed_documents(assignments[:1])
+    (one,) = decision_events.signed_document_events(assignments[:1])
     assert one.parts == {"node": "n1"}
 
 
@@ -82,10 +82,10 @@ def test_gateway_event_is_emitted_once_per_change():
     ledger = builders.ledger_of(builders.enrolled(N1, N2))
     here = builders.plan(N1, doors=(gateway,))
     there = replace(here, site="lab", doors=(replace(gateway, site="home"),))
-    (event,) = decision_events.events_for_gateway_changes(ledger, [here, there])
+    (event,) = decision_events.gateway_change_events(ledger, [here, there])
     assert (event.subject, event.parts["peer"]) == ("home", "n2")
     assert event.text == "linked to site lab via the relay (gateways n1 and n2)"
     ledger.others[type(here)] = {"home": here}
-    assert list(decision_events.events_for_gateway_changes(ledger, [here])) == []
-    (event,) = decision_events.events_for_gateway_changes(ledger, [replace(here, doors=())])
+    assert list(decision_events.gateway_change_events(ledger, [here])) == []
+    (event,) = decision_events.gateway_change_events(ledger, [replace(here, doors=())])
     assert event.text.startswith("no longer linked to site lab")

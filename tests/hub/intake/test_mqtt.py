@@ -12,9 +12,9 @@ from edge.trust import Accepted, judge
 from hub.fleet.devices import DeviceOnlineState
 from hub.intake import mqtt
 from hub.intake.mqtt import (
-    NO_FOLLOW_UP_ACTIONS,
+    NO_EFFECTS,
     STALE_REPORTS_BEFORE_ALARM,
-    MessageFollowUpActions,
+    MessageEffects,
     MessageHandler,
 )
 from hub.placement.assignments import ReplicaOwner
@@ -42,12 +42,12 @@ class FakeHub:
         assert isinstance(verdict, Accepted)
         self.state.add_document(verdict)
 
-    def receive(self, leaf: str, payload: bytes, *, retain: bool = False) -> MessageFollowUpActions:
+    def receive(self, leaf: str, payload: bytes, *, retain: bool = False) -> MessageEffects:
         topic = f"edge/v1/shop/nodes/{leaf}"
         message = MqttMessage(topic=topic, payload=payload, retain=retain)
         return self.handler.receive(self.state, message, self.now)
 
-    def report(self, seq: int = 1, *, retain: bool = False, **changes) -> MessageFollowUpActions:
+    def report(self, seq: int = 1, *, retain: bool = False, **changes) -> MessageEffects:
         data = signed(builders.report(N1, seq, **changes))
         return self.receive("n1/report", data, retain=retain)
 
@@ -96,7 +96,7 @@ def test_returning_device_triggers_a_decision_if_replicas_are_unplaced(hub: Fake
 
 def test_rejects_a_report_on_the_topic_of_another_device(hub: FakeHub) -> None:
     data = signed(builders.report(N2))
-    assert hub.receive("n1/report", data) == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/report", data) == NO_EFFECTS
     assert hub.counters == {"report: wrong-topic": 1}
     assert hub.state.reports == {}
 
@@ -109,7 +109,7 @@ def test_rejects_other_documents_on_a_report_topic(hub: FakeHub) -> None:
 
 def test_counts_a_forged_report(hub: FakeHub) -> None:
     forged = signed(builders.report(N1), builders.STRANGER)
-    assert hub.receive("n1/report", forged) == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/report", forged) == NO_EFFECTS
     assert hub.counters == {"report: not-authorised": 1}
 
 
@@ -139,13 +139,13 @@ def test_every_online_status_counts_as_a_new_connection(hub: FakeHub) -> None:
 
 def test_ignores_a_retained_online_status(hub: FakeHub) -> None:
     kept = hub.receive("n1/status", b'{"state":"online"}', retain=True)
-    assert kept == NO_FOLLOW_UP_ACTIONS
+    assert kept == NO_EFFECTS
     assert hub.state.presence == {}
 
 
 @pytest.mark.parametrize("payload", [b"{", b'{"state":"else"}', b" " * 300, b"\xff"])
 def test_counts_a_malformed_status(hub: FakeHub, payload: bytes) -> None:
-    assert hub.receive("n1/status", payload) == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/status", payload) == NO_EFFECTS
     assert hub.counters == {"status: malformed": 1}
 
 
@@ -154,7 +154,7 @@ def test_restored_disk_gets_its_boot_counter_corrected_once(hub: FakeHub) -> Non
     first = hub.report(3, boot=2, instance="i-2")
     assert (first.node, [each.kind for each in first.events]) == ("n1", ["restored"])
     assert hub.state.recovery.boot_counters == {N1.id: 4}
-    assert hub.report(4, boot=2, instance="i-2") == NO_FOLLOW_UP_ACTIONS
+    assert hub.report(4, boot=2, instance="i-2") == NO_EFFECTS
     hub.report(5, boot=5, instance="i-2")
     assert hub.state.reports[N1.id].report.boot == 5
     assert (hub.state.recovery.boot_counters, hub.state.alarms) == ({}, {})
@@ -176,7 +176,7 @@ def test_cloned_key_raises_one_alarm(hub: FakeHub) -> None:
     (event,) = hub.report(10).events
     assert (event.kind, event.subject) == ("alarm", "n1")
     assert "two machines" in hub.state.alarms[N1.id]
-    assert hub.report(11) == NO_FOLLOW_UP_ACTIONS
+    assert hub.report(11) == NO_EFFECTS
 
 
 def test_original_device_raises_an_alarm_when_its_clone_started_later(hub: FakeHub) -> None:
@@ -190,7 +190,7 @@ def test_replayed_report_of_a_known_instance_raises_no_alarm(hub: FakeHub) -> No
     """A restored broker resends its retained messages."""
     hub.report(9)
     hub.report(1, boot=2, instance="i-2")
-    assert hub.report(3, retain=True) == NO_FOLLOW_UP_ACTIONS
+    assert hub.report(3, retain=True) == NO_EFFECTS
 
 
 def test_lost_documents_emit_one_event(hub: FakeHub) -> None:
@@ -216,7 +216,7 @@ def test_presence_changes_emit_one_event_each(hub: FakeHub) -> None:
 def test_presence_events_are_rate_limited_per_device(hub: FakeHub) -> None:
     payloads = (b'{"state":"online"}', b'{"state":"offline"}')
     sent = [hub.receive("n1/status", payloads[n % 2]).events for n in range(1000)]
-    assert sum(map(len, sent)) <= mqtt.DEVICE_EVENT_RATE_LIMIT.burst
+    assert sum(map(len, sent)) <= mqtt.EVENT_RATE_LIMIT.burst
 
 
 def test_presence_events_are_rate_limited_for_the_fleet(hub: FakeHub) -> None:
@@ -252,12 +252,12 @@ def test_control_characters_in_events_are_replaced(hub: FakeHub) -> None:
     "payload", [b"[]", event(at="x"), event(text="x" * 3000), event(kind="k" * 65), b'{"at":1e400}']
 )
 def test_counts_a_malformed_or_oversized_event(hub: FakeHub, payload: bytes) -> None:
-    assert hub.receive("n1/event", payload) == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/event", payload) == NO_EFFECTS
     assert hub.counters == {"event: malformed": 1}
 
 
 def test_device_events_are_rate_limited_per_device(hub: FakeHub) -> None:
-    burst = int(mqtt.DEVICE_EVENT_RATE_LIMIT.burst)
+    burst = int(mqtt.EVENT_RATE_LIMIT.burst)
     kept = [bool(hub.receive("n1/event", event()).events) for _ in range(burst + 3)]
     assert kept.count(True) == burst
     assert hub.counters == {"event: too-many": 3}
@@ -265,9 +265,9 @@ def test_device_events_are_rate_limited_per_device(hub: FakeHub) -> None:
 
 
 def test_dropped_events_are_reported_when_events_resume(hub: FakeHub) -> None:
-    for _ in range(int(mqtt.DEVICE_EVENT_RATE_LIMIT.burst) + 3):
+    for _ in range(int(mqtt.EVENT_RATE_LIMIT.burst) + 3):
         hub.receive("n1/event", event())
-    hub.now += 1 / mqtt.DEVICE_EVENT_RATE_LIMIT.per_second
+    hub.now += 1 / mqtt.EVENT_RATE_LIMIT.per_second
     gap, _ = hub.receive("n1/event", event()).events
     assert (gap.kind, gap.subject) == ("cut", "n1")
     assert gap.text.startswith("3 events dropped")
@@ -275,22 +275,22 @@ def test_dropped_events_are_reported_when_events_resume(hub: FakeHub) -> None:
 
 @pytest.mark.parametrize("leaf", ["n9/report", "n1/telemetry/x", "N!/report", "n1"])
 def test_unknown_topics_are_counted_under_a_fixed_label(hub: FakeHub, leaf: str) -> None:
-    assert hub.receive(leaf, b"x") == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive(leaf, b"x") == NO_EFFECTS
     (name,) = hub.counters
     assert name.partition(":")[0] in {"report", "message", "telemetry"}
 
 
 def test_ignores_a_cleared_topic(hub: FakeHub) -> None:
-    assert hub.receive("n1/report", b"") == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/report", b"") == NO_EFFECTS
     assert hub.counters == {}
 
 
 def test_message_from_a_revoked_device_requests_its_eviction(hub: FakeHub) -> None:
     hub.add_document(signed(builders.revocation(devices=(N1.id,))))
-    assert hub.report() == MessageFollowUpActions(revoked_node="n1")
-    assert hub.receive("n1/event", event()) == MessageFollowUpActions(revoked_node="n1")
-    assert hub.report(retain=True) == NO_FOLLOW_UP_ACTIONS
-    assert hub.receive("n1/status", b'{"state":"offline"}') == NO_FOLLOW_UP_ACTIONS  # its last will
+    assert hub.report() == MessageEffects(revoked_node="n1")
+    assert hub.receive("n1/event", event()) == MessageEffects(revoked_node="n1")
+    assert hub.report(retain=True) == NO_EFFECTS
+    assert hub.receive("n1/status", b'{"state":"offline"}') == NO_EFFECTS  # its last will
     assert hub.counters["report: revoked"] == 2
     assert hub.state.reports == {}
 
@@ -340,8 +340,8 @@ def test_presence_change_during_a_rollout_triggers_a_decision(hub: FakeHub) -> N
 
 
 def test_metrics_are_stored_without_triggering_a_decision(hub: FakeHub) -> None:
-    assert hub.receive("n1/telemetry/system", b'{"temp_c":41}') == MessageFollowUpActions(node="n1")
-    assert hub.receive("n1/telemetry/system", b'{"temp_c":41.5}') == NO_FOLLOW_UP_ACTIONS
+    assert hub.receive("n1/telemetry/system", b'{"temp_c":41}') == MessageEffects(node="n1")
+    assert hub.receive("n1/telemetry/system", b'{"temp_c":41.5}') == NO_EFFECTS
     hub.receive("n1/telemetry/workload/shop/web", b'{"restarts":2}')
     latest = {"temp_c": 41.5, "shop/web/restarts": 2.0}
     assert hub.handler.history.latest("n1") == latest

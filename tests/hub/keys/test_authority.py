@@ -39,13 +39,13 @@ def listed(pem: bytes) -> set[int]:
 def test_ca_is_valid_for_decades():
     result = tls.validity(CA_PEM)
     assert result.not_before == authority.CA_VALID_FROM
-    assert result.not_after - NOW >= 20 * authority.YEAR
+    assert result.not_after - NOW >= 20 * authority.SECONDS_PER_YEAR
 
 
 def test_ca_created_with_the_clock_at_1970_is_valid():
     """`edge-hub init` may run on a board without a real-time clock."""
     result = tls.validity(authority.create_ca_certificate(CA_KEY, "shop", 0.0))
-    assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.YEAR
+    assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.SECONDS_PER_YEAR
 
 
 def test_ca_issues_only_leaf_certificates():

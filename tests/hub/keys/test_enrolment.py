@@ -60,7 +60,7 @@ def test_viewer_is_not_a_revoked_device() -> None:
 
 def test_cloned_key_raises_an_alarm() -> None:
     newest = builders.report(N1, seq=9, boot=2, instance="i-2")
-    alarm = enrolment.cloned_key_warning(builders.report(N1, seq=4), newest, (1, 3))
+    alarm = enrolment.detect_cloned_key(builders.report(N1, seq=4), newest, (1, 3))
     assert alarm is not None
     assert "n1 reports from two machines: report 1.4 came after 2.9" in alarm
 
@@ -69,7 +69,7 @@ def test_late_duplicate_of_an_old_report_raises_no_alarm() -> None:
     """A restored broker delivers its old retained messages."""
     newest = builders.report(N1, seq=9, boot=2, instance="i-2")
     late = builders.report(N1, seq=3, instance="i-1")
-    assert enrolment.cloned_key_warning(late, newest, (1, 3)) is None
+    assert enrolment.detect_cloned_key(late, newest, (1, 3)) is None
     assert not enrolment.is_from_restored_disk(late, ["i-1", "i-2"])
 
 

@@ -83,7 +83,7 @@ def test_server_certificate_is_valid_from_the_epoch(hub: HubIdentity) -> None:
     """A device's clock may be years behind when it boots."""
     validity = tls.validity(hub.server)
     assert validity.not_before == authority.CA_VALID_FROM
-    assert validity.not_after > NOW + 4 * authority.YEAR
+    assert validity.not_after > NOW + 4 * authority.SECONDS_PER_YEAR
 
 
 def test_issues_a_device_certificate(hub: HubIdentity) -> None:

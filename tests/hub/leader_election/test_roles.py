@@ -1,13 +1,13 @@
 from dataclasses import replace
 
 from hub.leader_election import roles
-from hub.store.records import HubDatabaseSession
+from hub.store.records import HubDbSession
 
-A = HubDatabaseSession(pid=1, address="a:1", since=10.0, last_seen=100.0, has_lock=True)
-B = HubDatabaseSession(pid=2, address="b:1", since=20.0, last_seen=101.0, has_lock=False)
+A = HubDbSession(pid=1, address="a:1", since=10.0, last_seen=100.0, has_lock=True)
+B = HubDbSession(pid=2, address="b:1", since=20.0, last_seen=101.0, has_lock=False)
 
 
-def hung_at(polls: dict[int, HubDatabaseSession | None]) -> int | None:
+def hung_at(polls: dict[int, HubDbSession | None]) -> int | None:
     """Return when a follower with these poll results terminates the leader's session."""
     watchdog = roles.LeaderWatchdog()
     return next((now for now, session in polls.items() if watchdog.is_hung(session, now)), None)

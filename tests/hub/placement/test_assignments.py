@@ -7,7 +7,7 @@ from edge.model import Run
 from edge.names import NodeName, Slot
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments
-from hub.placement.assignments import DesiredPlacement, ReplicaAssignmentChanges, ReplicaOwner
+from hub.placement.assignments import AssignmentChanges, DesiredPlacement, ReplicaOwner
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import current_placement, desired, places_of, received_report, statuses_of
@@ -35,7 +35,7 @@ def test_unchanged_assignment_is_not_signed_again() -> None:
     before = current_placement(FLEET, ON_N1, slot_owners=owners)
     assert (
         assignments.compute_assignment_changes(desired(WEB, web_1="n1"), before)
-        == ReplicaAssignmentChanges()
+        == AssignmentChanges()
     )
 
 
@@ -216,7 +216,7 @@ def test_planning_converges_and_terms_never_decrease(
             assignments.compute_assignment_changes(
                 wanted, current_placement(FLEET, *last.values(), slot_owners=owners)
             )
-            == ReplicaAssignmentChanges()
+            == AssignmentChanges()
         )
         assert assignments.owners_by_replica(last.values(), owners) == places
 
@@ -266,9 +266,9 @@ def test_slot_moves_only_when_the_rollout_reaches_it() -> None:
 
 def test_newer_revision_alone_moves_nothing_during_a_rollout() -> None:
     current = current_placement(FLEET, HELD)
-    assert assignments.placement_with_fewest_moves(
-        in_rollout({Slot("web/web.1"): NodeName("n2")}), current
-    ) == {"web/web.1": "n1"}
+    assert assignments.minimise_moves(in_rollout({Slot("web/web.1"): NodeName("n2")}), current) == {
+        "web/web.1": "n1"
+    }
 
 
 def test_removed_slot_stays_until_the_rollout_is_over() -> None:
@@ -276,5 +276,5 @@ def test_removed_slot_stays_until_the_rollout_is_over() -> None:
     current = current_placement(FLEET, HELD)
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     wanted = replace(in_rollout({}), deployments={"web": other})
-    assert assignments.placement_with_fewest_moves(wanted, current) == {"web/web.1": "n1"}
-    assert assignments.placement_with_fewest_moves(replace(wanted, previous={}), current) == {}
+    assert assignments.minimise_moves(wanted, current) == {"web/web.1": "n1"}
+    assert assignments.minimise_moves(replace(wanted, previous={}), current) == {}

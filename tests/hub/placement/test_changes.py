@@ -3,7 +3,7 @@
 import pytest
 
 from hub.placement import changes
-from hub.placement.assignments import ReplicaAssignmentChanges
+from hub.placement.assignments import AssignmentChanges
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
 
@@ -17,7 +17,7 @@ def rules(*, before=(), **workload) -> list[str]:
     slots = {None: "web/web.1", "site": "web/web~home"}
     slot = slots.get(workload.get("every"), "web/web@n2")
     was = builders.assignment(N1, replicas=(builders.place("web/web.1"),))
-    plan = ReplicaAssignmentChanges(
+    plan = AssignmentChanges(
         assignments=(builders.assignment(N2, replicas=(builders.place(slot),)),)
     )
     moved = changes.find_placement_changes(ledger, {N1.id: was}, {"web": deployment}, plan)
@@ -46,7 +46,7 @@ def test_rule_names_a_revoked_device():
 
 def test_takeovers_are_not_listed_as_changes():
     place = builders.place("web/web.1")
-    plan = ReplicaAssignmentChanges(
+    plan = AssignmentChanges(
         assignments=(builders.assignment(N2, replicas=(place,)),), taken_over={"web/web.1": None}
     )
     deployments = {"web": builders.deployment()}

@@ -4,7 +4,7 @@ from edge.model import Held
 from edge.names import NodeName, Slot
 from hub.fleet import devices
 from hub.placement import drains
-from hub.placement.drains import REPLICA_HANDOVER_TIMEOUT, DrainPlanningInput
+from hub.placement.drains import REPLICA_HANDOVER_TIMEOUT, DrainInput
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
 from tests.support.fleets import received_report
@@ -13,7 +13,7 @@ N1, N2, N3 = DEVICES = Device("n1"), Device("n2"), Device("n3")
 SLOT = Slot("web/web.1")
 
 
-def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainPlanningInput:
+def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> DrainInput:
     """n1 is drained and holds the slot; n2 and n3 are its neighbours."""
     web = builders.workload(failover="available")
     base = (
@@ -31,7 +31,7 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
             for each in DEVICES
         }
     )
-    return DrainPlanningInput(
+    return DrainInput(
         statuses=devices.device_statuses(ledger, signals, NOW),
         deployments=ledger.deployments,
         holders={SLOT: NodeName("n1")},

@@ -54,7 +54,7 @@ def fencing_input(
 
 def wait_reason(known: fencing.FencingInput) -> str:
     """Return why the slot may not move from n1 to n4 yet."""
-    return fencing.move_blocking_reason(known, SLOT, BEFORE, AFTER)
+    return fencing.fencing_wait_reason(known, SLOT, BEFORE, AFTER)
 
 
 def test_waits_until_the_owner_confirms_the_removal() -> None:
@@ -84,7 +84,7 @@ def test_does_not_wait_for_a_revoked_device() -> None:
 
 
 def test_does_not_wait_for_an_unknown_owner() -> None:
-    assert not fencing.move_blocking_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
+    assert not fencing.fencing_wait_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import Serve
 from hub.placement import gateways
-from hub.placement.gateways import GatewaySelectionInput, RelayAddress
+from hub.placement.gateways import GatewayInput, RelayAddress
 from tests.support import builders, call_count
 from tests.support.builders import Device, enrolled, ledger_of
 from tests.support.fleets import received_report, statuses_of
@@ -40,7 +40,7 @@ def plan_links(db=DB, **changes):
         "shop": builders.deployment("shop", workloads=(db,)),
         "reports": builders.deployment("reports", workloads=(DAILY,)),
     }
-    return gateways.choose_site_gateways(GatewaySelectionInput(**fields | changes), deployments)
+    return gateways.choose_site_gateways(GatewayInput(**fields | changes), deployments)
 
 
 def test_both_sites_get_their_end_of_the_link():

@@ -60,9 +60,9 @@ def test_unknown_facts_are_no_cause_to_leave() -> None:
 def test_drained_node_keeps_a_replica_until_its_successor_is_healthy() -> None:
     spec = spec_of(failover="available")
     healthy = received_report(N2, replicas=(builders.status("web/web.1"),))
-    assert moves.stays_until_replacement_ready(spec, PLACE, drained(), SUCCESSOR)
-    assert moves.stays_until_replacement_ready(spec, PLACE, drained(), None)
-    assert not moves.stays_until_replacement_ready(
+    assert moves.stays_until_replaced(spec, PLACE, drained(), SUCCESSOR)
+    assert moves.stays_until_replaced(spec, PLACE, drained(), None)
+    assert not moves.stays_until_replaced(
         spec, PLACE, drained(), replace(SUCCESSOR, latest=healthy)
     )
 
@@ -74,9 +74,7 @@ def test_successor_may_run_another_revision_during_a_rollout(here: int, there: i
 
     def is_kept(*replicas: ReplicaStatus) -> bool:
         successor = replace(SUCCESSOR, latest=received_report(N2, replicas=replicas))
-        return moves.stays_until_replacement_ready(
-            spec, place, drained(), successor, is_staged=True
-        )
+        return moves.stays_until_replaced(spec, place, drained(), successor, is_staged=True)
 
     assert is_kept()
     assert is_kept(builders.status("web/web.1", there, healthy=False))
@@ -86,24 +84,22 @@ def test_successor_may_run_another_revision_during_a_rollout(here: int, there: i
 @pytest.mark.parametrize("failover", ["none", "strict"])
 def test_only_available_replicas_stay_during_a_drain(failover: str) -> None:
     """Two copies may be worse than none."""
-    assert not moves.stays_until_replacement_ready(
-        spec_of(failover=failover), PLACE, drained(), SUCCESSOR
-    )
+    assert not moves.stays_until_replaced(spec_of(failover=failover), PLACE, drained(), SUCCESSOR)
 
 
 def test_only_a_drained_node_hands_over() -> None:
     spec = spec_of(failover="available")
-    assert not moves.stays_until_replacement_ready(spec, PLACE, HOLDER, SUCCESSOR)
+    assert not moves.stays_until_replaced(spec, PLACE, HOLDER, SUCCESSOR)
     revoked = replace(drained(), is_revoked=True)
-    assert not moves.stays_until_replacement_ready(spec, PLACE, revoked, SUCCESSOR)
+    assert not moves.stays_until_replaced(spec, PLACE, revoked, SUCCESSOR)
     newer = spec_of(version=2, failover="available")
-    assert not moves.stays_until_replacement_ready(newer, PLACE, drained(), SUCCESSOR)
+    assert not moves.stays_until_replaced(newer, PLACE, drained(), SUCCESSOR)
 
 
 def test_per_device_replica_is_not_handed_over() -> None:
     spec = spec_of(every="*", failover="available")
     place = builders.place("web/web@n1")
-    assert not moves.stays_until_replacement_ready(spec, place, drained(), None)
+    assert not moves.stays_until_replaced(spec, place, drained(), None)
 
 
 @pytest.mark.parametrize(

@@ -234,10 +234,7 @@ def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
     rested = 100.0 + site_plans.min_failover_plan_interval(250)
     busy = plan_input(statuses=statuses, **parts)
     assert site_plans.build_failover_plans(busy, rested) == FailoverPlanUpdate(wake_at=rested + 1.0)
-    latest = (
-        100.0
-        + site_plans.MAX_PLAN_UPDATE_BACKOFF_FACTOR * site_plans.min_failover_plan_interval(250)
-    )
+    latest = 100.0 + site_plans.MAX_PLAN_BACKOFF_FACTOR * site_plans.min_failover_plan_interval(250)
     assert site_plans.build_failover_plans(busy, latest).signed_at == {"home": latest}
     held = (model.Held(stream="plan/home", version=1, digest="sha256:" + "0" * 64),)
     reader = received_report(N1, held=held, schemas=schemas.encode_capabilities(2))

@@ -10,7 +10,7 @@ from edge.trust import Accepted, Ledger, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.intake import decision
 from hub.placement import takeovers
-from hub.placement.assignments import ReplicaAssignmentChanges, ReplicaOwner
+from hub.placement.assignments import AssignmentChanges, ReplicaOwner
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import HubState
@@ -42,7 +42,7 @@ def find(
     ledger: Ledger, owners: dict[Slot, ReplicaOwner], reports: Iterable[Report]
 ) -> TakenOverReplicas:
     targets = DeploymentsToSchedule(deployments=ledger.deployments)
-    return takeovers.find_unrecorded_failovers(ledger, owners, reports, targets)
+    return takeovers.find_new_failovers(ledger, owners, reports, targets)
 
 
 def taken(ledger: Ledger, *reports: Report, term: int = 1) -> dict[Slot, str]:
@@ -136,7 +136,7 @@ def test_slot_without_a_known_owner_goes_to_the_reporting_device() -> None:
 
 
 def test_highest_terms_include_all_reports() -> None:
-    assert takeovers.highest_ownership_epochs(
+    assert takeovers.highest_reported_terms(
         [report_of(N1, 1), report_of(N2, 9), report_of(N3, 4)]
     ) == {SLOT: 9}
 
@@ -241,7 +241,7 @@ def test_terms_never_decrease_and_decisions_converge(
         if term is not None and term > before.term:
             assert after.node == device.name
         assert hub.holders == {after.node: after.term}
-        assert hub.decide().plan == ReplicaAssignmentChanges()
+        assert hub.decide().plan == AssignmentChanges()
 
 
 def test_slot_of_the_previous_revision_can_be_taken_over_during_a_rollout() -> None:
@@ -249,10 +249,10 @@ def test_slot_of_the_previous_revision_can_be_taken_over_during_a_rollout() -> N
     other = builders.deployment(version=2, workloads=(builders.workload("other"),))
     newest, before = {"web": other}, {"web": WEB}
     targets = DeploymentsToSchedule(deployments=newest, previous=before)
-    result = takeovers.find_unrecorded_failovers(ledger, owners_of(), [report_of(N2, 2)], targets)
+    result = takeovers.find_new_failovers(ledger, owners_of(), [report_of(N2, 2)], targets)
     assert list(result) == [SLOT]
     assert (
-        takeovers.find_unrecorded_failovers(
+        takeovers.find_new_failovers(
             ledger, owners_of(), [report_of(N2, 2)], DeploymentsToSchedule(deployments=newest)
         )
         == {}

@@ -20,7 +20,7 @@ def handshake(key, kind=routing.INITIATION, number=b"", to=b""):
     packet = (bytes([kind, 0, 0, 0]) + own + to).ljust(
         size - 2 * routing.WIREGUARD_MAC_BYTES, b"\0"
     )
-    return packet + routing.compute_wireguard_mac1(packet, key) + bytes(routing.WIREGUARD_MAC_BYTES)
+    return packet + routing.wireguard_mac1(packet, key) + bytes(routing.WIREGUARD_MAC_BYTES)
 
 
 def transport_packet(to):

@@ -15,8 +15,8 @@ def test_link_up_and_down_emit_one_event_each():
     plan = builders.plan(N1, doors=(gateway,))
     ledger.others[type(plan)] = {"home": plan}
     active, none = frozenset({PORT}), frozenset()
-    ((text, parts),) = supervisor.site_tunnel_up_down_events(ledger, none, active)
+    ((text, parts),) = supervisor.tunnel_state_events(ledger, none, active)
     assert (text, parts["site"]) == ("relay link to site lab is up", "home")
-    ((text, _),) = supervisor.site_tunnel_up_down_events(ledger, active, none)
+    ((text, _),) = supervisor.tunnel_state_events(ledger, active, none)
     assert text.endswith("is down")
-    assert list(supervisor.site_tunnel_up_down_events(ledger, active, active)) == []
+    assert list(supervisor.tunnel_state_events(ledger, active, active)) == []

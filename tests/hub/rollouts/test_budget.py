@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import budget
-from hub.rollouts.budget import DisruptionBudgetDecision
+from hub.rollouts.budget import UpdateSelection
 from hub.rollouts.models import (
     RolloutInput,
     RolloutReplica,
@@ -40,7 +40,7 @@ def rollout_input(
     return RolloutInput(rollout=limits, scope=scope, memory=memory, now=100.0)
 
 
-def forward(*units: RolloutReplica, **changes: Any) -> DisruptionBudgetDecision:
+def forward(*units: RolloutReplica, **changes: Any) -> UpdateSelection:
     """Select updates among the online units that lack the new revision."""
     inputs = rollout_input(*units, **changes)
     return budget.select_replicas_to_update(
@@ -48,7 +48,7 @@ def forward(*units: RolloutReplica, **changes: Any) -> DisruptionBudgetDecision:
     )
 
 
-def back(*units: RolloutReplica, **changes: Any) -> DisruptionBudgetDecision:
+def back(*units: RolloutReplica, **changes: Any) -> UpdateSelection:
     """Select rollbacks among the online units."""
     inputs = rollout_input(*units, verdict="failed", **changes)
     return budget.select_replicas_to_roll_back(

@@ -46,7 +46,7 @@ def analyse(
 
 
 def first_memory(*units: RolloutReplica) -> StoredRolloutProgress:
-    return failures.initial_rollout_progress(scope(*units), 0.0)
+    return failures.initial_progress(scope(*units), 0.0)
 
 
 def blamed(analysis: FailureAnalysis) -> list[str]:

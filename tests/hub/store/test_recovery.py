@@ -152,7 +152,7 @@ def test_recovered_assignments_give_the_slot_owners() -> None:
     first = builders.assignment(N1, replicas=slots)
     second = builders.assignment(N2, replicas=(place("web/web.1", term=5),))
     known = {Slot("web/web.2"): ReplicaOwner(node=NodeName("n3"), term=1)}
-    assert recovery.recovered_replica_placements([first, second], known) == {
+    assert recovery.recovered_owners([first, second], known) == {
         "web/web.1": ReplicaOwner(node=NodeName("n2"), term=5)
     }
 
@@ -208,6 +208,5 @@ def test_device_whose_document_a_new_leader_replaced_is_not_distrusted() -> None
     tracker = tracker_after(held_entry("beacon", 8), cache=cache)
     tracker.record_returned_documents(cache, N1.id, {"beacon": 2})
     assert (
-        tracker.expire_requests(cache, [N1.id], NOW + REQUEST_TIMEOUT)
-        == recovery.ExpiredDocumentRequests()
+        tracker.expire_requests(cache, [N1.id], NOW + REQUEST_TIMEOUT) == recovery.ExpiredRequests()
     )

@@ -1,6 +1,6 @@
 from edge.trust import Refused
 from hub.store.records import DeviceReportRow
-from hub.store.write_buffer import BUFFERED_EVENTS_MAX, REJECTION_EVENT_RATE_LIMIT, WriteBuffer
+from hub.store.write_buffer import BUFFERED_EVENTS_MAX, REJECTION_RATE_LIMIT, WriteBuffer
 
 
 def row(device: str, at: float) -> DeviceReportRow:
@@ -43,11 +43,11 @@ def test_full_buffer_drops_the_oldest_events() -> None:
 
 def test_all_refusals_are_counted_but_their_events_are_rate_limited() -> None:
     buffer = WriteBuffer()
-    many = int(REJECTION_EVENT_RATE_LIMIT.burst) + 10
+    many = int(REJECTION_RATE_LIMIT.burst) + 10
     for _ in range(many):
         buffer.record_rejected_message(Refused(reason="unsigned", problem="p", kind="node"), 1.0)
     buffer.record_rejected_message(Refused(reason="expired", problem="late"), 1.0)
     assert buffer.counters == {"node: unsigned": many, "message: expired": 1}
     events = buffer.take_batch().events
-    assert len(events) == int(REJECTION_EVENT_RATE_LIMIT.burst) + 1
+    assert len(events) == int(REJECTION_RATE_LIMIT.burst) + 1
     assert (events[-1].subject, events[-1].text) == ("message", "expired: late")

@@ -15,7 +15,7 @@ HOUR, DAY = 3600.0, 24 * 3600.0
 async def save_and_load(history: MetricsHistory, state: Path, now: float = NOW) -> MetricsHistory:
     """Return the history as a restarted hub would load it."""
     logged: list[str] = []
-    await storage.save_metrics_history(history, state, now, logged.append)
+    await storage.save_history(history, state, now, logged.append)
     loaded = MetricsHistory()
     storage.load_metrics_history(loaded, state, now, logged.append)
     assert logged == []
@@ -87,7 +87,7 @@ async def test_corrupt_file_is_logged_and_skipped(tmp_path: Path) -> None:
 async def test_failed_write_is_logged_and_retried(tmp_path: Path) -> None:
     history, logged = three_hours(), []
     (tmp_path / "telemetry").write_text("in the way")
-    await storage.save_metrics_history(history, tmp_path, NOW, logged.append)
+    await storage.save_history(history, tmp_path, NOW, logged.append)
     assert logged
     (tmp_path / "telemetry").unlink()
     loaded = await save_and_load(history, tmp_path)
@@ -114,7 +114,7 @@ async def test_finished_hours_are_evicted_from_memory(tmp_path: Path) -> None:
         values = {f"app_{n}": rng.random() for n in range(50)}
         history.record("n1", metrics_message(values, at), NOW)
     before = tracemalloc.get_traced_memory()[0]
-    await storage.save_metrics_history(history, tmp_path, NOW, print)
+    await storage.save_history(history, tmp_path, NOW, print)
     after = tracemalloc.get_traced_memory()[0]
     tracemalloc.stop()
     assert after < before / 2

@@ -9,13 +9,13 @@ branch_labels = None
 depends_on = None
 
 # SQLite numbers rows by itself only in a column that is exactly INTEGER.
-NUMBER = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
+ROW_ID_TYPE = sa.BigInteger().with_variant(sa.Integer(), "sqlite")
 
 
 def upgrade() -> None:
     op.create_table(
         "documents",
-        sa.Column("id", NUMBER, primary_key=True, autoincrement=True),
+        sa.Column("id", ROW_ID_TYPE, primary_key=True, autoincrement=True),
         sa.Column("kind", sa.Text, nullable=False),
         sa.Column("stream", sa.Text, nullable=False),
         sa.Column("version", sa.BigInteger, nullable=False),
@@ -50,7 +50,7 @@ def upgrade() -> None:
     )
     op.create_table(
         "events",
-        sa.Column("id", NUMBER, primary_key=True, autoincrement=True),
+        sa.Column("id", ROW_ID_TYPE, primary_key=True, autoincrement=True),
         sa.Column("at", sa.Double, nullable=False),
         sa.Column("kind", sa.Text, nullable=False),
         sa.Column("subject", sa.Text, nullable=False),

@@ -1,4 +1,4 @@
-"""Add structured columns to events: site, device, slot, cause and timings."""
+"""Add structured columns to events: site, device, replica, cause and timings."""
 
 import sqlalchemy as sa
 from alembic import op
@@ -8,22 +8,22 @@ down_revision = "0002"
 branch_labels = None
 depends_on = None
 
-TEXTS = ("site", "node", "peer", "deployment", "slot", "cause", "operator")
-NUMBERS = ("version", "term")
-TIMES = ("happened_at", "dead_after", "taken_after", "served_after")
+TEXT_COLUMNS = ("site", "node", "peer", "deployment", "slot", "cause", "operator")
+INTEGER_COLUMNS = ("version", "term")
+TIME_COLUMNS = ("happened_at", "dead_after", "taken_after", "served_after")
 
 
 def upgrade() -> None:
-    for name in TEXTS:
+    for name in TEXT_COLUMNS:
         _add(sa.Column(name, sa.Text, nullable=False, server_default=""))
-    for name in NUMBERS:
+    for name in INTEGER_COLUMNS:
         _add(sa.Column(name, sa.BigInteger, nullable=False, server_default="0"))
-    for name in TIMES:
+    for name in TIME_COLUMNS:
         _add(sa.Column(name, sa.Double, nullable=False, server_default="0"))
 
 
 def downgrade() -> None:
-    for name in (*TEXTS, *NUMBERS, *TIMES):
+    for name in (*TEXT_COLUMNS, *INTEGER_COLUMNS, *TIME_COLUMNS):
         op.drop_column("events", name)
 
 

@@ -8,20 +8,20 @@ down_revision = "0003"
 branch_labels = None
 depends_on = None
 
-TEXTS = ("run", "outcome")
-NUMBERS = ("attempt", "code")
+TEXT_COLUMNS = ("run", "outcome")
+INTEGER_COLUMNS = ("attempt", "code")
 
 
 def upgrade() -> None:
-    for name in TEXTS:
+    for name in TEXT_COLUMNS:
         _add(sa.Column(name, sa.Text, nullable=False, server_default=""))
-    for name in NUMBERS:
+    for name in INTEGER_COLUMNS:
         _add(sa.Column(name, sa.BigInteger, nullable=False, server_default="0"))
     _add(sa.Column("took", sa.Double, nullable=False, server_default="0"))
 
 
 def downgrade() -> None:
-    for name in (*TEXTS, *NUMBERS, "took"):
+    for name in (*TEXT_COLUMNS, *INTEGER_COLUMNS, "took"):
         op.drop_column("events", name)
 
 
