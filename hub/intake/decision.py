@@ -332,9 +332,7 @@ def _with_waiting(placed: Placement, state: HubState, plan: AssignmentChanges) -
         if not state.ledger.is_revoked(each.device)
         for place in each.replicas
     }
-    deferred = {
-        slot: (node, "waits for its turn in the rollout") for slot, node in plan.deferred.items()
-    }
+    deferred = {s: (node, "waits for its turn in the rollout") for s, node in plan.deferred.items()}
     waiting = {**plan.waiting, **deferred}
     return Placement(
         places=placed.places,

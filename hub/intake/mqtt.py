@@ -41,7 +41,7 @@ from hub.store.state import HubState
 from hub.telemetry.cost import MqttTraffic
 from hub.telemetry.history import MetricsHistory
 
-MAX_STATUS_BYTES = 256  # bytes
+MAX_STATUS_MESSAGE_BYTES = 256  # bytes
 EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
 """The rate limit on the events from each device.
 
@@ -300,7 +300,7 @@ class MessageHandler(Struct, kw_only=True):
     ) -> MessageEffects:
         device = state.ledger.names[node]
         try:
-            status = _decode(message.payload, MAX_STATUS_BYTES, NodeStatus)
+            status = _decode(message.payload, MAX_STATUS_MESSAGE_BYTES, NodeStatus)
         except WireError:
             return self._refuse("status", "malformed")
         if status.state == "online":

@@ -18,7 +18,7 @@ from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.store import recovery
 from hub.store.state import HubState
 
-EmitEvent = Callable[[str, str, str], None]
+EventEmitter = Callable[[str, str, str], None]
 
 
 class RecoverySender(Struct, frozen=True, kw_only=True):
@@ -34,7 +34,7 @@ class RecoverySender(Struct, frozen=True, kw_only=True):
 class LostDocumentRecovery:
     """Asks devices for the documents that a restored hub lacks, and pauses signing meanwhile."""
 
-    def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EmitEvent) -> None:
+    def __init__(self, queue: WorkQueue, changes: ChangeNotifier, emit: EventEmitter) -> None:
         self._queue = queue
         self._changes = changes
         self._emit = emit

@@ -61,6 +61,4 @@ def check_safe_to_overwrite(name: str, meta: Mapping[str, str], key: str) -> Non
     owner, status = meta.get(OWNER_META_KEY), meta.get(DB_STATUS_META_KEY, DB_IN_USE)
     if owner and (owner != key or status == DB_IN_USE):
         advice = "use an empty database; to add another hub, run `edge-hub restore`"
-        raise StoreError(
-            f"cannot copy data into {name}: it already contains a hub's data; {advice}"
-        )
+        raise StoreError(f"cannot copy into {name}: it already contains a hub's data; {advice}")

@@ -81,7 +81,10 @@ def test_offline_device_reported_dead_is_dead() -> None:
 def test_one_neighbour_reporting_it_alive_overrides_dead() -> None:
     result = connectivity({"n2": {"n1": "dead"}, "n3": {"n1": "dead"}}, silent=("n1",))
     assert result[NodeName("n1")].state == "cut from hub"
-    assert result[NodeName("n1")].reason == "alive according to n4, but it cannot reach the hub"
+    assert (
+        result[NodeName("n1")].reason
+        == "device is alive according to n4, but it cannot reach the hub"
+    )
 
 
 def test_offline_device_with_a_fresh_heartbeat_is_relayed() -> None:
@@ -116,7 +119,7 @@ def test_connected_device_that_neighbours_cannot_reach_is_partitioned(state: str
     result = connectivity({**apart, "n1": dict.fromkeys(("n2", "n3", "n4"), state)})
     assert states(result) == ["partitioned", "heard", "heard", "heard"]
     assert result[NodeName("n1")].reason.startswith(
-        "n2, n3 and n4 cannot reach it, but the hub can"
+        "n2, n3 and n4 cannot reach this device, but the hub can"
     )
 
 
@@ -161,7 +164,9 @@ def test_device_that_reaches_no_neighbour_is_partitioned() -> None:
     """The link works in one direction only."""
     result = connectivity({"n1": dict.fromkeys(("n2", "n3", "n4"), "dead")})
     assert states(result) == ["partitioned", "heard", "heard", "heard"]
-    assert result[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, but the hub can"
+    assert (
+        result[NodeName("n1")].reason == "this device cannot reach n2, n3 and n4, but the hub can"
+    )
 
 
 def test_both_halves_of_an_even_split_are_partitioned() -> None:

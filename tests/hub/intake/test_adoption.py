@@ -65,7 +65,7 @@ def test_rejects_another_root_even_with_the_code() -> None:
     document = builders.trusted(root=other, ca=CA)
     meta = {META_ADOPTION_CODE: "secret", META_ROOT_FINGERPRINT: root_fingerprint()}
     refused = adopt(signed(document, STRANGER), meta=meta)
-    assert f"root is {ledger_root_fingerprint(other)}" in problem(refused)
+    assert f"root key is {ledger_root_fingerprint(other)}" in problem(refused)
 
 
 def test_accepts_a_whole_chain_that_ends_with_this_hub() -> None:

@@ -84,7 +84,7 @@ def test_gateway_event_is_emitted_once_per_change():
     there = replace(here, site="lab", doors=(replace(gateway, site="home"),))
     (event,) = decision_events.gateway_change_events(ledger, [here, there])
     assert (event.subject, event.parts["peer"]) == ("home", "n2")
-    assert event.text == "linked to site lab via the relay (gateways n1 and n2)"
+    assert event.text == "linked to site lab via the hub's relay (gateway devices n1, n2)"
     ledger.others[type(here)] = {"home": here}
     assert list(decision_events.gateway_change_events(ledger, [here])) == []
     (event,) = decision_events.gateway_change_events(ledger, [replace(here, doors=())])

@@ -59,7 +59,7 @@ def test_ca_issues_only_leaf_certificates():
 
 def test_rejects_the_key_of_another_ca():
     """A restore may have mixed two backups."""
-    with pytest.raises(ConfigError, match="belongs to another key"):
+    with pytest.raises(ConfigError, match="do not match"):
         authority.load_ca(CA_PEM, authority.generate_key())
 
 
@@ -84,7 +84,7 @@ NOT_DEVICES = ["", "Hub", "view.grafana", "n1\n", "n 1", "a+b", "a/b", "#", "x" 
 @pytest.mark.parametrize("name", NOT_DEVICES)
 def test_rejects_invalid_device_names(name):
     """No device may pass as the hub, a dashboard or an ACL wildcard."""
-    with pytest.raises(ConfigError, match="cannot issue for device"):
+    with pytest.raises(ConfigError, match="cannot issue a certificate for device"):
         authority.issue_device_certificate(CA, name, PUBLIC, WINDOW)
 
 
@@ -205,7 +205,7 @@ def test_ca_key_round_trips_through_its_scalar():
     assert len(secret) == authority.P256_PRIVATE_KEY_BYTES
     again = authority.load_ca(CA_PEM, authority.private_key_from_scalar(secret))
     assert authority.export_private_key_scalar(again) == secret
-    with pytest.raises(ConfigError, match="invalid P-256 scalar"):
+    with pytest.raises(ConfigError, match="not a valid P-256 key"):
         authority.private_key_from_scalar(bytes(32))
 
 

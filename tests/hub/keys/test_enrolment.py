@@ -62,7 +62,7 @@ def test_cloned_key_raises_an_alarm() -> None:
     newest = builders.report(N1, seq=9, boot=2, instance="i-2")
     alarm = enrolment.detect_cloned_key(builders.report(N1, seq=4), newest, (1, 3))
     assert alarm is not None
-    assert "n1 reports from two machines: report 1.4 came after 2.9" in alarm
+    assert "n1 reports from two machines (report 1.4 came after 2.9)" in alarm
 
 
 def test_late_duplicate_of_an_old_report_raises_no_alarm() -> None:

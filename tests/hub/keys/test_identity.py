@@ -28,7 +28,7 @@ def test_identity_survives_a_restart(hub: HubIdentity) -> None:
 
 
 def test_does_not_overwrite_an_existing_hub(hub: HubIdentity) -> None:
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already contains a hub"):
         identity.create_certificates(hub.folder, offline_hub.HOSTS, NOW)
 
 
@@ -129,7 +129,7 @@ def test_imported_keys_take_over_a_lost_hub(tmp_path: Path) -> None:
 def test_rejects_imported_keys_of_another_ca(hub: HubIdentity, tmp_path: Path) -> None:
     other = authority.create_ca_certificate(authority.generate_key(), "other", NOW)
     before = (hub.folder / identity.HUB_KEY_FILE).read_bytes()
-    with pytest.raises(ConfigError, match="belongs to another key"):
+    with pytest.raises(ConfigError, match="do not match"):
         identity.import_keys(hub.folder, identity.export_keys(hub), other.decode())
     assert (hub.folder / identity.HUB_KEY_FILE).read_bytes() == before
 

@@ -106,7 +106,7 @@ def test_move_to_another_site_waits_for_a_quorum_of_voters(
             successor, *confirmed, plans={"home": PLAN}, voters={"home": a.voters(N1, N2, N3)}
         )
     )
-    assert reason == "" if is_free else "a majority of site home" in reason
+    assert reason == "" if is_free else "quorum members at site home" in reason
 
 
 def test_waits_while_the_old_site_plan_lists_the_slot() -> None:

@@ -207,7 +207,7 @@ def test_plan_holds_at_most_250_devices_and_reports_the_rest() -> None:
     documents.sign(only(whole), builders.HUB)
     over = site_plans.build_failover_plans(plan_input(statuses=large_site(251)))
     assert len(only(over).members) == 250
-    problem = "1 device and 0 slots do not fit in its failover plan"
+    problem = "1 device and 0 replicas do not fit in the site's failover plan"
     assert over.problems == (("home", problem),)
 
 

@@ -55,13 +55,13 @@ def test_blocked_devices_are_reported_once_with_the_remedy() -> None:
     hub.prove(2, N2)
     hub.decide()
     (expected,) = blocked_texts(hub, builders.revocation(devices=(N1.id,)))
-    why = "no valid health proof is left"
+    why = "too few valid health reports show it works"
     what = "`edgectl rollout promote web` overrides this"
     assert expected == f"revision 2 cannot reach n3: {why}; {what}"
     assert blocked_texts(hub) == []
     hub = rollout_hub.failed()
     (expected,) = blocked_texts(hub, builders.revocation(devices=(N3.id,)))
-    why = "no valid report of its failure is left"
+    why = "no valid health report shows that it failed"
     what = "`edgectl rollout abort web` rolls it back"
     assert expected == f"revision 2 stays on n1, n2: {why}; {what}"
 

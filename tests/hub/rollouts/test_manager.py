@@ -51,7 +51,7 @@ def test_new_workload_waits_for_its_wave_and_is_removed_on_rollback() -> None:
     assert hub.assigned()["n1"] == {"web@n1": 2, "extra@n1": 2}
     assert hub.assigned()["n2"] == {"web@n2": 1}
     assert [each.slot for each in decided.placement.waiting] == ["web/extra@n2", "web/extra@n3"]
-    assert decided.placement.waiting[0].reasons == {"n2": "waits for its turn"}
+    assert decided.placement.waiting[0].reasons == {"n2": "waits for its turn in the rollout"}
     hub.fail(2, N1)
     hub.decide()
     assert hub.assigned()["n1"] == {"web@n1": 1}

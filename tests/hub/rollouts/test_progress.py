@@ -128,7 +128,7 @@ def test_no_deadline_for_offline_units_or_closed_windows() -> None:
 @pytest.mark.parametrize(
     ("changes", "expected"),
     [
-        ({}, "n1 on n1: waits for its turn"),
+        ({}, "n1 on n1: waits for its turn in the rollout"),
         ({"assigned": NEW}, "n1 on n1: healthy, but not for long enough"),
         ({"assigned": NEW, "healthy": False}, "n1 on n1: silent"),
         (

@@ -106,7 +106,7 @@ def test_late_failure_rolls_back_only_that_device() -> None:
     units = (proved("n1"), proved("n2"), failed("n3"))
     result = state_machine.step(CANARY, done.memory, fleet(*units), 9_999.0)
     assert result.memory.phase == "done"
-    assert result.memory.reason == "revision 2 failed on n3, which rolled back alone"
+    assert result.memory.reason == "revision 2 failed on n3 and was rolled back only there"
     lost = state_machine.step(CANARY, None, fleet(*units), 9_999.0)
     assert lost.memory.phase == "done"
 

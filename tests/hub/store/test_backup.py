@@ -112,7 +112,7 @@ def test_backup_does_not_overwrite_the_backup_of_another_hub(database, target, t
 
 def test_restore_refuses_to_overwrite_a_hub(database, target):
     backup.write_backup(database, target)
-    with pytest.raises(ConfigError, match="there is one already"):
+    with pytest.raises(ConfigError, match="already contains a hub"):
         backup.restore_backup(target, database, backup.read_files_from_backup(target))
 
 

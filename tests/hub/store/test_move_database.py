@@ -78,7 +78,7 @@ def test_interrupted_move_can_be_repeated(hub, edge_hub, postgresql) -> None:
     url, before = postgresql.fresh(), content(hub)
     edge_hub(hub, "move-database", url)
     (hub / "hub.toml").write_text(NOTE)
-    assert "holds a hub already" in edge_hub(hub, "move-database", url, code=1)
+    assert "already contains a hub" in edge_hub(hub, "move-database", url, code=1)
     postgres.execute_sql(url, "UPDATE meta SET value = 'copy' WHERE key = 'standing'")
     edge_hub(hub, "move-database", url)
     assert content(hub) == before
@@ -89,7 +89,7 @@ def test_abandoned_database_cannot_overwrite_the_current_one(hub, edge_hub, post
     edge_hub(hub, "move-database", url)
     edge_hub(hub, "move-database", "sqlite")
     (hub / "hub.toml").write_text(f'database = "{url}"')
-    assert "holds a hub already" in edge_hub(hub, "move-database", "sqlite", code=1)
+    assert "already contains a hub" in edge_hub(hub, "move-database", "sqlite", code=1)
 
 
 def test_backs_up_a_read_only_database(hub, edge_hub, postgresql) -> None:
@@ -111,8 +111,8 @@ def test_hubs_with_different_keys_cannot_share_a_database(hub, edge_hub, postgre
     for arguments in (("run",), ("status",), ("test-alert",), ("broker", hub / "rules")):
         assert "other keys" in edge_hub(hub, *arguments, *there, code=1)
     assert "other keys" in edge_hub(hub / "b", "restore", file, *there, code=1)
-    assert "holds a hub" in edge_hub(hub, "move-database", url, code=1)
-    assert "holds a hub" in edge_hub(hub / "c", "init", *there, code=1)
+    assert "already contains a hub" in edge_hub(hub, "move-database", url, code=1)
+    assert "already contains a hub" in edge_hub(hub / "c", "init", *there, code=1)
     assert content(other) == before
 
 

@@ -59,7 +59,7 @@ def test_rejects_a_database_that_is_not_utf8(postgresql) -> None:
 def test_reads_the_password_from_pgpass(postgresql, tmp_path: Path) -> None:
     """Under systemd the hub has no home for a .pgpass."""
     url, file = settings.redact_database_url(postgresql.url()), tmp_path / "pgpass"
-    with pytest.raises(StoreAway, match="in `pgpass`"):
+    with pytest.raises(StoreAway, match="`pgpass` file"):
         PostgresEngine(url, file)
     file.touch(mode=0o600)
     file.write_text(f"*:*:*:*:{(postgresql.folder / PASSWORD_FILE).read_text()}\n")
@@ -100,7 +100,7 @@ def test_rejects_a_connection_pooler(postgresql, tmp_path: Path, mode: str) -> N
     url = f"postgresql://tutti@127.0.0.1:{port}/postgres"
     with (
         postgres.running(argv, tmp_path / "log", url),
-        pytest.raises(StoreError, match="pooler is in between"),
+        pytest.raises(StoreError, match="connection pooler"),
     ):
         PostgresEngine(url, NONE)
 
