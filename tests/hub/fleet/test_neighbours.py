@@ -81,7 +81,10 @@ def test_offline_device_reported_dead_is_dead() -> None:
 def test_one_neighbour_reporting_it_alive_overrides_dead() -> None:
     result = connectivity({"n2": {"n1": "dead"}, "n3": {"n1": "dead"}}, silent=("n1",))
     assert result[NodeName("n1")].state == "cut from hub"
-    assert result[NodeName("n1")].reason == "alive according to n4, but it cannot reach the hub"
+    assert (
+        result[NodeName("n1")].reason
+        == "device is alive according to n4, but it cannot reach the hub"
+    )
 
 
 def test_offline_device_with_a_fresh_heartbeat_is_relayed() -> None:
@@ -116,7 +119,7 @@ def test_connected_device_that_neighbours_cannot_reach_is_partitioned(state: str
     result = connectivity({**apart, "n1": dict.fromkeys(("n2", "n3", "n4"), state)})
     assert states(result) == ["partitioned", "heard", "heard", "heard"]
     assert result[NodeName("n1")].reason.startswith(
-        "n2, n3 and n4 cannot reach it, but the hub can"
+        "n2, n3 and n4 cannot reach this device, but the hub can"
     )
 
 
@@ -161,7 +164,9 @@ def test_device_that_reaches_no_neighbour_is_partitioned() -> None:
     """The link works in one direction only."""
     result = connectivity({"n1": dict.fromkeys(("n2", "n3", "n4"), "dead")})
     assert states(result) == ["partitioned", "heard", "heard", "heard"]
-    assert result[NodeName("n1")].reason == "it cannot reach n2, n3 and n4, but the hub can"
+    assert (
+        result[NodeName("n1")].reason == "this device cannot reach n2, n3 and n4, but the hub can"
+    )
 
 
 def test_both_halves_of_an_even_split_are_partitioned() -> None:
@@ -211,7 +216,7 @@ def beats_after(
     """Return the heartbeats that the hub knows after these (heartbeat, time) reports."""
     known: dict[str, ForwardedHeartbeat] = {}
     for beat, at in steps:
-        known |= neighbours.new_forwarded_heartbeats(known, ledger, forwarding_report(beat), at)
+        known |= neighbours.newer_heartbeats(known, ledger, forwarding_report(beat), at)
     return known
 
 
@@ -233,10 +238,7 @@ def test_ignores_a_replayed_heartbeat() -> None:
     first, second = heartbeats_of(N2, 2)
     before = beats_after((first, NOW), (second, NOW + 15))
     for again in (first, second):
-        assert (
-            neighbours.new_forwarded_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90)
-            == {}
-        )
+        assert neighbours.newer_heartbeats(before, LEDGER, forwarding_report(again), NOW + 90) == {}
 
 
 def test_heartbeat_in_a_retained_report_is_not_fresh() -> None:
@@ -250,7 +252,7 @@ def test_ignores_forged_and_malformed_heartbeats() -> None:
     assert beats_after((forged, NOW), (others, NOW), ("x", NOW), ("é", NOW)) == {}
     (strange,) = heartbeats_of(Device("n9"), 1)
     report = forwarding_report(strange, Device("n9"))
-    assert neighbours.new_forwarded_heartbeats({}, LEDGER, report, NOW) == {}
+    assert neighbours.newer_heartbeats({}, LEDGER, report, NOW) == {}
 
 
 def test_ignores_heartbeats_of_a_revoked_device() -> None:

@@ -39,13 +39,13 @@ def listed(pem: bytes) -> set[int]:
 def test_ca_is_valid_for_decades():
     result = tls.validity(CA_PEM)
     assert result.not_before == authority.CA_VALID_FROM
-    assert result.not_after - NOW >= 20 * authority.YEAR
+    assert result.not_after - NOW >= 20 * authority.SECONDS_PER_YEAR
 
 
 def test_ca_created_with_the_clock_at_1970_is_valid():
     """`edge-hub init` may run on a board without a real-time clock."""
     result = tls.validity(authority.create_ca_certificate(CA_KEY, "shop", 0.0))
-    assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.YEAR
+    assert result.not_after >= authority.CA_VALID_FROM + 20 * authority.SECONDS_PER_YEAR
 
 
 def test_ca_issues_only_leaf_certificates():
@@ -59,7 +59,7 @@ def test_ca_issues_only_leaf_certificates():
 
 def test_rejects_the_key_of_another_ca():
     """A restore may have mixed two backups."""
-    with pytest.raises(ConfigError, match="belongs to another key"):
+    with pytest.raises(ConfigError, match="do not match"):
         authority.load_ca(CA_PEM, authority.generate_key())
 
 
@@ -84,7 +84,7 @@ NOT_DEVICES = ["", "Hub", "view.grafana", "n1\n", "n 1", "a+b", "a/b", "#", "x" 
 @pytest.mark.parametrize("name", NOT_DEVICES)
 def test_rejects_invalid_device_names(name):
     """No device may pass as the hub, a dashboard or an ACL wildcard."""
-    with pytest.raises(ConfigError, match="cannot issue for device"):
+    with pytest.raises(ConfigError, match="cannot issue a certificate for device"):
         authority.issue_device_certificate(CA, name, PUBLIC, WINDOW)
 
 
@@ -205,7 +205,7 @@ def test_ca_key_round_trips_through_its_scalar():
     assert len(secret) == authority.P256_PRIVATE_KEY_BYTES
     again = authority.load_ca(CA_PEM, authority.private_key_from_scalar(secret))
     assert authority.export_private_key_scalar(again) == secret
-    with pytest.raises(ConfigError, match="invalid P-256 scalar"):
+    with pytest.raises(ConfigError, match="not a valid P-256 key"):
         authority.private_key_from_scalar(bytes(32))
 
 

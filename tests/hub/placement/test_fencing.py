@@ -54,7 +54,7 @@ def fencing_input(
 
 def wait_reason(known: fencing.FencingInput) -> str:
     """Return why the slot may not move from n1 to n4 yet."""
-    return fencing.move_blocking_reason(known, SLOT, BEFORE, AFTER)
+    return fencing.fencing_wait_reason(known, SLOT, BEFORE, AFTER)
 
 
 def test_waits_until_the_owner_confirms_the_removal() -> None:
@@ -84,7 +84,7 @@ def test_does_not_wait_for_a_revoked_device() -> None:
 
 
 def test_does_not_wait_for_an_unknown_owner() -> None:
-    assert not fencing.move_blocking_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
+    assert not fencing.fencing_wait_reason(fencing_input(), SLOT, NodeName("n9"), AFTER)
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_move_to_another_site_waits_for_a_quorum_of_voters(
             successor, *confirmed, plans={"home": PLAN}, voters={"home": a.voters(N1, N2, N3)}
         )
     )
-    assert reason == "" if is_free else "a majority of site home" in reason
+    assert reason == "" if is_free else "quorum members at site home" in reason
 
 
 def test_waits_while_the_old_site_plan_lists_the_slot() -> None:

@@ -207,7 +207,7 @@ def test_plan_holds_at_most_250_devices_and_reports_the_rest() -> None:
     documents.sign(only(whole), builders.HUB)
     over = site_plans.build_failover_plans(plan_input(statuses=large_site(251)))
     assert len(only(over).members) == 250
-    problem = "1 device and 0 slots do not fit in its failover plan"
+    problem = "1 device and 0 replicas do not fit in the site's failover plan"
     assert over.problems == (("home", problem),)
 
 
@@ -234,10 +234,7 @@ def test_plan_is_postponed_while_a_device_lacks_the_last_one() -> None:
     rested = 100.0 + site_plans.min_failover_plan_interval(250)
     busy = plan_input(statuses=statuses, **parts)
     assert site_plans.build_failover_plans(busy, rested) == FailoverPlanUpdate(wake_at=rested + 1.0)
-    latest = (
-        100.0
-        + site_plans.MAX_PLAN_UPDATE_BACKOFF_FACTOR * site_plans.min_failover_plan_interval(250)
-    )
+    latest = 100.0 + site_plans.MAX_PLAN_BACKOFF_FACTOR * site_plans.min_failover_plan_interval(250)
     assert site_plans.build_failover_plans(busy, latest).signed_at == {"home": latest}
     held = (model.Held(stream="plan/home", version=1, digest="sha256:" + "0" * 64),)
     reader = received_report(N1, held=held, schemas=schemas.encode_capabilities(2))
