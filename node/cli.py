@@ -37,10 +37,10 @@ FAILURE, NOT_ALLOWED, UNREACHABLE = 1, 4, 5
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 1.0, 60.0
 """Seconds between enrolment attempts; doubled each time, with jitter."""
 HANDOVER_POLL_INTERVAL = 0.2
-"""Seconds between checks whether all replicas have been handed over."""
-SETTINGS_CLI_FLAGS = {
+"""Seconds between checks whether `edge-node leave` has moved all replicas to other devices."""
+FLAG_HELP = {
     "state": "folder for keys and signed config (default /var/lib/tutti-node)",
-    "run": "folder for secrets and status (default /run/tutti-node)",
+    "run": "runtime folder for secrets and status (default /run/tutti-node)",
     "podman": "URL of Podman's API socket",
     "name": "node name to enrol with (default: the host name)",
     "hub": "URL of the hub (default: from the join file or mDNS)",
@@ -49,14 +49,12 @@ SETTINGS_CLI_FLAGS = {
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Run one command and exit with its code."""
+    """Run one `edge-node` command and exit with its exit code."""
     options = parser().parse_args(arguments)
     debug_log.configure(options.log_level, may_block=False)
     try:
-        _check_unknown_variables(
-            settings.SETTINGS_READER.unknown_env_var_messages(os.environ), options
-        )
-        flags = {name: getattr(options, name, None) for name in SETTINGS_CLI_FLAGS}
+        _check_unknown_variables(options)
+        flags = {name: getattr(options, name, None) for name in FLAG_HELP}
         config = settings.load(options.config, os.environ, flags)
         code = options.command(options, config)
         sys.stdout.flush()
@@ -64,19 +62,19 @@ def main(arguments: Sequence[str] | None = None) -> None:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = FAILURE
     except EdgeError as error:
-        _print_error(str(error))
+        _log(str(error))
         code = _exit_code(error)
     except KeyboardInterrupt:
         code = FAILURE
     sys.exit(code)
 
 
-def _check_unknown_variables(unknown: Sequence[str], options: argparse.Namespace) -> None:
-    """Reject unknown ``EDGE_NODE_*`` variables in interactive commands; else warn.
+def _check_unknown_variables(options: argparse.Namespace) -> None:
+    """Fail on unknown ``EDGE_NODE_*`` variables in `status` and `events`; otherwise only warn.
 
-    A remote device must not stay down after an upgrade over a variable it used to
-    ignore.
+    The daemon must still start after an upgrade, even with a variable that older versions ignored.
     """
+    unknown = settings.SETTINGS_READER.unknown_env_var_messages(os.environ)
     if unknown and options.command in {_status, _events}:
         raise ConfigError("; ".join(unknown))
     for problem in unknown:
@@ -85,9 +83,8 @@ def _check_unknown_variables(unknown: Sequence[str], options: argparse.Namespace
 
 def parser() -> argparse.ArgumentParser:
     """Build the argument parser of `edge-node`."""
-    root = argparse.ArgumentParser(
-        prog="edge-node", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
-    )
+    formatter = argparse.RawDescriptionHelpFormatter
+    root = argparse.ArgumentParser("edge-node", description=__doc__, formatter_class=formatter)
     root.add_argument("--version", action="version", version=__version__)
     commands = root.add_subparsers(required=True, metavar="COMMAND")
     for name, function, text in (
@@ -95,14 +92,14 @@ def parser() -> argparse.ArgumentParser:
         ("status", _status, "show this device's replicas, hub connection and neighbours"),
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
-        ("leave", _leave, "move replicas to neighbours before a shutdown"),
-        ("guard", _guard, "stop replicas whose lease expires (started by systemd)"),
-        ("boot-ok", _boot_ok, "wait until this boot is healthy, then mark it as good"),
+        ("leave", _leave, "move replicas to other devices at this site before a shutdown"),
+        ("guard", _guard, "run the watchdog that stops replicas with expired leases (for systemd)"),
+        ("boot-ok", _boot_ok, "mark this boot as successful once edge-node and Podman are stable"),
     ):
         commands.add_parser(name, help=text).set_defaults(command=function)
     run, events, leave = (commands.choices[name] for name in ("run", "events", "leave"))
-    run.add_argument("--join", type=Path, help="join file; deleted after enrolment")
-    text = "keep waiting for a join file, a hub or an approval instead of failing"
+    run.add_argument("--join", type=Path, help="join file to enrol with; deleted afterwards")
+    text = "retry enrolment until it succeeds, instead of exiting with an error"
     run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
@@ -114,21 +111,15 @@ def parser() -> argparse.ArgumentParser:
 
 def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no such type
     install = commands.add_parser("install", help="set up this machine as a device")
-    install.add_argument("--join", type=Path, help="join file; deleted after enrolment")
+    install.add_argument("--join", type=Path, help="join file to enrol with; deleted afterwards")
     install.set_defaults(command=_install)
     uninstall = commands.add_parser("uninstall", help="undo the install command")
-    uninstall.add_argument(
-        "--purge", action="store_true", help="also remove the device's keys and containers"
-    )
+    uninstall.add_argument("--purge", action="store_true", help="also delete keys and containers")
     uninstall.set_defaults(command=_uninstall, join=None)
     for name in ("name", "hub", "uplink"):
-        install.add_argument(
-            f"--{name}", help=f"{SETTINGS_CLI_FLAGS[name]}; saved in /etc/tutti/node.toml"
-        )
+        install.add_argument(f"--{name}", help=f"{FLAG_HELP[name]}; saved in /etc/tutti/node.toml")
     for command in (install, uninstall):
-        command.add_argument(
-            "--dry-run", action="store_true", help="show the steps without running them"
-        )
+        command.add_argument("--dry-run", action="store_true", help="only print the planned steps")
         command.add_argument("--yes", action="store_true", help="do not ask for confirmation")
         _add_output(command)
         command.set_defaults(config=None)
@@ -137,16 +128,15 @@ def _add_install(commands: Any) -> None:  # noqa: ANN401 - argparse names no suc
 def _add_output(parser: argparse.ArgumentParser) -> None:
     formats = ("table", "json")
     parser.add_argument("-o", choices=formats, default="table", dest="output", help="output format")
-    parser.add_argument(
-        "--log-level", choices=debug_log.LEVELS, help=debug_log.LOG_LEVEL_OPTION_HELP
-    )
+    text = debug_log.LOG_LEVEL_OPTION_HELP
+    parser.add_argument("--log-level", choices=debug_log.LEVELS, help=text)
 
 
 def _add_common(parser: argparse.ArgumentParser) -> None:
     text = "settings file (default /etc/tutti/node.toml)"
     parser.add_argument("--config", type=Path, help=text)
     _add_output(parser)
-    for name, text in SETTINGS_CLI_FLAGS.items():
+    for name, text in FLAG_HELP.items():
         parser.add_argument(f"--{name}", help=text)
 
 
@@ -156,7 +146,7 @@ def _exit_code(error: EdgeError) -> int:
     return NOT_ALLOWED if isinstance(error, RequestError | TrustError) else FAILURE
 
 
-def _print_error(text: str) -> None:
+def _log(text: str) -> None:
     """Print to stderr, removing control codes that a hub or registry may have sent."""
     print(f"edge-node: {text_utils.replace_unprintable(text)}", file=sys.stderr)
 
@@ -172,7 +162,7 @@ def _run(options: argparse.Namespace, config: Settings) -> int:
 
 
 def _open_enrolled(options: argparse.Namespace, config: Settings) -> Device:
-    """Open the device and enrol it if needed; raise errors for the user to read."""
+    """Load the device's state, and enrol it with the join file if it is not enrolled yet."""
     join = _read_join_file(options.join)
     if join is None and not is_bound_to_fleet(config.state):
         raise _not_joined_error(options.join, config)
@@ -199,7 +189,7 @@ def _not_joined_error(path: Path | None, config: Settings) -> ConfigError:
 def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None:
     try:
         if enrol.remove_join_file(path, join, device.ledger):
-            _print_error(f"removed the join file {path}, which is no longer needed")
+            _log(f"removed the join file {path}, which is no longer needed")
     except StoreError as error:
         print(f"edge-node: {error}", file=sys.stderr)
 
@@ -207,14 +197,10 @@ def _remove_join_file(path: Path, join: JoinFile | None, device: Device) -> None
 def _open_unattended(options: argparse.Namespace, config: Settings) -> Device:
     from node.boot.join import EnrolmentIO, UnattendedEnrolment
 
-    dependencies = EnrolmentIO(
-        read=_read_join_file,
-        clock=time.time,
-        sleep=time.sleep,
-        random=random.random,
-        log=_print_error,
+    deps = EnrolmentIO(
+        read=_read_join_file, clock=time.time, sleep=time.sleep, random=random.random, log=_log
     )
-    enrolment = UnattendedEnrolment(config, options.join, dependencies)
+    enrolment = UnattendedEnrolment(config, options.join, deps)
     device = enrolment.run()
     if enrolment.has_enrolled:
         _reexec()
@@ -251,7 +237,7 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
             url = enrol.enrol(device, join, name, hub_discovery.candidate_urls(join.fleet, known))
         except TemporaryError as error:
             wait = pause * random.uniform(0.5, 1.0)  # noqa: S311 - only spreads load
-            _print_error(f"{error}; retrying in {wait:.1f} s")
+            _log(f"{error}; retrying in {wait:.1f} s")
             systemd.notify("WATCHDOG=1", f"STATUS={error}")
             time.sleep(wait)
             pause = min(2 * pause, MAX_RETRY_DELAY)
@@ -261,10 +247,10 @@ def _enrol(device: Device, join: JoinFile, config: Settings) -> None:
 
 
 def _renew(_: argparse.Namespace, config: Settings) -> int:
-    """Renew the certificate, and pass newly fetched documents to the daemon."""
+    """Renew the device's certificate, and pass any config fetched with it to the daemon."""
     device = open_device_state(config, None, os.urandom, time.time)
     if not device.is_enrolled:
-        raise ConfigError(f"cannot renew: the device in {config.state} is not enrolled")
+        raise ConfigError(f"cannot renew the certificate: {config.state} has no enrolled device")
     learned: list[bytes] = []
     known = hub_discovery.configured_urls(config.hub, (), device.ledger)
     last: EdgeError = Unreachable("cannot renew the certificate: no hub URL is known; pass --hub")
@@ -291,11 +277,11 @@ def _boot_ok(_: argparse.Namespace, config: Settings) -> int:
     from node.boot import bootcount
 
     if not bootcount.is_boot_counting_active(Path("/")):
-        print("edge-node: boot counting is off; no need to mark this boot as good", file=sys.stderr)
+        _log("nothing to do: the boot loader is not counting boot attempts")
         return 0
     bootcount.wait_for_stable_services(config, time.sleep)
     bootcount.mark_boot_good()
-    print("edge-node: marked this boot as good", file=sys.stderr)
+    _log("marked this boot as good for the boot loader")
     return 0
 
 
@@ -329,23 +315,22 @@ def _install_options(options: argparse.Namespace, config: Settings) -> Any:  # n
 def _leave(options: argparse.Namespace, config: Settings) -> int:
     pid = status.daemon_pid(config.run)
     os.kill(pid, signal.SIGUSR1)
-    print("edge-node: moving replicas to neighbours", file=sys.stderr)
+    print("edge-node: moving replicas to other devices at this site", file=sys.stderr)
     until, site = time.monotonic() + options.within, dict[str, Any]()
     while time.monotonic() < until:
         time.sleep(HANDOVER_POLL_INTERVAL)
         site = status.read(config.run).get("site_view", {})
         if site.get("handed_over"):
-            print("edge-node: no movable replicas are left on this device", file=sys.stderr)
+            print("edge-node: all replicas that can fail over have been moved", file=sys.stderr)
             return 0
     remaining = [each["slot"] for each in site.get("slots", ()) if each["mine"]]
-    problem = f"cannot hand over {', '.join(remaining) or 'everything'} in time"
-    raise ConfigError(f"{problem}; see edge-node status")
+    replicas = ", ".join(remaining) or "all replicas"
+    raise ConfigError(f"cannot hand over {replicas} to other devices in time; see edge-node status")
 
 
 def _status(options: argparse.Namespace, config: Settings) -> int:
-    current = status.status_with_age(
-        status.read(config.run), time.clock_gettime(time.CLOCK_BOOTTIME)
-    )
+    now = time.clock_gettime(time.CLOCK_BOOTTIME)
+    current = status.status_with_age(status.read(config.run), now)
     print(json.dumps(current) if options.output == "json" else status.format_status(current))
     return 0
 

@@ -52,20 +52,20 @@ from node.uplink.hub_proxy import HubProxy
 from node.uplink.renewal import CertificateRenewer
 
 REPORT_DEBOUNCE = 0.02
-"""Seconds that a report waits for further changes, which often come in bursts."""
+"""Seconds that a status report is delayed, so that a burst of changes is sent together."""
 REPORT_RETRY_INTERVAL = 5.0
 HOUSEKEEPING_INTERVAL = 10.0
-"""Seconds; also the interval between retries after a full disk."""
+"""Seconds between periodic tasks, such as log rotation and retrying failed disk writes."""
 DEVICE_INFO_REFRESH_DELAY = 5.0
 """Seconds by which the scan of hardware and open ports is postponed during a deploy."""
 PODMAN_RECHECK_INTERVAL = 10.0
-"""Seconds between checks of a Podman that cannot run containers."""
+"""Seconds between checks of Podman while it is unable to run containers."""
 FIREWALL_CHECK_INTERVAL, FIREWALL_RECHECK_INTERVAL = 300.0, 30.0
-"""Seconds between checks for other firewalls: normally, and while one interferes."""
+"""Seconds between checks of the host firewall: normally, and while it blocks containers."""
 
 
 def run(device: Device, settings: Settings) -> int:
-    """Serve until SIGTERM or SIGINT; return the exit code."""
+    """Run the device daemon until SIGTERM or SIGINT, and return the exit code."""
     asyncio.run(_Daemon(device, settings).serve())
     return 0
 
@@ -97,7 +97,7 @@ class _Daemon:
         self.site_changed = asyncio.Event()
         self.counters = _Counters()
         self._has_read_facts = False
-        """Whether open ports were scanned after Tutti's own containers were known."""
+        """Whether the first scan of the device's hardware and open ports has run."""
         self._facts_later: asyncio.TimerHandle | None = None
         settings.run.mkdir(mode=0o711, parents=True, exist_ok=True)
         clock = ClockJumpDetector(device.clock() - seconds_since_boot())
@@ -115,9 +115,7 @@ class _Daemon:
         private = private_folders.private_folders_from_settings(settings)
         self.agent.intake.local_check = private.check_deployment_mounts
         self.runtime = PodmanRuntime(settings.podman, self.host, private)
-        self.volumes = VolumeInventory(
-            settings.state, self.runtime.volumes, self._forget_jobs_that_filled
-        )
+        self.volumes = VolumeInventory(settings.state, self.runtime.volumes, self._reset_init_jobs)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.failover = FailoverService(
             agent=self.agent,
@@ -142,11 +140,9 @@ class _Daemon:
             proxies=self.failover.peer_hub_proxy_addresses,
         )
         self.reconciler = self._build_reconciler()
+        runs = self.reconciler.runs
         self.functions = FunctionTriggers(
-            agent=self.agent,
-            runs=self.reconciler.runs,
-            traffic=self.network,
-            changed=self.wakeup.functions,
+            agent=self.agent, runs=runs, traffic=self.network, changed=self.wakeup.functions
         )
         self.telemetry = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
@@ -179,15 +175,12 @@ class _Daemon:
         self.failover.open()
         self.network.set_overlay(self._build_overlay())
         loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
-        await (
-            self.runtime.preload_client_library()
-        )  # so that the first deploy does not wait for imports
+        await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         await self.network.create_nftables_table(self.settings.hooks)
         await self._check_firewall()
         if "pids" in self.host.unlimited:
-            self.agent.emit_event(
-                "weak", "kernel", "cannot enforce process limits: no pids cgroup controller"
-            )
+            text = "cannot enforce process limits: the kernel has no pids cgroup controller"
+            self.agent.emit_event("weak", "kernel", text)
         self._count_start()
         text = f"edge-node started (start {self.counters.boot})"
         self.agent.emit_event("started", self.device.name, text)
@@ -224,10 +217,10 @@ class _Daemon:
             self.agent.journal.save_last_sent_sequence()
 
     def _count_start(self) -> bool:
-        """Increment the boot counter on disk; a failed write only delays status reports.
+        """Increment the on-disk counter that orders status reports; return True once saved.
 
         It is called at startup, and again if the disk was restored from a backup and the hub knows
-        a higher value.
+        a higher value. A failed write only delays status reports.
         """
         if self.counters.boot <= self.hub.hub_boot_number:
             try:
@@ -271,7 +264,7 @@ class _Daemon:
             await self._check_firewall()
 
     async def _check_firewall(self) -> None:
-        """Use Podman's network for new containers while a host firewall blocks Tutti's veths."""
+        """Put new containers on Podman's network while a host firewall blocks Tutti's network."""
         if self.runtime.veths.is_ready:
             blocker = firewalls.blocking_firewall(await asyncio.to_thread(nft.list_ruleset))
             self.runtime.veths.is_blocked = bool(blocker)
@@ -350,7 +343,7 @@ class _Daemon:
         self.volumes.invalidate()
         self.report_due.set()
 
-    def _forget_jobs_that_filled(self, removed: VolumeStatus) -> None:
+    def _reset_init_jobs(self, removed: VolumeStatus) -> None:
         """Let the one-time jobs that populate a volume run again after that volume is removed."""
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
@@ -413,15 +406,15 @@ class _Daemon:
         )
 
     async def _housekeeping(self) -> None:
-        """Do periodic chores, and reconnect if the hub moved or documents were lost.
+        """Periodically rotate logs, detect hotplug and clock jumps, and retry failed writes.
 
-        A clock jump also reconnects, because documents may have been wrongly rejected.
+        Reconnects to the hub if its address changed, or if it must resend config that was lost to a
+        failed write or wrongly rejected before a clock jump.
         """
         while True:
             # Aligned with the health checks (`health`), so the device wakes up once.
-            await asyncio.sleep(
-                HOUSEKEEPING_INTERVAL - seconds_since_boot() % HOUSEKEEPING_INTERVAL
-            )
+            elapsed = seconds_since_boot() % HOUSEKEEPING_INTERVAL
+            await asyncio.sleep(HOUSEKEEPING_INTERVAL - elapsed)
             self._check_hotplug()
             self.runtime.logs.rotate()
             self.agent.handle_clock_jump()

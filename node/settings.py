@@ -37,11 +37,11 @@ class UplinkProfile:
     telemetry_budget: float
     """Bytes a day that telemetry may use, including protocol overhead."""
     keepalive: int
-    """Seconds of silence before an MQTT ping; with TLS one costs 204 bytes."""
+    """Seconds without traffic before an MQTT ping is sent. With TLS, a ping costs 204 bytes."""
     report_every: float
-    """Seconds between reports when nothing changes."""
+    """Seconds between status reports to the hub when nothing changes."""
     receives_beacons: bool = True
-    """Whether to receive the hub's half-hourly beacon, which costs 1 MB a month."""
+    """Whether to receive the hub's half-hourly heartbeat message, which costs 1 MB a month."""
 
 
 UPLINK_PROFILES: Mapping[str, UplinkProfile] = {
@@ -79,9 +79,9 @@ class Settings:
     """Everything an operator may set on a device."""
 
     state: Path = Path("/var/lib/tutti-node")
-    """Keys, documents and the event log; must survive a reboot."""
+    """The folder for keys, signed config and the event log. It must survive a reboot."""
     run: Path = Path("/run/tutti-node")
-    """Decrypted secrets and status; must not survive a reboot (tmpfs)."""
+    """The folder for decrypted secrets and status. It must be a tmpfs, emptied by a reboot."""
     podman: str = "unix:///run/podman/podman.sock"
     """Podman's API socket; a socket unit may start the service on demand."""
     hooks: Path = Path(oci_hook.HOOKS_DIR)
@@ -92,13 +92,13 @@ class Settings:
     The default comes from the host name: ``Store_7.lan`` becomes ``store-7``.
     """
     hub: str = ""
-    """``https://host:port``; defaults to the join file, the fleet's signed hub list or mDNS."""
+    """The hub's URL. By default it comes from the join file, the fleet's hub list or mDNS."""
     uplink: UplinkType = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: LeaseGuardMode = "process"
-    """What starts the lease guard: the daemon (``process``) or systemd (``unit``)."""
+    """Who starts the lease watchdog: the daemon (``process``) or systemd (``unit``)."""
     mesh_port: int = 8445
-    """The UDP port of the mesh; it must be the same on all devices of a site."""
+    """The UDP port for gossip between devices. All devices of a site must use the same port."""
     telemetry_every: float = 0.0
     """Seconds between telemetry messages; 0 uses the uplink profile's value."""
     telemetry_budget: float = 0.0
@@ -107,34 +107,30 @@ class Settings:
     0 uses the uplink profile's value, or no limit if ``telemetry_every`` is set.
     """
     resync_every: float = 300.0
-    """Seconds between idle resyncs; each starts Podman's service (0.1 s of CPU)."""
+    """Seconds between reconcile passes when idle. Each starts Podman's service (0.1 s of CPU)."""
 
     @property
     def uplink_profile(self) -> UplinkProfile:
         """Return the bandwidth profile (lan, wan or metered) with this device's overrides."""
         profile = UPLINK_PROFILES[self.uplink]
         if every := self.telemetry_every:
+            sample = min(every, profile.sample_every)
             profile = replace(
-                profile,
-                telemetry_every=every,
-                sample_every=min(every, profile.sample_every),
-                telemetry_budget=math.inf,
+                profile, telemetry_every=every, sample_every=sample, telemetry_budget=math.inf
             )
         if self.telemetry_budget:
             profile = replace(profile, telemetry_budget=self.telemetry_budget)
         return profile
 
 
-def load(
-    file: Path | None, environment: Mapping[str, str], flags: Mapping[str, object]
-) -> Settings:
-    """Return the settings; raise `ConfigError` naming the source of a bad one."""
+def load(file: Path | None, environ: Mapping[str, str], flags: Mapping[str, object]) -> Settings:
+    """Load the settings from the file, environment and flags; raise `ConfigError` if invalid."""
     path = file or DEFAULT_SETTINGS_FILE
     content = files.read(path, at_most=FILE_BYTES_MAX)
     if content is None and file is not None:
-        raise ConfigError(f"cannot use {path}: there is no such file")
+        raise ConfigError(f"cannot read the settings file {path}: there is no such file")
     written = SETTINGS_READER.read_file(path, content or b"")
-    return Settings(**(written | SETTINGS_READER.read_overrides(environment, flags)))
+    return Settings(**(written | SETTINGS_READER.read_overrides(environ, flags)))
 
 
 def _parse_setting(key: str, value: object, source: str) -> object:
@@ -168,6 +164,5 @@ def _parse_amount(key: str, value: object, source: str, unit: str) -> float:
     return amount
 
 
-SETTINGS_READER = SettingsReader(
-    ENV_PREFIX, tuple(each.name for each in fields(Settings)), _parse_setting
-)
+_KEYS = tuple(each.name for each in fields(Settings))
+SETTINGS_READER = SettingsReader(ENV_PREFIX, _KEYS, _parse_setting)

@@ -60,7 +60,7 @@ def write(run: Path, status: dict[str, Any]) -> None:
 
 
 def read(run: Path) -> dict[str, Any]:
-    """Return the daemon's status; raise `ConfigError` when it never ran here."""
+    """Read the daemon's status file; raise `ConfigError` if there is none."""
     content = files.read(run / STATUS_FILE, at_most=MAX_STATUS_FILE_BYTES)
     if content is None:
         problem = f"cannot read the status: edge-node has not written a status file in {run}"
@@ -83,7 +83,7 @@ def daemon_pid(run: Path) -> int:
     """Return the daemon's PID; raise `ConfigError` if it is not running."""
     pid = int(read(run).get("pid", 0))
     if not _is_running(pid):
-        raise ConfigError(f"cannot reach edge-node: no daemon is running for {run}")
+        raise ConfigError(f"edge-node is not running (runtime folder {run}); start it first")
     return pid
 
 
@@ -142,7 +142,7 @@ def _describe_daemon(status: dict[str, Any]) -> str:
 
 
 def _format_age(seconds: float) -> str:
-    """Format seconds in the largest unit of which there are at least two."""
+    """Format a duration as seconds, minutes (from 2 min) or hours (from 2 h)."""
     for size, unit in ((3600, "h"), (60, "min")):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
@@ -166,7 +166,7 @@ def _rollout_lines(status: dict[str, Any]) -> list[str]:
 
 def _site_lines(site: dict[str, Any]) -> list[str]:
     """Return status lines for neighbouring devices and for where each failover replica runs."""
-    lines = ["leaving moving replicas to neighbours"] if site.get("leaving") else []
+    lines = ["leaving (moving replicas to other devices)"] if site.get("leaving") else []
     for peer in site.get("peers", ()):
         path = f" ({peer['path']})" if peer["path"] not in {"", "direct"} else ""
         hub = "" if peer["has_hub"] else ", cut from hub"

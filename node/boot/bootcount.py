@@ -20,13 +20,13 @@ from node.settings import Settings
 BOOT_COUNT_EFIVAR = Path(
     "sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 )
-"""Exists if the boot loader counts this boot (systemd's Boot Loader Interface)."""
+"""The EFI variable that exists if systemd-boot is counting attempts for this boot."""
 BLESS_BOOT_COMMAND = ("/lib/systemd/systemd-bless-boot", "good")
 REQUIRED_STABLE_SECONDS = 30.0
-"""How long the daemon must stay up. Most crashes happen in the first seconds."""
+"""Seconds that the daemon must stay up for a boot to count as good. Most crashes come early."""
 POLL_INTERVAL = 5.0
 BOOT_TIMEOUT = 900.0
-"""Seconds to wait for a stable boot. Then the unit fails; the next boot tries again."""
+"""Seconds to wait for a stable boot before `edge-node boot-ok` fails. The next boot retries."""
 PODMAN_PING_TIMEOUT = 60.0
 DAEMON_STATUS_FILES = ("status.json", "enrolment.json")
 

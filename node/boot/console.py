@@ -1,9 +1,8 @@
 """The device console: shows name, addresses and enrolment state on screen or serial.
 
-``python -m node.boot.console TTY…`` writes to each terminal that exists, and only when
-something has changed, because output on a serial port scrolls. It never reads from a
-terminal, so there is no login. The QR code contains the device ID, which an operator
-compares.
+``python -m node.boot.console TTY…`` writes to each terminal that exists, and only when something
+has changed, because output on a serial port scrolls. It never reads from a terminal, so there is no
+login. A QR code shows the device ID, so that an operator can verify the device's identity.
 """
 
 import fcntl
@@ -28,16 +27,17 @@ NODE_RUN_DIR = Path("/run/tutti-node")
 BOOT_RUN_DIR = Path("/run/tutti")
 """Where earlier boot services report problems with the configuration and the disk."""
 MAX_STATUS_BYTES = MIB
+SHOWN_STATUS_KEYS = ("name", "device", "fleet", "site", "ready", "hub", "trouble")
 SIOCGIFADDR = 0x8915  # netdevice(7)
 IFREQ_FORMAT = "256s"
 CLEAR_SCREEN = "\x1b[2J\x1b[H"
-"""Escape sequence that clears the screen; a log of the console shows two blank lines."""
+"""The ANSI escape sequence that clears the terminal."""
 ENROLMENT_STATE_LABELS = {
     "waiting": "waiting",
     "looking": "looking for the hub",
     "refused": "enrolment refused",
     "enrolled": "enrolled",
-    "damaged": "state damaged, starting over",
+    "damaged": "stored data is damaged, enrolling again",
     "starts": "starting",
 }
 
@@ -52,11 +52,7 @@ def collect_status(run: Path, boot_run: Path) -> dict[str, Any]:
         "card": _read_json(boot_run / "card.json").get("problem", ""),
         "disk": _read_json(boot_run / "state.json").get("problem", ""),
         "note": {key: join.get(key, "") for key in ("state", "text", "device", "hub")},
-        "status": {
-            key: status[key]
-            for key in ("name", "device", "fleet", "site", "ready", "hub", "trouble")
-            if key in status
-        },
+        "status": {key: status[key] for key in SHOWN_STATUS_KEYS if key in status},
         "running": len(status.get("replicas", ())),
     }
 
@@ -131,7 +127,7 @@ def _read_json(path: Path) -> dict[str, Any]:
 
 
 def render_qr_code(text: str) -> str:
-    """Return a QR code as text, with two dots per character."""
+    """Return a QR code drawn with text characters, for display on a terminal."""
     import io
 
     import segno  # 2 MiB, and not needed until the device has keys

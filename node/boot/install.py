@@ -26,12 +26,12 @@ from node.settings import DEFAULT_SETTINGS_FILE, Settings
 
 PROGRAM, UNIT_NAME = "edge-node", "edge-node.service"
 JOIN_FILE = "/etc/tutti/join.toml"
-"""Where the unit looks for the join file."""
+"""The path at which edge-node.service looks for the join file."""
 SYSTEMD_UNIT_DIR = Path(__file__).parents[1] / "systemd"
 SELFTEST_STEP_DESCRIPTION = "check that Podman can start a container"
 APPARMOR_STEP_DESCRIPTION = "reload Podman's AppArmor profile; containers keep running"
 JOIN_TIMEOUT, POLL_INTERVAL = 60.0, 0.5
-"""Seconds to wait for enrolment, and between checks. The daemon keeps trying after."""
+"""Seconds that `edge-node install` waits for enrolment, and seconds between its checks."""
 
 
 class InstallOptions(Struct, frozen=True, kw_only=True):
@@ -64,9 +64,8 @@ def install(options: InstallOptions) -> int:
     # Reload on every run: an earlier run may have stopped right after writing the rules.
     reload = (APPARMOR_STEP_DESCRIPTION,) if apparmor.loaded_podman_profiles() else ()
     if options.dry_run:
-        runner.print_install_steps(
-            (*before, *reload, SELFTEST_STEP_DESCRIPTION, *starts), as_json=options.as_json
-        )
+        planned = (*before, *reload, SELFTEST_STEP_DESCRIPTION, *starts)
+        runner.print_install_steps(planned, as_json=options.as_json)
         return 0
     runner.perform_install_steps(before, assume_yes=options.assume_yes)
     if reload:
@@ -76,9 +75,8 @@ def install(options: InstallOptions) -> int:
     selftest.run_selftest_container()
     if blocker := firewalls.blocking_firewall(nft.list_ruleset()):
         problem = firewalls.describe_blocking_firewall(blocker)
-        runner.print_progress(
-            f"{problem}; to allow them: {firewalls.allow_containers_command(blocker)}"
-        )
+        command = firewalls.allow_containers_command(blocker)
+        runner.print_progress(f"{problem}; to allow them: {command}")
     runner.perform_install_steps(starts, assume_yes=True)
     if system.SYSTEMD_RUN_DIR.exists():
         runner.print_progress(_wait_for_enrolment(options.settings.state, options.status))
@@ -108,7 +106,7 @@ def _read_join_file(options: InstallOptions) -> str:
     if not has_enrolled(state):
         return text
     if (current := joined_fleet_name(state)) != fleet:
-        problem = f"cannot join {fleet!r}: this device is in {current!r}, another fleet"
+        problem = f"cannot join fleet {fleet!r}: this device is already in fleet {current!r}"
         raise ConfigError(f"{problem}; run `edge-node uninstall --purge` first")
     return ""
 
@@ -117,30 +115,19 @@ def _settings_file(options: InstallOptions) -> tuple[FileSpec, ...]:
     if not options.settings_to_save:
         return ()
     before = decode_text(files.read(DEFAULT_SETTINGS_FILE, at_most=FILE_BYTES_MAX) or b"")
-    return (
-        FileSpec(
-            path=str(DEFAULT_SETTINGS_FILE),
-            text=update_settings_text(before, options.settings_to_save),
-        ),
-    )
+    text = update_settings_text(before, options.settings_to_save)
+    return (FileSpec(path=str(DEFAULT_SETTINGS_FILE), text=text),)
 
 
 def _requirements(join: str, extra_files: tuple[FileSpec, ...] = ()) -> InstallRequirements:
     home = system.python_environment_path(PROGRAM)
     unit_files = sorted(path for path in SYSTEMD_UNIT_DIR.rglob("*") if path.is_file())
-    hook_file = FileSpec(
-        path=f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}", text=oci_hook.render_hook_json()
-    )
+    hook_path = f"{oci_hook.HOOKS_DIR}/{oci_hook.HOOK_FILE_NAME}"
+    hook = FileSpec(path=hook_path, text=oci_hook.render_hook_json())
     secret = (FileSpec(path=JOIN_FILE, text=join, mode=0o600),) if join else ()
     return InstallRequirements(
         packages=packages.DEVICE_PACKAGES,
-        files=(
-            packages.PODMAN_CONFIG,
-            apparmor.APPARMOR_RULES_FILE,
-            hook_file,
-            *extra_files,
-            *secret,
-        ),
+        files=(packages.PODMAN_CONFIG, apparmor.APPARMOR_RULES_FILE, hook, *extra_files, *secret),
         units=tuple(
             FileSpec(
                 path=str(path.relative_to(SYSTEMD_UNIT_DIR)),
@@ -189,9 +176,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
         runner.print_progress(purge_steps[0])
         _purge(options.settings)
     else:
-        runner.print_progress(
-            f"kept the running containers and {state}; use --purge to remove both"
-        )
+        runner.print_progress(f"kept the running containers and {state}; --purge removes them")
     return 0
 
 

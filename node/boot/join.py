@@ -27,10 +27,9 @@ ENROLMENT_STATUS_FILE = "enrolment.json"
 """Enrolment status for the console, with keys state, text, name, device, fleet, hub."""
 QUARANTINE_DIR = "aside"
 QUARANTINE_STAGING_DIR = "moving"
-"""Holds state while it is being moved. If it exists at start, a move was interrupted.
-"""
+"""The folder that damaged state is moved through. At startup, it means an interrupted move."""
 NAME_TAKEN_REASON = "name-taken"
-"""The hub's reason code for a name that another device has (`edge.trust.device_rules`)."""
+"""The reason code with which the hub rejects a device name that is already in use."""
 MIN_RETRY_DELAY, MAX_RETRY_DELAY = 2.0, 60.0
 """Seconds between attempts: exponential backoff, with up to half taken off as jitter.
 """
@@ -89,9 +88,8 @@ class UnattendedEnrolment:
             return device
         join, problem = self._read_join_file()
         if join is None:
-            raise problem or ConfigError(
-                "cannot join a fleet: there is no join file on the card or boot disk"
-            )
+            missing = "cannot join a fleet: no join file on the TUTTI partition or the boot disk"
+            raise problem or ConfigError(missing)
         device = open_device_state(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()
         self._enrol(device, join)
@@ -105,7 +103,7 @@ class UnattendedEnrolment:
             self._wait()
 
     def _enrolled_device(self) -> Device | None:
-        """Return the device if it is already enrolled, whatever the join file says."""
+        """Return the device if it is already enrolled, or else None."""
         try:
             device = open_device_state(self.settings, None, os.urandom, self.deps.clock)
         except StoreError:

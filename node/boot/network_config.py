@@ -17,7 +17,7 @@ REGISTRIES_FILE = "tutti/registries.conf"
 NODE_SETTINGS_FILE = "tutti/node.toml"
 MATCH_ANY_ETHERNET = ("Type=ether", "Kind=!*")
 """Matches physical interfaces, but no bridge, tunnel or veth pair."""
-WPA_PBKDF2_ROUNDS = 4096  # PBKDF2 as in WPA2 (IEEE 802.11, annex J.4)
+PBKDF2_ROUNDS = 4096  # PBKDF2 as in WPA2 (IEEE 802.11, annex J.4)
 WPA_PSK_BYTES = 32
 
 
@@ -64,7 +64,5 @@ def _wifi(wifi: Wifi) -> str:
     ssid = wifi.ssid.encode()
     if not wifi.password:
         return f"network={{\n ssid={ssid.hex()}\n key_mgmt=NONE\n}}\n"
-    key = hashlib.pbkdf2_hmac(
-        "sha1", wifi.password.encode(), ssid, WPA_PBKDF2_ROUNDS, WPA_PSK_BYTES
-    )
+    key = hashlib.pbkdf2_hmac("sha1", wifi.password.encode(), ssid, PBKDF2_ROUNDS, WPA_PSK_BYTES)
     return f"network={{\n ssid={ssid.hex()}\n psk={key.hex()}\n}}\n"

@@ -24,7 +24,7 @@ from node.device import hardware
 
 CONTAINER_NAME = "selftest"
 SELFTEST_FLEET_NAME = "edge-node/selftest"
-"""The test container's fleet label. It is invalid, so the daemon ignores the container."""
+"""The test container's fleet label. No real fleet has this name, so the daemon ignores it."""
 EXIT_NO_INTERFACE, EXIT_NO_SOCKET, EXIT_NO_SIGNAL = 71, 72, 73
 TEST_SCRIPT = f"""\
 test -e /sys/class/net/eth0 || exit {EXIT_NO_INTERFACE}
@@ -32,10 +32,10 @@ test -e /sys/class/net/eth0 || exit {EXIT_NO_INTERFACE}
 sleep 60 &
 kill -TERM $! || exit {EXIT_NO_SIGNAL}
 """
-"""The test container's bash script. Connecting its UDP socket sends no packet."""
+"""The test container's script, which checks its network interface, sockets and signals."""
 APPARMOR_HINT = "`journalctl -k -g apparmor` shows what AppArmor denied"
 MESSAGES_BY_EXIT_CODE = {
-    EXIT_NO_INTERFACE: "a container gets no network interface; check that `hooks_dir` in "
+    EXIT_NO_INTERFACE: "the container has no network interface; check that `hooks_dir` in "
     "containers.conf includes /usr/share/containers/oci/hooks.d",
     EXIT_NO_SOCKET: f"a container cannot open a socket; {APPARMOR_HINT}. If it names crun, "
     'install runc and set `runtime = "runc"` under [engine] in containers.conf',
@@ -44,24 +44,21 @@ MESSAGES_BY_EXIT_CODE = {
     "and that no other rule denies signals, and reboot to reload Podman's profile",
 }
 MAX_OUTPUT_CHARS = 300  # characters of the container's log in an error
-HIDE_APPARMOR_PROFILES_SCRIPT = (
-    f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
-)
+HIDE_PROFILES_SCRIPT = f'mount --bind /dev/null {apparmor.LOADED_PROFILES_FILE} && exec "$@"'
 
 
 def reload_apparmor_profiles() -> None:
-    """Make Podman replace its loaded AppArmor profiles, with the current drop-ins.
+    """Make Podman reload its AppArmor profiles, so that they include the current drop-in rules.
 
-    Podman generates a profile in memory, and only if the kernel does not list it.
-    Unloading it would leave running containers unconfined. So one Podman process sees
-    an empty list, in a private mount namespace, and the kernel replaces the profile in
-    place: running containers get the new rules. Raises `ConfigError`.
+    Podman loads a profile only if the kernel does not list it yet, and unloading it first would
+    leave running containers unconfined. So Podman is run in a private mount namespace where the
+    list looks empty, and the kernel replaces the profile in place. Raises `ConfigError`.
     """
     for profile in apparmor.loaded_podman_profiles():
         with _workspace() as folder:
             try:
                 system.run_command(
-                    *("unshare", "--mount", "sh", "-c", HIDE_APPARMOR_PROFILES_SCRIPT, "sh"),
+                    *("unshare", "--mount", "sh", "-c", HIDE_PROFILES_SCRIPT, "sh"),
                     *("podman", "run", "--rm", "--network", "none"),
                     # Podman's default limit fails without the pids controller.
                     *("--pids-limit", "0", "--log-driver", "none"),
@@ -71,7 +68,7 @@ def reload_apparmor_profiles() -> None:
                 )
             except ConfigError as error:
                 problem = f"cannot reload the AppArmor profile {profile}: {error}"
-                raise ConfigError(f"{problem}; a reboot reloads it too") from error
+                raise ConfigError(f"{problem}; reboot to reload the profile") from error
 
 
 def run_selftest_container() -> None:
@@ -129,11 +126,8 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
     attachment = network_spec.VethAttachment(endpoint=endpoint, folder=str(folder))
     spec = container_spec.build_podman_spec(replica, host, attachment=attachment)
     del spec["image"], spec["restart_tries"]
-    return spec | {
-        "name": f"edge-node-{CONTAINER_NAME}",
-        "rootfs": str(folder / "rootfs"),
-        "restart_policy": "no",
-    }
+    name, rootfs = f"edge-node-{CONTAINER_NAME}", str(folder / "rootfs")
+    return spec | {"name": name, "rootfs": rootfs, "restart_policy": "no"}
 
 
 def _run(api: PodmanApi, spec: dict[str, Any]) -> int:

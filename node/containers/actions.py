@@ -32,7 +32,7 @@ class Create(Struct, frozen=True, kw_only=True):
     """The new container's name."""
     reason: str
     replaces: tuple[Container, ...] = ()
-    """Containers stopped or removed before it starts; it may inherit their volumes."""
+    """The old containers that the new container replaces. It may inherit their volumes."""
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""
@@ -68,7 +68,7 @@ class Reload(Struct, frozen=True, kw_only=True):
 
 
 class Start(Struct, frozen=True, kw_only=True):
-    """Start a container."""
+    """Action: start a container."""
 
     slot: Slot
     container: str
@@ -81,7 +81,7 @@ class Start(Struct, frozen=True, kw_only=True):
 
 
 class Stop(Struct, frozen=True, kw_only=True):
-    """Stop a container by its stop signal, or at once by SIGKILL."""
+    """Action: stop a container with its stop signal, or immediately with SIGKILL."""
 
     slot: Slot
     container: str
@@ -119,7 +119,7 @@ class WipeSecrets(Struct, frozen=True, kw_only=True):
 
 
 ContainerAction = Pull | Create | Reload | Start | Stop | Remove
-"""The actions that the runtime performs; the vault performs the others."""
+"""The actions that Podman performs, as opposed to those that write or delete secrets."""
 Action = ContainerAction | ProvideSecrets | WipeSecrets
 
 

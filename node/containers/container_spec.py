@@ -1,15 +1,14 @@
 """Builds the Podman container spec for a replica, hardened by default.
 
-By default a container has no capabilities, no new privileges, Podman's seccomp filter,
-a process limit and bounded logs. The image's own health check is disabled, because
-Podman would run it through systemd timers. Only fields of the signed workload can relax
-these settings.
+By default a container has no capabilities, no new privileges, Podman's seccomp filter, a process
+limit and bounded logs. The image's own health check is disabled, because Podman would run it
+through systemd timers. Only fields of the signed workload can relax these settings.
 
-Containers are identified by labels; one without this fleet's `FLEET_LABEL` is not ours.
+Containers are identified by labels; one without this fleet's `FLEET_LABEL` is ignored.
 `spec_digest` shows whether a container still matches its workload. It excludes replica count,
 placement, probes and revision, so a deploy that changes one workload leaves the others running. It
-includes the takeover counter only for at-most-once (``strict``) workloads.
-`edge.rollout.replacement` uses the same fields to predict what a revision replaces.
+includes the failover count only for at-most-once (``strict``) workloads. `edge.rollout.replacement`
+uses the same fields to predict what a revision replaces.
 
 The spec is Podman's SpecGenerator (libpod API 4.0 and later).
 """
@@ -50,11 +49,11 @@ JOB_RUN_LABEL = f"{TUTTI_PREFIX}.run"
 JOB_ATTEMPT_LABEL = f"{TUTTI_PREFIX}.attempt"
 
 PODMAN_RESTART_TRIES = 5
-"""Crashes that Podman restarts by itself before the daemon's backoff applies."""
+"""How often Podman restarts a crashed container before the daemon's backoff takes over."""
 SPEC_VERSION = 1
 """Increment this only to force recreation of containers made by older releases."""
 CPU_PERIOD = 100_000  # microseconds; the kernel's default
-CPU_QUOTA_MIN = 1_000  # microseconds; the kernel refuses less
+MIN_CPU_QUOTA = 1_000  # microseconds; the kernel refuses less
 TMP_FOLDER_MODE = 0o1777  # world-writable and sticky, like /tmp
 RLIMIT_UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
@@ -73,20 +72,20 @@ class ContainerHostSettings(Struct, frozen=True, kw_only=True):
     fleet: str
     node: str
     architecture: str
-    """The OCI name: amd64, arm64, arm."""
+    """The device's CPU architecture by its OCI name: amd64, arm64 or arm."""
     secrets: str
-    """The vault's folder."""
+    """The tmpfs folder that holds decrypted secrets."""
     logs: log_config.LogLocations
     ulimits: tuple[tuple[str, int], ...] = ()
     """The device's hard ulimits; Podman's defaults can exceed them and then fail."""
     unlimited: tuple[str, ...] = ()
-    """Missing cgroup controllers, as in `edge.model.Facts`."""
+    """The cgroup controllers that this device's kernel lacks, such as ``pids``."""
     metrics_folder: str = ""
     """The folder of the sockets on which workloads publish custom metrics."""
     files: str = ""
     """The folder of the config files from manifests."""
     outputs_folder: str = ""
-    """The folder of the outputs that workflow steps pass on."""
+    """The folder for the output that workflow steps pass to later steps."""
     networks: str = ""
     """The folder of each container's /etc/hosts and /etc/resolv.conf."""
 
@@ -101,7 +100,7 @@ class ContainerLabels(Struct, frozen=True, kw_only=True):
     term: int
     spec: str
     devices: str = ""
-    """Its device numbers, from `node.device.passthrough.encode_device_numbers_label`."""
+    """The major and minor numbers of the host devices passed to the container, as a label."""
 
 
 def container_name(replica: Replica) -> str:
@@ -125,7 +124,7 @@ def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
 
 
 def spec_digest(replica: Replica, host: ContainerHostSettings) -> str:
-    """Return the spec hash; a container whose `SPEC_DIGEST_LABEL` differs is replaced."""
+    """Return the hash of a replica's container spec. A container with another hash is replaced."""
     shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
@@ -180,8 +179,9 @@ def build_podman_spec(
     Raises `ConfigError` for an invalid workload.
     """
     workload, numbers = replica.workload, passthrough.encode_device_numbers_label(devices)
+    name = container_name(replica)
     spec: dict[str, Any] = {
-        "name": container_name(replica),
+        "name": name,
         # By ID, so that retagging an image on the device has no effect.
         "image": image_id(replica, host.architecture).removeprefix("sha256:"),
         "labels": _labels(replica, host) | ({DEVICES_LABEL: numbers} if numbers else {}),
@@ -198,25 +198,23 @@ def build_podman_spec(
         ],
         "volumes": _named_volumes(replica),
         "resource_limits": _limits(workload.resources, host),
-        "log_configuration": log_config.build_podman_log_config(
-            workload.log, container_name(replica), host.logs
-        ),
+        "log_configuration": log_config.build_log_config(workload.log, name, host.logs),
         "healthconfig": {"Test": ["NONE"]},
         "systemd": "false",
         "stop_timeout": round(workload.stop_after),
     }
     spec |= _process_fields(workload, host) | _security_fields(workload)
     spec |= _restart_policy(replica)
-    network = network_spec.build_podman_network_fields(replica, attachment)
+    network = network_spec.build_network_fields(replica, attachment)
     merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
-    spec = _with_hardware(spec | merged, workload, devices)
+    spec = _add_devices(spec | merged, workload, devices)
     if workload.disk:
         disk = image_ids(replica, host.architecture)[-1]
-        return vm_spec.build_vm_container_spec(spec, workload, disk)
+        return vm_spec.build_vm_spec(spec, workload, disk)
     return spec
 
 
-def tar_setting_tmpfs_mode(tmpfs: Tmpfs) -> bytes:
+def build_tmpfs_mode_tar(tmpfs: Tmpfs) -> bytes:
     """Return a tar archive that sets the mode of a tmpfs mount point in the image.
 
     runc 1.1 applies the mode only if the image lacks the folder, which would leave
@@ -252,13 +250,12 @@ def _labels(replica: Replica, host: ContainerHostSettings) -> dict[str, str]:
     }
 
 
-def _with_hardware(
+def _add_devices(
     spec: dict[str, Any], workload: Workload, devices: ResolvedDevices
 ) -> dict[str, Any]:
     """Add host devices to the spec, and the SELinux option needed for host access."""
-    hardware = passthrough.build_podman_device_fields(
-        devices if workload.disk else workload.devices, devices
-    )
+    requested = devices if workload.disk else workload.devices
+    hardware = passthrough.build_podman_device_fields(requested, devices)
     if workload.security.read_only:
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
@@ -272,7 +269,7 @@ def _with_hardware(
 def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     """Return a writable /dev/shm mount, as Podman before 4.7 provided by default.
 
-    Databases and browsers need it, and it hides nothing of the image.
+    Databases and browsers need it even in a read-only container, and it hides no image files.
     """
     size = f"size={spec.get('shm_size') or DEFAULT_SHM_BYTES}"
     options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
@@ -356,20 +353,22 @@ def _limits(resources: Resources, host: ContainerHostSettings) -> dict[str, Any]
         limits["memory"] = {"limit": resources.memory, "swap": resources.memory}
     if resources.cpus:
         # nano_cpus is ignored by the service; quota and period are not.
-        quota = max(CPU_QUOTA_MIN, round(resources.cpus * CPU_PERIOD))
+        quota = max(MIN_CPU_QUOTA, round(resources.cpus * CPU_PERIOD))
         limits["cpu"] = {"quota": quota, "period": CPU_PERIOD}
     return limits
 
 
 def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     paths = [volume for volume in workload.volumes if volume.source.startswith("/")]
-    return [_mount(volume.source, volume.target, ("rbind", _access(volume))) for volume in paths]
+    return [bind_mount(each.source, each.target, ("rbind", _access(each))) for each in paths]
 
 
 def _secret_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     name = container_name(replica)
     return [
-        _mount(secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_MOUNT_OPTIONS)
+        bind_mount(
+            secret_mounts.host_folder(host.secrets, name, folder), folder, SECRET_MOUNT_OPTIONS
+        )
         for folder in secret_mounts.secret_folders(replica.workload.secrets.values())
     ]
 
@@ -385,13 +384,13 @@ def telemetry_folder(replica: Replica, host: ContainerHostSettings) -> str:
 def _file_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     targets = replica.workload.files
     paths = config_mounts.config_file_host_paths(host.files, container_name(replica), targets)
-    return [_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
+    return [bind_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
 
 
 def _run_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
     paths = run_mounts.job_mount_host_paths(host.outputs_folder, replica)
     return [
-        _mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
+        bind_mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
         for target, (path, is_written) in paths.items()
     ]
 
@@ -400,21 +399,19 @@ def _telemetry_mount(replica: Replica, host: ContainerHostSettings) -> list[dict
     if not replica.workload.telemetry:
         return []
     source = telemetry_folder(replica, host)
-    return [_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
+    return [bind_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
 
 
 def _ulimits(workload: Workload, host: ContainerHostSettings) -> list[dict[str, Any]]:
     if not workload.ulimits:
         return []  # Podman's own defaults, which a device may have set
     defaults = {name: Ulimit(soft=limit, hard=limit) for name, limit in host.ulimits}
-    return [
-        {
-            "type": name,
-            "soft": RLIMIT_UNLIMITED if each.soft < 0 else each.soft,
-            "hard": RLIMIT_UNLIMITED if each.hard < 0 else each.hard,
-        }
-        for name, each in sorted({**defaults, **workload.ulimits}.items())
-    ]
+    limits = sorted({**defaults, **workload.ulimits}.items())
+    return [{"type": name, "soft": _rlimit(e.soft), "hard": _rlimit(e.hard)} for name, e in limits]
+
+
+def _rlimit(limit: int) -> int:
+    return RLIMIT_UNLIMITED if limit < 0 else limit
 
 
 def _workload_tmpfs(folder: Tmpfs) -> dict[str, Any]:
@@ -429,19 +426,19 @@ def _tmpfs_mount(target: str, options: Iterable[str]) -> dict[str, Any]:
     return {"Type": "tmpfs", "Source": "tmpfs", "Destination": target, "Options": list(options)}
 
 
-def _mount(source: str, target: str, options: tuple[str, ...]) -> dict[str, Any]:
+def bind_mount(source: str, target: str, options: tuple[str, ...]) -> dict[str, Any]:
     return {"Type": "bind", "Source": source, "Destination": target, "Options": list(options)}
 
 
 def _named_volumes(replica: Replica) -> list[dict[str, Any]]:
     return [
         {
-            "Name": volume_name(replica.deployment, volume.source),
-            "Dest": volume.target,
-            "Options": [_access(volume)],
+            "Name": volume_name(replica.deployment, v.source),
+            "Dest": v.target,
+            "Options": [_access(v)],
         }
-        for volume in replica.workload.volumes
-        if not volume.source.startswith("/")
+        for v in replica.workload.volumes
+        if not v.source.startswith("/")
     ]
 
 

@@ -16,7 +16,7 @@ from edge.errors import ConfigError, StoreError
 from node.containers.secret_mounts import LOADER_NAME, SHELL_NAME
 
 SHELL_CANDIDATES = ("/bin/bash", "/bin/sh")
-"""Bash comes first: dash drops variables with names such as ``discovery.type``."""
+"""The shells to try. Bash is first, as dash drops variables named like ``discovery.type``."""
 EXECUTABLE_MODE = 0o755
 LDD_TIMEOUT = 30.0  # seconds; it takes milliseconds
 LDD_LINE_PATTERN = re.compile(r"^\s*(?:(\S+) => )?(/\S+) \(0x", re.MULTILINE)
@@ -40,8 +40,7 @@ def copy_host_shell(folder: Path) -> None:
         for name, source in sources.items():
             files.write(folder / name, Path(source).read_bytes(), mode=EXECUTABLE_MODE)
     except (OSError, subprocess.TimeoutExpired) as error:
-        problem = f"cannot copy the host's shell binary to {folder}: {error}"
-        raise StoreError(problem) from error
+        raise StoreError(f"cannot copy the host's shell binary to {folder}: {error}") from error
 
 
 def _sources() -> dict[str, str]:
@@ -60,8 +59,8 @@ def _sources() -> dict[str, str]:
         if LOADER_NAME in sources:
             return sources | {SHELL_NAME: shell}
     raise ConfigError(
-        "cannot set secret variables in this image: the device has no shell to mount "
-        'into it; install bash there, or use a file such as "/run/secrets/password"'
+        "cannot pass secrets as environment variables: that needs a shell, and the device has no "
+        'shell to mount; install bash on the device, or use a file such as "/run/secrets/password"'
     )
 
 

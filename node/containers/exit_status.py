@@ -19,19 +19,19 @@ from node.containers.podman_api import PodmanApi, PodmanRequest
 
 STOPPED_STATES = frozenset({"exited", "stopped"})
 KILLED_EXIT_CODE = 137
-"""128 + SIGKILL, sent by the kernel or by a user on the device."""
+"""The exit code of a process killed by SIGKILL (128 + 9), such as by the OOM killer."""
 INIT_BINARY = "podman-init"
 """Podman's name for the tiny init inside a container."""
 INIT_FAILURE_EXIT_CODE = 1
 # The C library's messages for execve(2) errors.
-EXEC_ERRORS = "No such file or directory|Permission denied|Exec format error"
-EXEC_FAILED_PATTERN = re.compile(f"failed to exec pid1: ({EXEC_ERRORS})")
-"""The init's (catatonit's) error message. Other output may follow without a space."""
+EXECVE_ERRORS_REGEX = "No such file or directory|Permission denied|Exec format error"
+EXEC_FAILED_PATTERN = re.compile(f"failed to exec pid1: ({EXECVE_ERRORS_REGEX})")
+"""Matches the error that podman-init logs when it cannot start the container's command."""
 LOG_TAIL_LINES = 3
-"""Log lines to search for that message."""
+"""How many of a container's last log lines are searched for podman-init's error message."""
 
 
-class ContainerProcessInfo(NamedTuple):
+class ProcessInfo(NamedTuple):
     """The process fields of one entry in Podman's container list."""
 
     container: str
@@ -50,7 +50,7 @@ class LastExit(NamedTuple):
 
 class _CachedExit(NamedTuple):
     pid: int
-    """The last process seen; 0 once its exit was seen too."""
+    """The PID of the container's last seen process, or 0 once that process was seen to exit."""
     finished_at: str = ""
     reason: str = ""
 
@@ -63,11 +63,11 @@ class ExitTracker:
         self._cache: dict[str, _CachedExit] = {}
 
     def prune(self, containers: Iterable[str]) -> None:
-        """Forget containers that are gone."""
+        """Drop the cached exits of containers that no longer exist."""
         existing = frozenset(containers)
         self._cache = {name: each for name, each in self._cache.items() if name in existing}
 
-    def last_exit(self, run: ContainerProcessInfo) -> LastExit:
+    def last_exit(self, run: ProcessInfo) -> LastExit:
         """Return why the container last exited, whether or not it is running again."""
         cached = self._cache.get(run.container)
         if run.state in STOPPED_STATES:
@@ -81,7 +81,7 @@ class ExitTracker:
         self._cache[run.container] = _CachedExit(pid=run.pid, reason=reason)
         return LastExit(exit_reason=reason)
 
-    def _exit_of_stopped(self, run: ContainerProcessInfo, cached: _CachedExit | None) -> LastExit:
+    def _exit_of_stopped(self, run: ProcessInfo, cached: _CachedExit | None) -> LastExit:
         if run.exit_code == 0:
             reason = describe_exit({}, 0)
             self._cache[run.container] = _CachedExit(pid=0, reason=reason)
@@ -96,7 +96,7 @@ class ExitTracker:
             self._cache[run.container] = cached
         return LastExit(exit_reason=cached.reason, restart_pending=_is_restart_pending(inspected))
 
-    def _describe_missed_exit(self, run: ContainerProcessInfo, cached: _CachedExit) -> str:
+    def _describe_missed_exit(self, run: ProcessInfo, cached: _CachedExit) -> str:
         """Describe a container exit that happened between two polls, if Podman recorded it."""
         try:
             code = self._last_code(run)
@@ -106,13 +106,11 @@ class ExitTracker:
         except EdgeError:
             return cached.reason  # a missing description must not fail the observation
 
-    def _last_code(self, run: ContainerProcessInfo) -> int | None:
+    def _last_code(self, run: ProcessInfo) -> int | None:
         filters = {"container": [run.container], "event": ["died"]}
-        query = {
-            "stream": "false",
-            "since": str(max(0, run.started_at - 60)),
-            "filters": msgspec.json.encode(filters).decode(),
-        }
+        since = str(max(0, run.started_at - 60))
+        encoded = msgspec.json.encode(filters).decode()
+        query = {"stream": "false", "since": since, "filters": encoded}
         lines = self._api.send_request(PodmanRequest("GET", "/events", query)).body.splitlines()
         try:
             return int(msgspec.json.decode(lines[-1])["Actor"]["Attributes"]["containerExitCode"])

@@ -11,10 +11,10 @@ from edge.placement import platforms
 from edge.units import DAY
 from node.containers import runtime
 from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest
-from node.containers.runtime import RegistryProxyPull
+from node.containers.runtime import ProxyPull
 
 PULL_TIMEOUT = 7 * DAY
-"""Seconds. Podman is silent until a pull completes, however slow the uplink is.
+"""Seconds to wait for an image pull. It is long because Podman sends nothing until the end.
 
 The registry proxy (`node.images.registry_proxy`) detects a stalled registry.
 """
@@ -43,8 +43,8 @@ class ImageStore:
         """Drop an image from the cache, because it may be gone."""
         self._seen.discard(image_id)
 
-    def pull(self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None) -> str:
-        """Pull the image that the deployment pins and return its ID; remove it on a mismatch.
+    def pull(self, image: Image, platform: PlatformImage, proxy: ProxyPull | None) -> str:
+        """Pull an image by digest and return its ID; remove it if it is not the signed image.
 
         The caller needs the ID when the deployment pins only the manifest digest.
         """
@@ -52,9 +52,8 @@ class ImageStore:
         query = {"reference": name, "quiet": "true"}
         if proxy:
             query["tlsVerify"] = "false"  # the proxy is on the loopback address
-        answer = self._api.send_request(
-            PodmanRequest("POST", "/images/pull", query, within=PULL_TIMEOUT)
-        )
+        request = PodmanRequest("POST", "/images/pull", query, within=PULL_TIMEOUT)
+        answer = self._api.send_request(request)
         # A pull that fails halfway still returns 200; the last line has the error.
         lines = answer.body.splitlines()
         last = PodmanReply(answer.status, lines[-1] if lines else b"{}").json()
@@ -80,11 +79,7 @@ class ImageStore:
         Podman refuses if the image has gained another name or a container uses it.
         """
         names = self._names(image_id)
-        used_in = {
-            each.partition("@")[0]
-            for each in names
-            if not runtime.is_registry_proxy_image_name(each)
-        }
+        used_in = {e.partition("@")[0] for e in names if not runtime.has_proxy_name(e)}
         if not used_in <= repositories:
             return False
         self._seen.discard(image_id)
@@ -105,7 +100,7 @@ class ImageStore:
         problem += f"{platform.image_id} was signed for {platform.architecture}"
         raise TrustError("image-differs", problem)
 
-    def _rename(self, image_id: str, name: str, proxy: RegistryProxyPull) -> None:
+    def _rename(self, image_id: str, name: str, proxy: ProxyPull) -> None:
         """Rename an image pulled through the local registry proxy to its original registry name."""
         repository, _, tag = proxy.name.rpartition(":")
         path = f"/images/{without_sha256_prefix(image_id)}/tag"

@@ -16,18 +16,20 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import image_volumes
 from edge.errors import RuntimeFailure
+from edge.image_volumes import normalize_volume_path, unmounted_volume_paths
 from node.containers import container_spec, podman_api, stored_volumes, volume_store
 from node.containers.container_spec import FLEET_LABEL, REPLICA_ID_LABEL
 from node.containers.podman_api import PodmanApi
 from node.containers.replica import Container, Replica
-from node.containers.stored_volumes import SameReplicaContainer
+from node.containers.stored_volumes import SiblingContainer
 from node.containers.volume_store import VolumeStore
 
-NEVER_STARTED_TIME_PREFIX = "0001-"
-"""How Podman's start time begins for a container that was never started. Its state does
-not show that: after a power cut, a container that ran is "created" again."""
+ZERO_TIME_PREFIX = "0001-"
+"""The prefix of Podman's ``StartedAt`` time for a container that was never started.
+
+The container's state cannot be used: after a power cut, one that ran is "created" again.
+"""
 
 
 class _Inspected(Struct, frozen=True, kw_only=True):
@@ -37,9 +39,9 @@ class _Inspected(Struct, frozen=True, kw_only=True):
     version: int
     is_running: bool
     volumes: Mapping[str, str]
-    """Path → Podman's name, of image volumes and anonymous volumes."""
+    """Mount path → Podman volume name, for the volumes at the image's `VOLUME` paths."""
     is_disposable: bool
-    """Whether its anonymous volumes may be removed with it: it is a job run, or never wrote."""
+    """Whether the container's anonymous volumes may be deleted: it is a job or wrote no data."""
 
 
 class ImageVolumeMounts:
@@ -50,9 +52,9 @@ class ImageVolumeMounts:
         self._fleet = fleet
         self._store = VolumeStore(api)
         self._locks: dict[str, Lock] = {}
-        """By replica: both copies of a blue-green replica can change at the same time."""
+        """One lock per replica, as two of its containers may change at the same time."""
         self._mounted: dict[str, tuple[str, ...]] = {}
-        """Container ID → its image volumes, once all of them are adopted."""
+        """Container ID → names of the persistent volumes at its `VOLUME` paths (a cache)."""
 
     def forget_removed_containers(self, containers: Collection[str]) -> None:
         """Drop the cached data of every container that is not in ``containers``."""
@@ -97,7 +99,7 @@ class ImageVolumeMounts:
         """
         named = [self._resolve(each, replica) for each in spec["volumes"]]
         taken = {each["Destination"] for each in spec["mounts"]}
-        uncovered = image_volumes.unmounted_volume_paths(replica.workload, declared)
+        uncovered = unmounted_volume_paths(replica.workload, declared)
         paths = [each for each in uncovered if each not in taken]
         if declared and not (replica.workload.run or replica.workload.disk):
             # Podman would not see that "data" is "/data", and mount its own on top.
@@ -108,13 +110,11 @@ class ImageVolumeMounts:
         with self._lock(replica.slot):
             siblings = self._siblings(replica.slot, replaces)
             inventory = self._store.list_volumes()
-            volumes = [
-                stored_volumes.choose_image_volume(
-                    replica, inventory.volumes_of_replica(replica.slot, path), siblings
-                )
-                or self._store.create(replica.slot, path, replica.version)
-                for path in paths
-            ]
+            volumes = []
+            for path in paths:
+                existing = inventory.volumes_of_replica(replica.slot, path)
+                chosen = stored_volumes.choose_image_volume(replica, existing, siblings)
+                volumes.append(chosen or self._store.create(replica.slot, path, replica.version))
             if not replica.is_blue and all(each.is_replaced for each in siblings):
                 for volume in volumes:
                     self._store.select_for_next_container(volume)
@@ -163,11 +163,8 @@ class ImageVolumeMounts:
         with suppress(RuntimeFailure):  # the next removal tries again
             inventory = self._store.list_volumes()
             volumes = inventory.volumes_of_replica(slot)
-            empty = [
-                each
-                for each in volumes
-                if volume_store.has_no_files(inventory.podman[each.data].mountpoint)
-            ]
+            stored = inventory.podman
+            empty = [e for e in volumes if volume_store.has_no_files(stored[e.data].mountpoint)]
             has_containers = bool(empty and self._containers(slot))
             for volume in empty:
                 *older, current = inventory.volumes_of_replica(slot, volume.path)
@@ -178,13 +175,11 @@ class ImageVolumeMounts:
 
     def _adopt(self, container: _Inspected) -> None:
         if not container.is_disposable:
-            for path, anonymous in self._unadopted(container).items():
-                self._store.adopt_anonymous_volume(
-                    container.slot, path, container.version, anonymous
-                )
+            for path, name in self._unadopted(container).items():
+                self._store.adopt_anonymous_volume(container.slot, path, container.version, name)
 
     def _unadopted(self, container: _Inspected) -> dict[str, str]:
-        """Map path to volume name for a container's anonymous volumes not yet registered."""
+        """Map mount path to name for each anonymous volume not yet registered to its replica."""
         mounted = container.volumes.items()
         anonymous = {k: v for k, v in mounted if stored_volumes.is_anonymous(v)}
         adopted = self._store.list_volumes().image_volumes if anonymous else {}
@@ -198,11 +193,11 @@ class ImageVolumeMounts:
         data = self._store.list_volumes().podman_volume_name(replica.deployment, volume)
         return mount | {"Name": data}
 
-    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SameReplicaContainer]:
+    def _siblings(self, slot: str, replaces: Collection[Container]) -> list[SiblingContainer]:
         """Return a replica's containers, after registering their anonymous volumes as its own."""
         replaced = {each.id for each in replaces}
         siblings = {
-            each.id: SameReplicaContainer(
+            each.id: SiblingContainer(
                 version=each.version,
                 volumes=frozenset(each.volumes),
                 is_running=each.is_running,
@@ -213,7 +208,7 @@ class ImageVolumeMounts:
         for container in self._containers(slot):
             if inspected := self._inspect(container):
                 self._adopt(inspected)
-                siblings[container] = SameReplicaContainer(
+                siblings[container] = SiblingContainer(
                     version=inspected.version,
                     volumes=frozenset(inspected.volumes.values()),
                     is_running=inspected.is_running,
@@ -248,16 +243,14 @@ class ImageVolumeMounts:
         mounts = [
             e for e in volumes if e in anonymous or stored_volumes.is_image_volume_name(e["Name"])
         ]
-        is_unused = details["State"]["StartedAt"].startswith(NEVER_STARTED_TIME_PREFIX) and all(
+        is_unused = details["State"]["StartedAt"].startswith(ZERO_TIME_PREFIX) and all(
             volume_store.has_no_files(each["Source"]) for each in anonymous
         )
         return _Inspected(
             slot=identity.slot,
             version=identity.version,
             is_running=details["State"]["Running"],
-            volumes={
-                image_volumes.normalize_volume_path(e["Destination"]): e["Name"] for e in mounts
-            },
+            volumes={normalize_volume_path(e["Destination"]): e["Name"] for e in mounts},
             is_disposable=is_unused or container_spec.job_attempt_from_labels(labels) is not None,
         )
 

@@ -12,7 +12,7 @@ from edge.model import Log
 DRIVER = "k8s-file"
 SUFFIX = ".log"
 LOG_FILES_PER_CONTAINER = 3
-"""The current file, the previous one, and one started since the last rotation."""
+"""How many files share a container's log size limit: current, previous and a newly begun one."""
 DEFAULT_LOG_CONFIG = Log()
 
 
@@ -23,9 +23,7 @@ class LogLocations(NamedTuple):
     memory: str
 
 
-def build_podman_log_config(
-    log: Log | None, container: str, folders: LogLocations
-) -> dict[str, Any]:
+def build_log_config(log: Log | None, container: str, folders: LogLocations) -> dict[str, Any]:
     """Return the ``log_configuration`` of a container's Podman spec."""
     log = log or DEFAULT_LOG_CONFIG
     folder = folders.memory if log.keep == "memory" else folders.disk

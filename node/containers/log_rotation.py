@@ -26,9 +26,10 @@ class LogRotator:
         self._known: frozenset[str] | None = None
 
     def prune(self, containers: Iterable[str]) -> None:
-        """Remove the logs of containers not listed; call it before starting any.
+        """Remove the logs of containers that no longer exist.
 
-        A container created after the list was read keeps its log.
+        Call it before starting any container. A container created after ``containers`` was listed
+        keeps its log.
         """
         existing = frozenset(containers)
         if self._known is None:
@@ -43,7 +44,7 @@ class LogRotator:
         self._known = existing
 
     def rotate(self) -> None:
-        """Preserve the previous file of each log."""
+        """Rotate every container's log, keeping the previous file before conmon discards it."""
         for log in self._logs():
             with suppress(OSError):  # a full disk, or a log that is being recreated
                 _rotate(log)

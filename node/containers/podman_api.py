@@ -34,17 +34,17 @@ if TYPE_CHECKING:
 API_VERSION = "4.0.0"
 """The oldest supported API version; Podman 4.0 and later serve it, including 5.x."""
 MAX_RESPONSE_BYTES = 16 * MIB
-"""A list of a thousand containers takes about one MiB."""
+"""The largest response accepted from Podman. A list of 1000 containers is about 1 MiB."""
 CHUNK_BYTES = 64 * 1024
 CONNECT_TIMEOUT = 10.0
-"""Seconds for the socket to accept; the kernel does it before the service runs."""
+"""Seconds to connect to Podman's socket. The kernel accepts even before the service starts."""
 REPLY_TIMEOUT = 60.0
-"""Seconds to wait for an ordinary response; a start on a small, busy board takes 5."""
+"""Seconds to wait for Podman's response. Starting a container on a busy board takes 5 s."""
 MAX_ERROR_LENGTH = 500
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
 UNUSED_CHARSET_MODULES = ("chardet", "charset_normalizer")
-"""Optional imports of requests that we do not need; hiding them saves 3 MiB."""
+"""Optional dependencies of the `requests` library. Not importing them saves 3 MiB of memory."""
 HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
 
@@ -76,13 +76,13 @@ class PodmanRequest(NamedTuple):
     within: float = REPLY_TIMEOUT
 
     def __str__(self) -> str:
-        """Describe the request for the debug log; of its body, only the name and the image."""
+        """Describe the request for the debug log, omitting all of the body but name and image."""
         body = self.body if isinstance(self.body, dict) else {}
         shown = {**self.query, **{key: body[key] for key in ("name", "image") if key in body}}
         return " ".join((self.method, self.path, *(f"{k}={v}" for k, v in shown.items())))
 
 
-HELPER_CONTAINER_SUFFIX = "__"
+HELPER_SUFFIX = "__"
 """Name suffix of temporary helper containers, such as those that copy a volume."""
 LIST_CONTAINERS_REQUEST = PodmanRequest(
     "GET", "/containers/json", {"all": "true", "filters": '{"name":["[^_]_?$"]}'}
@@ -135,9 +135,8 @@ class PodmanApi:
 
     def inspect(self, container: str) -> dict[str, Any]:
         """Return a container's inspect output, which is empty if it is gone."""
-        reply = self.send_request(
-            PodmanRequest("GET", f"/containers/{container}/json"), missing_is_fine=True
-        )
+        request = PodmanRequest("GET", f"/containers/{container}/json")
+        reply = self.send_request(request, missing_is_fine=True)
         return {} if reply.status == HTTP_NOT_FOUND else dict(reply.json())
 
     def _exchange(self, request: PodmanRequest) -> PodmanReply:
@@ -206,14 +205,13 @@ def _read(reply: "APIResponse") -> bytes:
     for chunk in reply.iter_content(CHUNK_BYTES):
         size += len(chunk)
         if size > MAX_RESPONSE_BYTES:
-            problem = f"cannot read Podman's answer: more than {MAX_RESPONSE_BYTES} bytes"
-            raise RuntimeFailure(problem)
+            raise RuntimeFailure(f"cannot read Podman's answer: over {MAX_RESPONSE_BYTES} bytes")
         parts.append(chunk)
     return b"".join(parts)
 
 
 def _root_cause(error: BaseException) -> BaseException:
-    """Return the innermost cause of an exception that three libraries have wrapped."""
+    """Return the innermost exception in a chain of wrapped exceptions."""
     cause: BaseException | None = error
     while cause is not None:
         error, cause = cause, cause.__cause__ or cause.__context__
@@ -223,8 +221,8 @@ def _root_cause(error: BaseException) -> BaseException:
 def _client_class() -> "type[APIClient]":
     """Return podman-py's API session without importing its domain objects.
 
-    ``import podman`` imports all of them. An empty package of that name with the right
-    path lets Python find the one module below it.
+    ``import podman`` would import the whole library. Registering an empty stub package lets Python
+    import only ``podman.api.client``.
     """
     if "podman" not in sys.modules:
         spec = importlib.util.find_spec("podman")

@@ -1,10 +1,10 @@
 """The `Runtime` implementation that uses Podman's API.
 
-- An observation lists the containers once, and checks each image not seen before for
-  presence and `VOLUME` paths. A deploy's hot path is create and start.
+- Each reconcile pass lists the containers once, and checks each image not seen before for presence
+  and `VOLUME` paths. A deploy's hot path is create and start.
 - Containers are created by image ID, so retagging an image has no effect.
-- Removing a container whose conmon died takes two tries in Podman 4.3: the first only
-  detects that it has stopped. See docs/adr/0009-crash-repair.md.
+- Removing a container whose conmon died takes two tries in Podman 4.3: the first only detects that
+  it has stopped. See docs/adr/0009-crash-repair.md.
 
 Calls block in podman-py, so each runs in its own thread.
 """
@@ -35,7 +35,7 @@ from node.containers.actions import ContainerAction, Create, Pull, Reload, Remov
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import ContainerHostSettings
-from node.containers.exit_status import ContainerProcessInfo, ExitTracker
+from node.containers.exit_status import ExitTracker, ProcessInfo
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
 from node.containers.log_rotation import LogRotator
@@ -43,16 +43,10 @@ from node.containers.masked_paths import ContainerMount
 from node.containers.network import veth
 from node.containers.network.ipv6 import Ipv6Network
 from node.containers.network.veth_manager import VethManager
-from node.containers.podman_api import (
-    HTTP_NOT_FOUND,
-    PodmanApi,
-    PodmanReply,
-    PodmanRequest,
-    run_in_thread,
-)
+from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest, run_in_thread
 from node.containers.private_folders import PrivateFolders
 from node.containers.replica import Container, Replica, RuntimeSnapshot
-from node.containers.runtime import RegistryProxyPull
+from node.containers.runtime import ProxyPull
 from node.containers.secret_setup import SecretSetup
 from node.containers.stored_volumes import StoredVolume
 from node.containers.user_ids import UserIds
@@ -61,12 +55,12 @@ from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
 STOP_TIMEOUT_MARGIN = 30.0
-"""Seconds beyond its stop timeout that Podman gets to stop a container."""
+"""Extra seconds, on top of a container's stop timeout, to wait for Podman to stop it."""
 MAX_STOP_TIMEOUT = 3600.0 + STOP_TIMEOUT_MARGIN  # `Workload.stop_after` allows an hour
-LAYER_SIZE_QUERY_TIMEOUT = 600.0
-"""Seconds to read a large image's folders from a slow card."""
+LAYER_SIZE_TIMEOUT = 600.0
+"""Seconds to wait for Podman to measure a container's size, which is slow on an SD card."""
 PODMAN_WAKE_INTERVAL = 3.0
-"""Seconds; Podman's service stays up at least this long after a request."""
+"""Minimum seconds between pings that start Podman's service, which stays up at least as long."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
 LOG_FRAME_HEADER_BYTES = 8
@@ -120,10 +114,9 @@ class PodmanRuntime:
         await run_in_thread(self._api.preload_client_library)
 
     def activate_podman_service(self) -> None:
-        """Start the socket-activated Podman service ahead of its use.
+        """Start the socket-activated Podman service early, so a deploy need not wait for it.
 
-        That takes 0.1 s on an idle device, about as long as verifying and storing a
-        deployment.
+        Starting takes 0.1 s on an idle device, about as long as verifying and storing a deployment.
         """
         now = asyncio.get_running_loop().time()
         if now - self._woken_at > PODMAN_WAKE_INTERVAL:
@@ -158,9 +151,9 @@ class PodmanRuntime:
         return ()
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None = None
+        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
-        """Pull the image that the deployment pins and return its ID; remove it on a mismatch."""
+        """Pull an image by digest and return its ID; remove it if it is not the signed image."""
         return await run_in_thread(self._images.pull, image, platform, proxy)
 
     async def create(
@@ -180,9 +173,8 @@ class PodmanRuntime:
             name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
-            await asyncio.to_thread(
-                run_files.prepare_job_folders, self._host.outputs_folder, replica
-            )
+            outputs = self._host.outputs_folder
+            await asyncio.to_thread(run_files.prepare_job_folders, outputs, replica)
         masks = self._private.masked_paths_for_workload(replica.workload)
         devices = devfs.resolve_workload_devices(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
@@ -201,9 +193,9 @@ class PodmanRuntime:
     async def start(self, container: str) -> None:
         """Start a container, which also resets Podman's restart counter.
 
-        A container that can never start is removed, so that the next reconcile
-        recreates it. That happens if a masked folder is gone (from /run, after a power
-        cut) or if its network is unsupported.
+        A container that can never start is removed, so that the next reconcile recreates it. That
+        happens if a host folder that it masks no longer exists (as in /run after a power cut), or
+        if its network is unsupported.
         """
         try:
             await self._call(PodmanRequest("POST", f"/containers/{container}/start"))
@@ -213,14 +205,14 @@ class PodmanRuntime:
             raise
 
     async def stop(self, container: str, *, is_immediate: bool) -> None:
-        """Stop a container by its own signal and timeout, or by SIGKILL."""
+        """Stop a container with its stop signal and timeout, or immediately with SIGKILL."""
         query = {"timeout": "0"} if is_immediate else {}
         path = f"/containers/{container}/stop"
         request = PodmanRequest("POST", path, query=query, within=MAX_STOP_TIMEOUT)
         await self._call(request, missing_is_fine=True)
 
     async def remove(self, container: str) -> None:
-        """Remove a container in any state; a service's data in volumes stays."""
+        """Remove a container in any state, but keep its persistent volumes."""
         await run_in_thread(self._remove, container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
@@ -260,10 +252,8 @@ class PodmanRuntime:
         """
         await self._check_finished(container)
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
-        created = await self._call(
-            PodmanRequest("POST", f"/containers/{container}/exec", body=body)
-        )
-        session = str(created.json()["Id"])
+        reply = await self._call(PodmanRequest("POST", f"/containers/{container}/exec", body=body))
+        session = str(reply.json()["Id"])
         self._running_commands[container] = session
         await self._call(PodmanRequest("POST", f"/exec/{session}/start", body={}, within=within))
         finished = await self._call(PodmanRequest("GET", f"/exec/{session}/json"))
@@ -283,9 +273,7 @@ class PodmanRuntime:
         Files count with their full length. Podman also scans the image, which is slow.
         """
         path, query = f"/containers/{container}/json", {"size": "true"}
-        answer = await self._call(
-            PodmanRequest("GET", path, query, within=LAYER_SIZE_QUERY_TIMEOUT)
-        )
+        answer = await self._call(PodmanRequest("GET", path, query, within=LAYER_SIZE_TIMEOUT))
         return int(answer.json().get("SizeRw") or 0)
 
     async def has_image(self, image_id: str) -> bool:
@@ -293,7 +281,7 @@ class PodmanRuntime:
         return await run_in_thread(self._images.has_image_uncached, image_id)
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
-        """Remove an image, without force, if Tutti gave it all of its names."""
+        """Remove an image, unless it is in use or has a name that Tutti did not give it."""
         return await run_in_thread(self._images.discard, image_id, frozenset(repositories))
 
     async def image_folder(self) -> Path:
@@ -317,13 +305,10 @@ class PodmanRuntime:
         return info
 
     def _can_never_start(self, container: str, problem: str) -> bool:
-        """Return whether a container needs a missing masked folder or an unsupported network."""
+        """Return whether a container masks a missing host folder or uses an unsupported network."""
         details = self._api.inspect(container)
-        binds = [
-            ContainerMount(each["Source"], each["Destination"])
-            for each in details.get("Mounts") or ()
-            if each["Type"] == "bind"
-        ]
+        mounts = (each for each in details.get("Mounts") or () if each["Type"] == "bind")
+        binds = [ContainerMount(m["Source"], m["Destination"]) for m in mounts]
         masks = details.get("HostConfig", {}).get("Tmpfs") or ()
         has_stale_mask = not all(map(os.path.isdir, masked_paths.masked_host_paths(binds, masks)))
         return has_stale_mask or self._ipv6_network.caused_start_failure(container, problem)
@@ -336,7 +321,7 @@ class PodmanRuntime:
         try:
             listed = msgspec.json.decode(answer.body, type=list[_Listed])
         except msgspec.MsgspecError as error:
-            raise RuntimeFailure(f"cannot read Podman's list: {error}") from error
+            raise RuntimeFailure(f"cannot parse Podman's container list: {error}") from error
         self._exits.prune(entry.id for entry in listed)
         self.logs.prune(name for entry in listed for name in entry.names or ())
         self._files.prune(name for entry in listed for name in entry.names or ())
@@ -374,11 +359,8 @@ class PodmanRuntime:
             return None
         labels, name = entry.labels or {}, (entry.names or ("",))[0]
         address, ports = labels.get(veth.ADDRESS_LABEL, ""), labels.get(veth.PORTS_LABEL, "")
-        last = self._exits.last_exit(
-            ContainerProcessInfo(
-                entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at
-            )
-        )
+        process = ProcessInfo(entry.id, entry.state, entry.pid, entry.exit_code, entry.started_at)
+        last = self._exits.last_exit(process)
         return Container(
             id=entry.id,
             name=name,
@@ -444,9 +426,8 @@ class PodmanRuntime:
             answer = self._api.send_request(request)
         for each in tmpfs:
             query, path = {"path": each.target}, f"/containers/{spec['name']}/archive"
-            self._api.send_request(
-                PodmanRequest("PUT", path, query, container_spec.tar_setting_tmpfs_mode(each))
-            )
+            archive = container_spec.build_tmpfs_mode_tar(each)
+            self._api.send_request(PodmanRequest("PUT", path, query, archive))
         return tuple(str(each) for each in answer.json().get("Warnings") or ())
 
     def _remove_partial(self, name: str) -> bool:
@@ -466,19 +447,19 @@ class PodmanRuntime:
         return user_ids.resolve_user_ids(user, passwd, group)
 
     def _account_file(self, container: str, path: str) -> str:
-        """Return a small text file of a container, "" if it has none."""
+        """Return a container's /etc/passwd or /etc/group, or "" if the file is missing."""
         request = PodmanRequest("GET", f"/containers/{container}/archive", {"path": path})
         answer = self._api.send_request(request, missing_is_fine=True)
-        return "" if answer.status == HTTP_NOT_FOUND else user_ids.extract_single_file(answer.body)
+        is_missing = answer.status == podman_api.HTTP_NOT_FOUND
+        return "" if is_missing else user_ids.extract_single_file(answer.body)
 
     async def _check_finished(self, container: str) -> None:
         session = self._running_commands.get(container)
         if session is None:
             return
-        answer = await self._call(
-            PodmanRequest("GET", f"/exec/{session}/json"), missing_is_fine=True
-        )
-        if answer.status != HTTP_NOT_FOUND and answer.json()["Running"]:
+        request = PodmanRequest("GET", f"/exec/{session}/json")
+        reply = await self._call(request, missing_is_fine=True)
+        if reply.status != podman_api.HTTP_NOT_FOUND and reply.json()["Running"]:
             problem = "cannot run the health command: the previous one is still running"
             raise RuntimeFailure(problem)
 

@@ -1,8 +1,8 @@
 """Tutti's and Podman's host folders, which must stay hidden from containers.
 
 `edge.trust.host_access` rejects mounts of their default paths. This module also covers paths that
-are configured differently or reached through symlinks and mounts. `DocumentVerifier` checks only
-new deployments, and the folders are masked when a container is created.
+are configured differently or reached through symlinks and mounts. A new deployment that mounts such
+a folder is rejected, and the folders are masked when a container is created.
 """
 
 import os
@@ -18,8 +18,11 @@ from node.settings import Settings
 
 MOUNTINFO = Path("/proc/self/mountinfo")
 SOCKET_SCHEME = "unix://"
-TOP_LEVEL_FOLDER_DEPTH = 2
-"""Path parts of a folder such as ``/run``; for a socket there, only it is private."""
+TOP_LEVEL_PATH_DEPTH = 2
+"""Path depth of a folder such as ``/run``, which is too general to hide from containers.
+
+If Podman's socket is directly in such a folder, only the socket is hidden.
+"""
 
 
 class PrivateFolders:
@@ -44,13 +47,10 @@ class PrivateFolders:
         """Return the paths to mask in a workload's container."""
         if not _has_paths([workload]):
             return ()
-        volumes = [
-            ContainerMount(
-                os.path.realpath(each.source) if host_access.is_host_path(each.source) else "",
-                os.path.normpath(each.target),
-            )
-            for each in workload.volumes
-        ]
+        volumes = []
+        for each in workload.volumes:
+            source = os.path.realpath(each.source) if host_access.is_host_path(each.source) else ""
+            volumes.append(ContainerMount(source, os.path.normpath(each.target)))
         # /proc/PID/root exposes other containers' files. A workload that needs /proc
         # mounts it explicitly, and `edgectl plan` points that out.
         processes = mountinfo.paths_to_same_folder(_mountinfo(), host_access.PROC_FOLDER)
@@ -61,20 +61,17 @@ class PrivateFolders:
     def _all_paths(self) -> tuple[str, ...]:
         """Return all current paths of the private folders, with symlinks resolved."""
         table = _mountinfo()
-        aliases = {
-            name
-            for folder in self._folders
-            for name in mountinfo.paths_to_same_folder(table, os.path.realpath(folder))
-        }
+        resolved = map(os.path.realpath, self._folders)
+        aliases = {path for e in resolved for path in mountinfo.paths_to_same_folder(table, e)}
         return tuple(sorted(aliases))
 
 
 def private_folders_from_settings(settings: Settings) -> PrivateFolders:
-    """Return the private folders for a device's settings."""
+    """Return the folders to hide from containers: Tutti's state and Podman's socket."""
     folders = [str(each.absolute()) for each in (settings.state, settings.run)]
     if settings.podman.startswith(SOCKET_SCHEME):
         socket = Path(settings.podman.removeprefix(SOCKET_SCHEME))
-        is_shared = len(socket.parent.parts) <= TOP_LEVEL_FOLDER_DEPTH
+        is_shared = len(socket.parent.parts) <= TOP_LEVEL_PATH_DEPTH
         folders.append(str(socket if is_shared else socket.parent))
     return PrivateFolders(folders)
 
@@ -86,9 +83,8 @@ def _has_paths(workloads: Iterable[Workload]) -> bool:
 
 def _folder_of(path: str, names: Iterable[str]) -> str:
     """Return the protected host folder that a path leads to, directly or through symlinks."""
-    return host_access.protected_folder_of(path) or host_access.protected_folder_of(
-        os.path.realpath(path), names
-    )
+    direct = host_access.protected_folder_of(path)
+    return direct or host_access.protected_folder_of(os.path.realpath(path), names)
 
 
 def _mountinfo() -> str:

@@ -25,6 +25,7 @@ from node.containers.runtime import Runtime
 
 MAX_STATUS_LINE_BYTES = 1024  # bytes of a status line; RFC 9112 suggests far more for requests only
 STATUS_CODE_SLICE = slice(9, 12)  # of "HTTP/1.1 200 OK"
+PolicyGetter = Callable[[], EgressPolicy]
 TcpStreamPair = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -37,17 +38,14 @@ class Prober:
         self.latencies: dict[str, float] = {}
         """Replica ID → seconds that its last health check took."""
         self._addresses: dict[str, dict[str, str]] = {}
-        """Replica ID → address by process; a blue-green replica has two."""
+        """Replica ID → IP address of each container process (two during a blue-green rollout)."""
 
     async def probe(
-        self,
-        container: Container,
-        workload: Workload,
-        policy: Callable[[], EgressPolicy] = EgressPolicy,
+        self, container: Container, workload: Workload, policy: PolicyGetter = EgressPolicy
     ) -> str:
         """Return why the health check failed, or "" if it passed or there is none.
 
-        ``policy`` is only called for a probe that names a host.
+        ``policy`` returns the egress policy, which is checked only if the probe names a host.
         """
         health = workload.health
         if health is None:
@@ -67,11 +65,7 @@ class Prober:
             return f"cannot connect to {_target(health)}: {_error_text(error)}"
 
     async def _run_probe(
-        self,
-        container: Container,
-        workload: Workload,
-        health: Health,
-        policy: Callable[[], EgressPolicy],
+        self, container: Container, workload: Workload, health: Health, policy: PolicyGetter
     ) -> str:
         if health.command:
             return await self._probe_command(container, workload, health)
@@ -118,9 +112,8 @@ async def _connect(target: DialTarget, within: float) -> TcpStreamPair:
     failure = OSError()
     for _, address in await dial.resolve_broker_addresses(target, within):
         try:
-            return await asyncio.open_connection(
-                str(address[0]), int(address[1]), limit=MAX_STATUS_LINE_BYTES
-            )
+            host, port = str(address[0]), int(address[1])
+            return await asyncio.open_connection(host, port, limit=MAX_STATUS_LINE_BYTES)
         except OSError as error:
             failure = error
     raise failure
@@ -144,7 +137,7 @@ async def _probe_http(url: str, target: DialTarget, streams: TcpStreamPair) -> s
 
 
 def _target(health: Health) -> str:
-    """Return the probe's target as in the manifest; addresses change at each start."""
+    """Return the probe's target as written in the manifest, for error messages."""
     return health.tcp or urlsplit(health.http).netloc or f":{HTTP_PORT}"
 
 

@@ -54,18 +54,18 @@ def hard_ulimits() -> tuple[tuple[str, int], ...]:
     """Return this host's hard limits for the ulimits that Podman always sets."""
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     count = resource.getrlimit(resource.RLIMIT_NPROC)[1]
-    limit = SMALLEST_PID_MAX if count == resource.RLIM_INFINITY else count
-    return (("nofile", files), ("nproc", min(limit, SMALLEST_PID_MAX)))
+    limit = DEFAULT_PID_MAX if count == resource.RLIM_INFINITY else count
+    return (("nofile", files), ("nproc", min(limit, DEFAULT_PID_MAX)))
 
 
-SMALLEST_PID_MAX = 32_768
-"""The kernel's smallest pid_max, which also caps Podman's process limit."""
+DEFAULT_PID_MAX = 32_768
+"""The kernel's default pid_max, which also caps the process ulimit that Podman sets."""
 
 
 class ExitWatcher:
     """Calls ``on_end`` when one of the watched processes exits.
 
-    The call only triggers a new observation, which shows which process it was.
+    The callback gets no PID: the caller lists the containers again to find which one exited.
     """
 
     def __init__(self, on_end: Callable[[], None]) -> None:
@@ -151,15 +151,13 @@ def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
     return tuple(sorted(conmons, key=lambda each: each.pid))
 
 
-def find_orphaned_conmons(
-    running: Iterable[Conmon], containers: Iterable[str]
-) -> tuple[Conmon, ...]:
+def find_orphaned_conmons(running: Iterable[Conmon], listed: Iterable[str]) -> tuple[Conmon, ...]:
     """Return the conmon processes whose container Podman does not list.
 
     Find the conmon processes first and list the containers afterwards: a container is in Podman's
     database before its conmon starts.
     """
-    known = frozenset(containers)
+    known = frozenset(listed)
     return tuple(each for each in running if each.container not in known)
 
 
@@ -178,10 +176,8 @@ def _read_conmon(folder: Path) -> Conmon | None:
             arguments = file.read(COMMAND_LINE_MAX).split(b"\0")
     except OSError:
         return None
-    container, name = (
-        _option_value(arguments, CONMON_ID_OPTION),
-        _option_value(arguments, CONMON_NAME_OPTION),
-    )
+    container = _option_value(arguments, CONMON_ID_OPTION)
+    name = _option_value(arguments, CONMON_NAME_OPTION)
     return Conmon(pid=int(folder.name), container=container, name=name)
 
 
@@ -199,7 +195,5 @@ def _network_namespace(folder: Path) -> str:
 
 
 def _children(pid: int, proc: Path) -> list[int]:
-    return [
-        int(word)
-        for word in files.read_small_file_or_empty(f"{proc}/{pid}/task/{pid}/children").split()
-    ]
+    children = files.read_small_file_or_empty(f"{proc}/{pid}/task/{pid}/children")
+    return [int(word) for word in children.split()]

@@ -15,17 +15,17 @@ from edge.names import DeploymentName, Slot, WorkloadName
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
-BLUE_GREEN_OLD_KEY_SUFFIX = " elder"
-"""Appended to a replica ID to identify the old (blue) side of a blue-green rollout."""
+BLUE_KEY_SUFFIX = " elder"
+"""Appended to a replica ID to identify the old (blue) replica in a blue-green rollout."""
 TRANSIENT_STATES = frozenset({"stopping", "removing"})
-"""States that Podman leaves by itself, unless the container's conmon died."""
+"""Container states that end by themselves, unless the container's conmon process died."""
 
 
 class JobAttempt(Struct, frozen=True, kw_only=True):
     """One attempt of a job run."""
 
     run: str
-    """``night/backup@2026-12-18T02:00Z``, the same in every attempt."""
+    """The run's name, such as ``night/backup@2026-12-18T02:00Z``. All its attempts share it."""
     number: int
 
 
@@ -46,17 +46,17 @@ class Replica(Struct, frozen=True, kw_only=True):
     workload: Workload
     term: int = 1
     secrets: str = ""
-    """Digest of the names and versions of its secrets, "" when it has none."""
+    """A digest of the names and versions of the replica's secrets, or "" if it has none."""
     waits_for: str = ""
-    """Why it cannot start yet, as a message for users; "" if it can."""
+    """Why the replica cannot start yet, as a message for users, or "" if it can start."""
     starts_first: bool = False
-    """Whether it may run next to the replica it replaces until it is healthy."""
+    """Whether the old container keeps running until the new container is healthy."""
     has_baked: bool = False
     """Whether this revision has stayed healthy on this device for the required period."""
     is_blue: bool = False
-    """Whether it is the old (blue) replica, kept until the new one is promoted."""
+    """Whether this is the old (blue) replica of a blue-green rollout, kept until the switch."""
     pause_reason: str = ""
-    """Why it is paused outside its active hours, as a message for users."""
+    """The message for users if the replica is paused outside its active hours, or ""."""
     attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()
@@ -64,13 +64,13 @@ class Replica(Struct, frozen=True, kw_only=True):
     message: TriggerMessage | None = None
     """For a function: the message that triggered this run."""
     ended: int = 0
-    """For a job: the run that has already finished, as in `ReplicaStatus.ended`."""
+    """For a job: identifies the run that has already finished (see `ReplicaStatus.ended`)."""
     fills_volume: bool = False
-    """For a one-time job: whether it must run here even if it ran on another device."""
+    """Whether this one-time job initialises a volume, and so must run on each new device."""
     note: str | None = None
-    """For an at-most-once job: the last attempt started on any device, "" for none.
+    """For an at-most-once job: the last attempt that any device started, or "" for none.
 
-    None until a majority of the lease quorum has confirmed it under this device's lease.
+    It is None until a majority of the site's quorum members has confirmed the value to this device.
     """
     issued_at: float = 0.0
     """When an operator signed this revision, in seconds since the epoch."""
@@ -78,7 +78,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     @property
     def key(self) -> str:
         """Return the replica ID, plus a suffix for the old side of a blue-green rollout."""
-        return f"{self.slot}{BLUE_GREEN_OLD_KEY_SUFFIX}" if self.is_blue else self.slot
+        return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
     def is_at_most_once(self) -> bool:
@@ -95,7 +95,7 @@ class Container(Struct, frozen=True, kw_only=True):
     deployment: DeploymentName
     workload: WorkloadName
     version: int
-    """The revision that created it; a later one with the same `spec` keeps it."""
+    """The revision that created the container. Later revisions with the same spec reuse it."""
     term: int
     spec: str
     image_id: str
@@ -106,32 +106,32 @@ class Container(Struct, frozen=True, kw_only=True):
     """Whether the process exists; Podman can report "running" when it does not."""
     exit_code: int = 0
     started_at: int = 0
-    """Seconds since the epoch by the device's clock; only used to distinguish starts."""
+    """When the container started (Unix time). It is only used to tell restarts apart."""
     restart_pending: bool = False
-    """Whether Podman's own restart policy is about to start it again."""
+    """Whether Podman's restart policy is about to restart the container."""
     exit_reason: str = ""
-    """Why it last exited, as a message for users; "" if unknown."""
+    """Why the container last exited, as a message for users, or "" if unknown."""
     ports: tuple[Port, ...] = ()
     address: str = ""
-    """Its veth address; "" if it is on a Podman network."""
+    """The container's IP address on its veth pair, or "" if it is on a Podman network."""
     host_name: str = ""
-    """Its hostname, if the daemon manages its /etc/hosts."""
+    """The container's hostname if the daemon manages its /etc/hosts, or else ""."""
     has_device_shell: bool = False
-    """Whether the device's shell is mounted in it, to set secret variables."""
+    """Whether the host's shell is mounted in the container, to export secrets as variables."""
     files: str = ""
-    """The digest of its config files (`config_mounts.config_files_digest`)."""
+    """The digest of the config files that the container has loaded."""
     attempt: JobAttempt | None = None
-    """The job attempt that it was created for; None for a service."""
+    """The job attempt that the container was created for, or None for a service."""
     exited_at: int = 0
-    """Like `started_at`; 0 if it has not exited, or was stopped by a power cut."""
+    """When the container exited (Unix time), or 0 if it has not or a power cut stopped it."""
     disk_id: str = ""
     """The image that a virtual machine boots from."""
     volumes: tuple[str, ...] = ()
-    """Podman's names of its image volumes (`node.containers.stored_volumes`)."""
+    """Podman's names of the persistent volumes at the `VOLUME` paths of the container's image."""
 
     @property
     def is_running(self) -> bool:
-        """Return whether both Podman and the kernel report it as running."""
+        """Return whether Podman lists the container as running and its process exists."""
         return self.state == "running" and self.is_alive
 
     @property
@@ -141,12 +141,12 @@ class Container(Struct, frozen=True, kw_only=True):
 
     @property
     def has_never_run(self) -> bool:
-        """Return whether it was created but never started."""
+        """Return whether the container was created but never started."""
         return self.state in {"created", "configured"}
 
     @property
     def has_exited(self) -> bool:
-        """Return whether it exited normally, so that `exit_code` is valid."""
+        """Return whether Podman recorded the container's exit, so that `exit_code` is valid."""
         return bool(self.started_at and self.exited_at)
 
     @property
@@ -160,9 +160,9 @@ class RuntimeSnapshot(Struct, frozen=True, kw_only=True):
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
-    """The requested image IDs that are present."""
+    """The IDs of the needed images that are present in Podman's store."""
     used: frozenset[str] = frozenset()
-    """Image IDs that any container was made from, ours or not."""
+    """The image IDs of all containers, including those that Tutti did not create."""
     foreign: int = 0
     volume_paths: Mapping[str, tuple[str, ...]] = {}
-    """Image ID → its `VOLUME` paths, for those of `images` that have any."""
+    """Image ID → the `VOLUME` paths that the image declares, if any."""

@@ -14,25 +14,23 @@ from node.containers.actions import ContainerAction
 from node.containers.replica import RuntimeSnapshot
 from node.containers.user_ids import UserIds
 
-REGISTRY_PROXY_HOST = "127.0.0.1"
-REGISTRY_PROXY_NAMESPACE = "tutti"
+PROXY_HOST = "127.0.0.1"
+PROXY_NAMESPACE = "tutti"
 
 
-class RegistryProxyPull(NamedTuple):
+class ProxyPull(NamedTuple):
     """An image pull through the local registry proxy, and the name to give the image afterwards."""
 
     source: str
-    """``PROXY_HOST:port/PROXY_NAMESPACE/…``, without a digest."""
+    """The image's reference at the local registry proxy, without a digest."""
     name: str
-    """Includes a tag, because Podman cannot name an image by digest."""
+    """The name to give the pulled image. It has a tag, as Podman cannot name images by digest."""
 
 
-def is_registry_proxy_image_name(name: str) -> bool:
+def has_proxy_name(name: str) -> bool:
     """Return whether an image still has its temporary registry proxy name, as after a power cut."""
     host, _, path = name.partition("/")
-    return host.partition(":")[0] == REGISTRY_PROXY_HOST and path.startswith(
-        f"{REGISTRY_PROXY_NAMESPACE}/"
-    )
+    return host.partition(":")[0] == PROXY_HOST and path.startswith(f"{PROXY_NAMESPACE}/")
 
 
 class Runtime(Protocol):
@@ -50,14 +48,14 @@ class Runtime(Protocol):
         """
 
     async def pull(
-        self, image: Image, platform: PlatformImage, proxy: RegistryProxyPull | None = None
+        self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
-        """Pull an image and return its ID; raises `TrustError` as `perform` does."""
+        """Pull an image and return its ID; raise `TrustError` if it is not the signed image."""
 
     async def process_owner(self, container: str) -> UserIds:
         """Return the user and group a container's process runs as.
 
-        Raises `ConfigError` when its user is in no /etc/passwd.
+        Raises `ConfigError` if the user is not in the container's /etc/passwd.
         """
 
     async def mount_points(self, container: str) -> frozenset[str]:
@@ -73,7 +71,7 @@ class Runtime(Protocol):
         """
 
     async def log(self, container: str, *, lines: int) -> bytes:
-        """Return the last lines a container wrote, on both streams."""
+        """Return the last lines that a container wrote to stdout and stderr."""
 
     async def writable_layer_bytes(self, container: str) -> int:
         """Return the size of a container's writable layer, in bytes."""

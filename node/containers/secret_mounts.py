@@ -6,9 +6,9 @@ file is mounted alone and rewritten in place. The host layout is the same in bot
 under one container folder, even nested ones, share one host folder. Paths here are strings, for a
 Linux container on a Linux device.
 
-``$NAME`` in place of a path is an environment variable. Podman would write its value to flash, in
-two places; so it is a file as well, and a short shell script exports it before it runs the program.
-The shell is the image's, or the device's (`node.containers.device_shell`).
+A target of ``$NAME`` is an environment variable. Podman would save its value on disk, so the secret
+is mounted as a file instead, and a shell script exports it before running the program. The shell is
+the image's, or the device's (`node.containers.device_shell`).
 """
 
 import re
@@ -21,22 +21,22 @@ from edge.model import Workload
 SECRET_ENV_VAR_PREFIX = "$"  # noqa: S105 - not a secret
 SECRET_ENV_VARS_FOLDER = "/run/tutti-secrets"  # noqa: S105 - not a secret
 SHELL = "/bin/sh"
-HOST_SHELL_MOUNT_PATH = "/run/tutti-shell"
-"""Where a container has the copy of the device's shell."""
+HOST_SHELL_PATH = "/run/tutti-shell"
+"""The path in a container at which the copy of the host's shell is mounted."""
 SHELL_NAME, LOADER_NAME = "sh", "ld.so"
 HOST_SHELL_MOUNTED_LABEL = "tutti.shell"
-"""Marks a container that has `HOST_SHELL_MOUNT_PATH`."""
+"""The label of a container that has the host's shell mounted."""
 ROOT_FOLDER = "/"
 _READ = 'while IFS= read -r l || [ -n "$l" ]; do printf "%s\\n" "$l"; done'
-"""cat(1) made of shell builtins: the image may have no other program."""
+"""A replacement for cat(1) using only shell builtins, as the image may have no cat."""
 _IDENTIFIER = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
 def secret_folders(targets: Iterable[str]) -> tuple[str, ...]:
     """Return the outermost container folders that hold the secret paths in ``targets``.
 
-    ``/`` stands for the files directly in it. Raises `ConfigError` for a target that is
-    relative or not normalized.
+    ``/`` in the result covers only the files directly in the root folder. Raises `ConfigError` for
+    a target that is relative or not normalized.
     """
     parents = {_parent_folder(container_path(target)) for target in targets}
     return tuple(sorted(each for each in parents if not _is_inside(each, parents)))
@@ -101,11 +101,11 @@ def secret_env_var_names(targets: Iterable[str]) -> tuple[str, ...]:
 
 
 def needs_host_shell_for_env(environment: Collection[str], *, has_shell: bool) -> bool:
-    """Return whether the device's shell should set a container's secret variables.
+    """Return whether the host's shell, not the image's, must export a container's secrets.
 
-    ``environment`` are the names of its other variables. The image's shell may be dash,
-    which drops those that are not identifiers. A preloaded library is built for the
-    image, and may not load into the device's shell.
+    That is needed if the image has no shell, or if a variable name in ``environment`` is not an
+    identifier, because dash would drop it. The second case does not apply with LD_PRELOAD, whose
+    library may not load into the host's shell.
     """
     is_lossy = not all(map(_IDENTIFIER.fullmatch, environment))
     return not has_shell or (is_lossy and "LD_PRELOAD" not in environment)
@@ -120,8 +120,8 @@ def wrap_command_with_secret_env(
         return list(command)
     shell = [SHELL]
     if has_device_shell:
-        loader = [f"{HOST_SHELL_MOUNT_PATH}/{LOADER_NAME}", "--library-path", HOST_SHELL_MOUNT_PATH]
-        shell = [*loader, f"{HOST_SHELL_MOUNT_PATH}/{SHELL_NAME}"]
+        loader = [f"{HOST_SHELL_PATH}/{LOADER_NAME}", "--library-path", HOST_SHELL_PATH]
+        shell = [*loader, f"{HOST_SHELL_PATH}/{SHELL_NAME}"]
     steps = (f"{e}=$({_READ} <{SECRET_ENV_VARS_FOLDER}/{e}) && export {e}" for e in names)
     return [*shell, "-c", f'{" && ".join(steps)} && exec "$@"', "sh", *command]
 

@@ -15,12 +15,7 @@ from typing import Any
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
 from node.containers.container_spec import ContainerHostSettings
-from node.containers.podman_api import (
-    HELPER_CONTAINER_SUFFIX,
-    HTTP_NOT_FOUND,
-    PodmanApi,
-    PodmanRequest,
-)
+from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
 from node.containers.replica import Replica
 
 SHELL_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
@@ -28,7 +23,7 @@ MAX_CACHED_IMAGE_PATHS = 1024  # paths; a device has a few dozen
 
 
 class SecretSetup:
-    """Prepares the containers of one device for their secrets."""
+    """Adds the mounts and entrypoint to a container spec that its secrets need."""
 
     def __init__(self, api: PodmanApi, host: ContainerHostSettings) -> None:
         self._api = api
@@ -77,7 +72,7 @@ class SecretSetup:
     def _with_variables(
         self, spec: dict[str, Any], replica: Replica, existing: Collection[str]
     ) -> dict[str, Any]:
-        """Start the program through a shell that sets the secret variables."""
+        """Wrap the entrypoint in a shell script that exports secrets as environment variables."""
         workload = replica.workload
         image = self._api.get(f"/images/{spec['image']}/json")
         config: Mapping[str, Any] = image.get("Config") or {}
@@ -101,12 +96,9 @@ class SecretSetup:
         folder = Path(self._host.files, "shell")
         with self._lock:
             device_shell.copy_host_shell(folder)
-        mount = {
-            "Type": "bind",
-            "Source": str(folder),
-            "Destination": secret_mounts.HOST_SHELL_MOUNT_PATH,
-            "Options": list(SHELL_MOUNT_OPTIONS),
-        }
+        mount = container_spec.bind_mount(
+            str(folder), secret_mounts.HOST_SHELL_PATH, SHELL_MOUNT_OPTIONS
+        )
         labels = spec["labels"] | {secret_mounts.HOST_SHELL_MOUNTED_LABEL: "device"}
         return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}
 
@@ -120,7 +112,7 @@ class SecretSetup:
             return frozenset(path for path in paths if self._exists[image, path])
 
     def _inspect(self, image: str, paths: Collection[str]) -> dict[tuple[str, str], bool]:
-        name = f"{container_spec.TUTTI_PREFIX}-inspect-{self._host.node}{HELPER_CONTAINER_SUFFIX}"
+        name = f"{container_spec.TUTTI_PREFIX}-inspect-{self._host.node}{HELPER_SUFFIX}"
         url = f"/containers/{name}"
         self._api.delete(url, force="true")  # a crash may have left one
         body = {
@@ -141,5 +133,7 @@ class SecretSetup:
         finally:
             has_survived = self._api.delete(url, force="true")
         if not has_survived:  # then a 404 above did not refer to the path
-            raise RuntimeFailure(f"cannot inspect the image: container {name} was removed")
+            raise RuntimeFailure(
+                f"cannot inspect the image: temporary container {name} was removed"
+            )
         return exists

@@ -2,12 +2,12 @@
 
 An *image volume* holds what a replica writes to a `VOLUME` path of its image. It belongs to one
 replica and one path. A replica has several for a path when two of its containers ran side by side
-(start-first, blue-green); the one with the highest generation is the current.
+(start-first, blue-green); the volume with the highest generation number is the current one.
 
-All of this is stored in labels of Podman volumes, so it does not depend on the daemon's
-state folder. Podman can neither rename a volume nor change its labels. To adopt an
-anonymous volume, or to raise a volume's generation, an empty *record* volume is created
-whose labels point to the volume with the data.
+All of this is stored in labels of Podman volumes, so it does not depend on the daemon's state
+folder. Podman can neither rename a volume nor change its labels. To adopt an anonymous volume, or
+to raise a volume's generation, an empty *record* volume is created whose labels point to the volume
+with the data.
 """
 
 import hashlib
@@ -27,10 +27,10 @@ from node.containers.replica import Replica
 
 NAME_LABEL = f"{TUTTI_PREFIX}.volume"
 MOUNT_PATH_LABEL = f"{TUTTI_PREFIX}.path"
-DATA_VOLUME_LABEL = f"{TUTTI_PREFIX}.data"
+DATA_LABEL = f"{TUTTI_PREFIX}.data"
 GENERATION_LABEL = f"{TUTTI_PREFIX}.generation"
 MAX_REPLICA_NAME_CHARS, MAX_FOLDER_NAME_CHARS = 28, 16
-"""Characters of a name's readable parts; with hash and generation it stays below 64."""
+"""Length limits for the parts of a generated volume name, to keep it under 64 characters."""
 
 
 class StoredVolume(Struct, frozen=True):
@@ -38,15 +38,15 @@ class StoredVolume(Struct, frozen=True):
 
     deployment: str
     volume: str
-    """The name that users see."""
+    """The volume's name as shown to users."""
     slot: str = ""
-    """The owner of an image volume; "" for a named volume."""
+    """The replica that owns this volume for a `VOLUME` path, or "" for a named volume."""
     adopted: str = ""
-    """Podman's name of the data, if it is an anonymous volume of an older release."""
+    """The anonymous Podman volume that holds the data, if an older release created it, or ""."""
 
     @property
     def podman_volume_name(self) -> str:
-        """Return Podman's name of the volume with the data."""
+        """Return the name of the Podman volume that holds the data."""
         return self.adopted or volume_name(self.deployment, self.volume)
 
 
@@ -64,12 +64,12 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
     slot: str
     path: str
     name: str
-    """The name that users see."""
+    """The volume's name as shown to users."""
     data: str
-    """Podman's name of the volume with the data."""
+    """The name of the Podman volume that holds the data."""
     generation: int
     revision: int
-    """The revision of the first container that mounted it."""
+    """The deployment revision of the first container that mounted this volume."""
 
     @property
     def deployment(self) -> str:
@@ -85,7 +85,7 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
     def metadata_volume_name(self) -> str:
         """Return the name of the empty Podman volume that stores this volume's metadata.
 
-        No manifest can use such a name.
+        The name cannot clash with that of a volume in a manifest.
         """
         return f"{volume_name(self.deployment, self.name)}.{self.generation}"
 
@@ -96,21 +96,21 @@ class ImageVolume(Struct, frozen=True, kw_only=True):
             REPLICA_ID_LABEL: self.slot,
             MOUNT_PATH_LABEL: self.path,
             NAME_LABEL: self.name,
-            DATA_VOLUME_LABEL: self.data,
+            DATA_LABEL: self.data,
             GENERATION_LABEL: str(self.generation),
             REVISION_LABEL: str(self.revision),
         }
 
 
-class SameReplicaContainer(Struct, frozen=True, kw_only=True):
+class SiblingContainer(Struct, frozen=True, kw_only=True):
     """An existing container of the replica for which a new container is being created."""
 
     version: int
     volumes: frozenset[str]
-    """Podman's names of the volumes it mounts."""
+    """The names of the Podman volumes that the container mounts."""
     is_running: bool
     is_replaced: bool
-    """Whether it is stopped before the new container starts."""
+    """Whether this container is stopped before the replica's new container starts."""
 
 
 class VolumeListing:
@@ -122,10 +122,10 @@ class VolumeListing:
         labelled = filter(None, (_parse(e.labels or {}) for e in self.podman.values()))
         self._labelled = sorted(labelled, key=lambda each: each.generation)
         self.image_volumes = {e.data: e for e in self._labelled if e.data in self.podman}
-        """By Podman's name of the data."""
+        """The volumes for images' `VOLUME` paths, by Podman volume name."""
 
     def deployment_volumes(self) -> tuple[StoredVolume, ...]:
-        """Return the volumes of all deployments; other programs' are left out."""
+        """Return the volumes of all deployments, omitting those that Tutti did not create."""
         volumes = [
             StoredVolume(e.deployment, e.name, e.slot, e.data if e.uses_anonymous_volume else "")
             for e in self.image_volumes.values()
@@ -157,34 +157,27 @@ class VolumeListing:
 
     def metadata_volume_names(self, volume: ImageVolume) -> list[str]:
         """Return the names of the empty, metadata-only Podman volumes that refer to a volume."""
-        return sorted(
-            name
-            for name, each in self.podman.items()
-            if name != volume.data and (each.labels or {}).get(DATA_VOLUME_LABEL) == volume.data
-        )
+        others = (each for each in self.podman.values() if each.name != volume.data)
+        return sorted(e.name for e in others if (e.labels or {}).get(DATA_LABEL) == volume.data)
 
     def next_volume_generation(self, slot: str) -> int:
         """Return a generation number higher than that of any of the replica's volumes."""
         return 1 + max((e.generation for e in self._labelled if e.slot == slot), default=0)
 
     def new(self, slot: str, path: str, revision: int, data: str = "") -> ImageVolume:
-        """Return a volume entry with an unused name; ``data`` is an anonymous volume to reuse."""
+        """Return an `ImageVolume` with an unused name; ``data`` is an anonymous volume to reuse."""
         deployment, generation = names.deployment_of(slot), self.next_volume_generation(slot)
         while volume_name(deployment, _image_volume_name(slot, path, generation)) in self.podman:
             generation += 1
         name = _image_volume_name(slot, path, generation)
+        data = data or volume_name(deployment, name)
         return ImageVolume(
-            slot=slot,
-            path=path,
-            name=name,
-            data=data or volume_name(deployment, name),
-            generation=generation,
-            revision=revision,
+            slot=slot, path=path, name=name, data=data, generation=generation, revision=revision
         )
 
 
 def choose_image_volume(
-    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SameReplicaContainer]
+    replica: Replica, volumes: Iterable[ImageVolume], siblings: Collection[SiblingContainer]
 ) -> ImageVolume | None:
     """Choose the volume for a new container's `VOLUME` path; None means create a fresh one.
 
@@ -216,7 +209,7 @@ def choose_image_volume(
 
 
 def is_anonymous(podman_volume: str) -> bool:
-    """Return whether Podman itself named a volume that one of our containers mounts."""
+    """Return whether a volume is anonymous: named by Podman, not by Tutti."""
     return not podman_volume.startswith(f"{TUTTI_PREFIX}-")
 
 
@@ -231,7 +224,7 @@ def is_image_volume_of_replica(volume: str, slot: str) -> bool:
 
 
 def _image_volume_name(slot: str, path: str, generation: int) -> str:
-    """Return a volume name such as ``db-1-data-3fa2c1d0-1``; the hash avoids users' names."""
+    """Return a name like ``db-1-data-3fa2c1d0-1``. The hash avoids clashes with named volumes."""
     replica = _slug(names.replica_of(slot))[:MAX_REPLICA_NAME_CHARS]
     folder = _slug(path.rpartition("/")[2])[:MAX_FOLDER_NAME_CHARS]
     return _slug(f"{replica}-{folder}-{_hash(slot)}-{generation}")
@@ -251,7 +244,7 @@ def _parse(labels: Mapping[str, str]) -> ImageVolume | None:
             slot=labels[REPLICA_ID_LABEL],
             path=labels[MOUNT_PATH_LABEL],
             name=labels[NAME_LABEL],
-            data=labels[DATA_VOLUME_LABEL],
+            data=labels[DATA_LABEL],
             generation=int(labels[GENERATION_LABEL]),
             revision=int(labels[REVISION_LABEL]),
         )

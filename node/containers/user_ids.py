@@ -1,8 +1,8 @@
 """Finds the user and group a container runs as, from its image's own files.
 
-The rules are Podman's: ``user``, ``uid``, ``user:group``, ``uid:gid``, or none: root.
-Names are looked up in the container's /etc/passwd and /etc/group; a number needs no
-entry, and without one its group is 0.
+The rules are Podman's: ``user``, ``uid``, ``user:group``, ``uid:gid``, or none: root. Names are
+looked up in the container's /etc/passwd and /etc/group; a numeric UID needs no entry there, and
+then gets GID 0.
 """
 
 import io
@@ -14,10 +14,8 @@ from edge.model import MIB
 
 UID_FIELD, GID_FIELD = 2, 3  # fields of passwd(5); the gid of group(5) is its third as well
 MIN_PASSWD_FIELDS = 4  # what passwd(5) and group(5) lines have at least
-MAX_PASSWD_FILE_BYTES = (
-    1 * MIB
-)  # bytes of /etc/passwd or /etc/group; large user directories use NSS instead
-ID_MAX = 2**32 - 2  # the kernel's largest; one more means "unchanged" to chown(2)
+MAX_PASSWD_FILE_BYTES = MIB  # also for /etc/group; large user directories use NSS instead
+MAX_UID = 2**32 - 2  # the kernel's largest; one more means "unchanged" to chown(2)
 
 
 class UserIds(NamedTuple):
@@ -27,7 +25,7 @@ class UserIds(NamedTuple):
     gid: int = 0
 
 
-ROOT_USER_IDS = UserIds()
+ROOT_UID_GID = UserIds()
 
 
 def is_numeric_user(user: str) -> bool:
@@ -62,11 +60,9 @@ def extract_single_file(archive: bytes) -> str:
 
 
 def _find(text: str, word: str) -> list[str] | None:
-    """Return the fields of the first entry with this name or number."""
+    """Return the fields of the first /etc/passwd or /etc/group entry with this name or ID."""
     lines = [line.split(":") for line in text.splitlines()]
-    valid = [
-        line for line in lines if len(line) >= MIN_PASSWD_FIELDS and line[UID_FIELD].isdecimal()
-    ]
+    valid = [e for e in lines if len(e) >= MIN_PASSWD_FIELDS and e[UID_FIELD].isdecimal()]
     named = [line for line in valid if line[0] == word]
     numbered = [line for line in valid if line[UID_FIELD] == word]
     return next(iter(named or numbered), None)
@@ -74,9 +70,9 @@ def _find(text: str, word: str) -> list[str] | None:
 
 def _number(word: str, entry: list[str] | None, field: int, user: str) -> int:
     if not word.isdecimal() and entry is None:
-        problem = f"cannot give secrets to user {user!r}: the image has no such user"
+        problem = f"cannot make {user!r} the owner of the secrets: the image has no such user"
         raise ConfigError(problem + "; use a user from the image, or a numeric UID")
     number = int(word) if word.isdecimal() else int((entry or [])[field])
-    if number > ID_MAX:
-        raise ConfigError(f"cannot give secrets to user {user!r}: ID out of range")
+    if number > MAX_UID:
+        raise ConfigError(f"cannot make {user!r} the owner of the secrets: ID out of range")
     return number

@@ -23,10 +23,10 @@ from edge.errors import ConfigError, RuntimeFailure
 from edge.files import read_small_file_or_empty
 from edge.model import MIB
 from node.containers import mountinfo, secret_mounts
-from node.containers.user_ids import ROOT_USER_IDS, UserIds
+from node.containers.user_ids import ROOT_UID_GID, UserIds
 
 CAPACITY_BYTES = 8 * MIB
-"""Bytes all secrets of a device may take; one is 96 KiB at most."""
+"""The total size limit for all secrets on a device. A single secret is at most 96 KiB."""
 FOLDER_MODE = 0o711  # passable for the users of containers, readable by root only
 MOUNTED_FOLDER_MODE = 0o755  # a container may list its own secrets' names
 FILE_MODE = 0o400
@@ -46,13 +46,13 @@ class SecretAccess(NamedTuple):
 
     owner: UserIds
     readable: frozenset[str] = frozenset()
-    """Files that every user in the container may read."""
+    """The secret files that every user in the container may read."""
     mounted: frozenset[str] = frozenset()
-    """Destinations of its mounts: a file among them is mounted alone."""
+    """The container's mount destinations. A secret file listed here has its own bind mount."""
 
 
 class Vault:
-    """The tmpfs folder of decrypted secrets; call `open` first."""
+    """The tmpfs folder that holds decrypted secrets. Call `ensure_tmpfs` before use."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -73,10 +73,8 @@ class Vault:
             raise ConfigError(problem) from error
         self._check()
         if self._may_swap():
-            return (
-                f"secrets in {self.root} may be swapped to disk: turn swap off, or "
-                "mount a tmpfs there with the option noswap (Linux 6.4)"
-            )
+            advice = "turn swap off, or mount a tmpfs there with the option noswap (Linux 6.4)"
+            return f"secrets in {self.root} may be swapped to disk: {advice}"
         return ""
 
     def digests(self) -> dict[str, str]:
@@ -120,11 +118,11 @@ class Vault:
                 is_alone = secret_mounts.container_path(target) in access.mounted
                 write = _rewrite if is_alone and path.exists() else _write
                 if target in access.readable:
-                    write(path, content, ROOT_USER_IDS, WORLD_READABLE_MODE)
+                    write(path, content, ROOT_UID_GID, WORLD_READABLE_MODE)
                 else:
                     write(path, content, access.owner, FILE_MODE)
             self._drop_others(container, set(map(Path, paths.values())))
-            _write(self._digest(container), digest.encode(), ROOT_USER_IDS, FILE_MODE)
+            _write(self._digest(container), digest.encode(), ROOT_UID_GID, FILE_MODE)
         except OSError as error:
             raise self._failure("provide", error) from error
 
@@ -155,11 +153,8 @@ class Vault:
                     path.unlink(missing_ok=True)
 
     def _check_size(self, container: str, size: int) -> None:
-        used = sum(
-            path.lstat().st_size
-            for path in self.root.rglob("*")
-            if path.is_file() and self.root / container not in path.parents
-        )
+        others = (e for e in self.root.rglob("*") if self.root / container not in e.parents)
+        used = sum(path.lstat().st_size for path in others if path.is_file())
         if used + size > CAPACITY_BYTES:
             problem = f"cannot provide secrets to {container}: the device's secrets "
             raise RuntimeFailure(problem + f"would exceed {CAPACITY_BYTES} bytes")
@@ -218,16 +213,16 @@ def _write(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
 
 
 def _rewrite(path: Path, content: bytes, owner: UserIds, mode: int) -> None:
-    """Write into the same inode: a bind mount of a file does not follow a rename.
+    """Overwrite a secret file in place, because a bind mount of a file ignores a rename.
 
-    Under its unit the daemon has CAP_CHOWN but not CAP_DAC_OVERRIDE, so it has to own
-    the file while it opens it.
+    Under systemd the daemon has CAP_CHOWN but not CAP_DAC_OVERRIDE, so it takes ownership of the
+    file to open it.
     """
     status = path.stat()
     before = (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode))
     if before == (*owner, mode) and path.read_bytes() == content:
         return  # it was another secret that changed
-    os.chown(path, ROOT_USER_IDS.uid, owner.gid)
+    os.chown(path, ROOT_UID_GID.uid, owner.gid)
     path.chmod(mode | SECRET_UPDATE_FILE_MODE)
     with path.open("r+b") as file:
         os.fchmod(file.fileno(), mode)
@@ -245,7 +240,7 @@ def _has_swap() -> bool:
 
 
 def _mount(root: Path) -> None:
-    """Try to mount a tmpfs; on failure, `Vault` checks the existing mount."""
+    """Try to mount a tmpfs for secrets. Failures are ignored, as the caller checks the result."""
     for options in (f"{MOUNT_OPTIONS},noswap", MOUNT_OPTIONS):  # noswap: Linux 6.4
         words = ["mount", "-t", "tmpfs", "-o", options, "tutti-secrets", str(root)]
         with suppress(FileNotFoundError, subprocess.TimeoutExpired):

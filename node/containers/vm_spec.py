@@ -14,19 +14,17 @@ from node.containers import secret_mounts
 
 VM_DISK_IMAGE_LABEL = "tutti.disk"
 KUBEVIRT_DISK_GID = "107"
-"""Container disks are often readable by this group alone."""
+"""The group that owns KubeVirt container disks, which often only this group can read."""
 VM_SCRATCH_TMPFS_MOUNT = {
     "Type": "tmpfs",
     "Source": "tmpfs",
     "Destination": "/machine",
     "Options": ["rw", "nosuid", "nodev", "noexec", "notmpcopyup"],
 }
-"""The tmpfs in which the guest's disk of files and secrets is assembled."""
+"""The tmpfs in which the disk with a virtual machine's config files and secrets is built."""
 
 
-def build_vm_container_spec(
-    spec: Mapping[str, Any], workload: Workload, disk: str
-) -> dict[str, Any]:
+def build_vm_spec(spec: Mapping[str, Any], workload: Workload, disk: str) -> dict[str, Any]:
     """Convert a container spec to a virtual machine's; ``disk`` is an image ID."""
     limit = workload.resources.memory + QEMU_MEMORY
     memory = {"memory": {"limit": limit, "swap": limit}}
@@ -54,7 +52,7 @@ def _environment(workload: Workload) -> dict[str, str]:
 
 
 def _relocate(mount: dict[str, Any], workload: Workload) -> dict[str, Any]:
-    """Move a mount that is meant for the guest below ``/guest``."""
+    """Move the mount of a virtual machine's config file or secret to a path below ``/guest``."""
     path = mount["Destination"]
     if path in workload.files:
         return mount | {"Destination": f"/guest/files{path}"}

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure
 from node.containers import container_spec
-from node.containers.podman_api import HELPER_CONTAINER_SUFFIX, PodmanApi, PodmanRequest
+from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.stored_volumes import ImageVolume, PodmanVolume, VolumeListing
 
 EMPTY_IMAGE = "localhost/tutti-empty:1"
@@ -23,7 +23,6 @@ class VolumeStore:
     """Manages volumes through one Podman API socket."""
 
     def __init__(self, api: PodmanApi) -> None:
-        """Nothing is cached: Podman's labels are the only state."""
         self._api = api
 
     def list_volumes(self) -> VolumeListing:
@@ -48,7 +47,7 @@ class VolumeStore:
         self._create(volume.metadata_volume_name, volume)
 
     def select_for_next_container(self, volume: ImageVolume) -> None:
-        """Make a volume the one that the replica's next container gets."""
+        """Mark a volume as current, so that the replica's next container mounts it."""
         inventory = self.list_volumes()
         volumes = inventory.volumes_of_replica(volume.slot, volume.path)
         if not volumes or volumes[-1].data == volume.data:
@@ -59,16 +58,14 @@ class VolumeStore:
             self._api.delete(f"/volumes/{record}")
 
     def remove(self, deployment: str, name: str) -> None:
-        """Remove a volume by the name users see; Podman refuses one that is mounted."""
+        """Remove a volume by its user-facing name. Podman refuses if a container mounts it."""
         inventory = self.list_volumes()
         volume = inventory.find(deployment, name)
-        request = PodmanRequest(
-            "DELETE", f"/volumes/{inventory.podman_volume_name(deployment, name)}"
-        )
+        path = f"/volumes/{inventory.podman_volume_name(deployment, name)}"
         if volume and volume.uses_anonymous_volume:
             self._api.delete(f"/containers/{_pin_name(volume)}")
         try:
-            self._api.send_request(request)
+            self._api.send_request(PodmanRequest("DELETE", path))
         except RuntimeFailure:
             if volume and volume.uses_anonymous_volume:
                 self._pin(volume)
@@ -121,4 +118,4 @@ def has_no_files(folder: str) -> bool:
 
 
 def _pin_name(volume: ImageVolume) -> str:
-    return f"{container_spec.TUTTI_PREFIX}-pin-{volume.data[:12]}{HELPER_CONTAINER_SUFFIX}"
+    return f"{container_spec.TUTTI_PREFIX}-pin-{volume.data[:12]}{HELPER_SUFFIX}"

@@ -28,7 +28,8 @@ def find_broker(
     if service is None:
         if source.has_non_service_host:
             return BrokerAddress(source.host, source.port)
-        return f"may not call {source.host}: add `serves` to the broker, or `calls` to the function"
+        advice = "add `serves` to the broker's workload, or `calls` to the function"
+        return f"the function may not call the MQTT broker {source.host}: {advice}"
     if source.port not in {each.port for each in service.serves}:
         return f"{service.name} does not serve port {source.port}"
     key = f"{service.address} . tcp . {source.port} . "

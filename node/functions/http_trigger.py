@@ -18,15 +18,15 @@ from typing import NamedTuple
 from edge.model import MESSAGE_MAX
 
 MAX_CONCURRENT_REQUESTS = 32
-"""Concurrent requests; further ones get a 503 with Retry-After."""
+"""The most requests served at once per listener. Further requests get HTTP 503."""
 READ_TIMEOUT = 30.0
 """Seconds of silence after which a connection is closed."""
 SHUTDOWN_POLL_INTERVAL = 86_400.0
-"""Seconds; the library's default of 0.5 s would keep an idle device awake."""
+"""Seconds between the server's shutdown checks. The default of 0.5 s would wake idle devices."""
 MAX_CONTENT_LENGTH_DIGITS = 12
 """The longest Content-Length value that is parsed."""
 RETRY_AFTER = "1"
-ASYNC_INVOKE_QUERY_PARAM = "later"
+ASYNC_PARAM = "later"
 ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
 
 
@@ -37,15 +37,15 @@ class FunctionResponse(NamedTuple):
     content: bytes = b""
 
 
-InvokeFunction = Callable[[bytes, bool], FunctionResponse]
-"""Called with the request body, and whether to respond before the run finishes."""
+InvokeHandler = Callable[[bytes, bool], FunctionResponse]
+"""Runs a function, given the request body and whether to respond before the run finishes."""
 
 
 class HttpTrigger:
     """An HTTP listener on one port, for one function."""
 
     def __init__(
-        self, port: int, serve: InvokeFunction, *, address: str = "", mark: int = 0
+        self, port: int, serve: InvokeHandler, *, address: str = "", mark: int = 0
     ) -> None:
         """Start listening; raises `OSError` if the port is in use.
 
@@ -54,12 +54,8 @@ class HttpTrigger:
         """
         self._server = _Server(address, port, mark)
         self._server.serve = serve
-        threading.Thread(
-            target=self._server.serve_forever,
-            args=(SHUTDOWN_POLL_INTERVAL,),
-            name="function",
-            daemon=True,
-        ).start()
+        loop, args = self._server.serve_forever, (SHUTDOWN_POLL_INTERVAL,)
+        threading.Thread(target=loop, args=args, name="function", daemon=True).start()
 
     @property
     def port(self) -> int:
@@ -77,7 +73,7 @@ class _Server(ThreadingHTTPServer):
     """The function's HTTP server; without an address it listens on both IPv4 and IPv6."""
 
     daemon_threads = True
-    serve: InvokeFunction
+    serve: InvokeHandler
 
     def __init__(self, address: str, port: int, mark: int) -> None:
         if ":" in address or (not address and socket.has_dualstack_ipv6()):
@@ -145,13 +141,13 @@ class _Handler(BaseHTTPRequestHandler):
                 self.server.room.release()
 
     def log_message(self, *_: object) -> None:
-        """Log nothing; each run has its own event."""
+        """Suppress the HTTP access log, because each run is recorded in the event log."""
 
     def _run(self, length: int) -> FunctionResponse:
         payload = self.rfile.read(length)
         if len(payload) < length:
             return FunctionResponse(HTTPStatus.BAD_REQUEST)
-        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_INVOKE_QUERY_PARAM)
+        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_PARAM)
 
     def _answer(self, reply: FunctionResponse) -> None:
         self.send_response(reply.status)

@@ -33,7 +33,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
     locate_broker: Callable[[], BrokerAddress | str]
     """Returns the broker's current address, or why it cannot be reached."""
     route: Callable[[str, int], Endpoint]
-    """The egress check, for a broker that the manifest names by host or address."""
+    """Checks the egress policy for a broker that the manifest names by host or IP address."""
     on_message: Callable[[], None]
     """Called when there is a new message."""
     on_problem: Callable[[str], None]
@@ -50,7 +50,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
             await asyncio.sleep(RETRY_INTERVAL)
 
     async def _listen(self, address: BrokerAddress) -> None:
-        """Receive from one broker until it disconnects; it may then have moved."""
+        """Receive messages from the MQTT broker at ``address`` until it disconnects."""
         settings = MqttSettings(
             host=address.host,
             port=address.port,

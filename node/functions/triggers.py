@@ -4,6 +4,7 @@ A trigger puts messages into the function's inbox, and `node.runs` starts the ru
 """
 
 import asyncio
+from functools import partial
 from http import HTTPStatus
 
 from msgspec import Struct, field
@@ -21,7 +22,7 @@ from node.functions import broker_lookup
 from node.functions.mqtt_trigger import MqttTrigger
 from node.network import permissions
 from node.network.manager import NetworkManager
-from node.network.nft_table import ANY_IPV4, SERVERLESS_PACKET_MARK, ServerlessFunctionPort
+from node.network.nft_table import ANY_IPV4, SERVERLESS_PACKET_MARK, FunctionPort
 from node.runs.scheduler import JobScheduler
 
 RESULT_POLL_INTERVAL = 0.05
@@ -30,7 +31,7 @@ BIND_RETRY_INTERVAL = 5.0
 """Seconds between attempts to bind a port that is in use."""
 
 TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...]]
-"""A function's message source; its trigger is restarted only if this changes."""
+"""The settings of a function's trigger. The trigger is restarted only when they change."""
 
 
 class FunctionTriggers(Struct, kw_only=True):
@@ -40,19 +41,18 @@ class FunctionTriggers(Struct, kw_only=True):
     runs: JobScheduler
     traffic: NetworkManager
     changed: asyncio.Event
-    """Set after each reconcile pass."""
+    """The event that the reconciler sets after each pass, so that the triggers are updated."""
     _tasks: dict[Slot, tuple[TriggerConfig, asyncio.Task[None]]] = field(default_factory=dict)
-    _listeners: dict[Slot, ServerlessFunctionPort] = field(default_factory=dict)
+    _listeners: dict[Slot, FunctionPort] = field(default_factory=dict)
 
     async def run(self) -> None:
         """Start and stop triggers as functions change, until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 self.changed.clear()
+                replicas = self.agent.replicas()
                 wanted = {
-                    each.slot: each
-                    for each in self.agent.replicas()
-                    if each.workload.run and each.workload.run.is_function
+                    e.slot: e for e in replicas if e.workload.run and e.workload.run.is_function
                 }
                 for slot, (before, task) in list(self._tasks.items()):
                     if slot not in wanted or self._config(wanted[slot]) != before:
@@ -70,11 +70,8 @@ class FunctionTriggers(Struct, kw_only=True):
         run = function.workload.run
         if run and run.http:  # keep the listener open across revisions
             run = Run(http=run.http, http_private=run.http_private)
-        return (
-            run,
-            ports.http_trigger_host_ports(function.workload),
-            self._broker_permissions(function),
-        )
+        host_ports = ports.http_trigger_host_ports(function.workload)
+        return run, host_ports, self._broker_permissions(function)
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
         """Return the network policy permissions that a function's MQTT subscription needs.
@@ -85,8 +82,9 @@ class FunctionTriggers(Struct, kw_only=True):
         if not (run and run.topic):
             return ()
         source = mqtt_trigger.parse_trigger_url(run.topic)
+        deployments = self.agent.ledger.deployments
         reached = policy.reachable_services(
-            self.agent.ledger.deployments, function.deployment, function.workload.name
+            deployments, function.deployment, function.workload.name
         )
         may_call = any(source.host in {each.name, each.address} for each in reached)
         if may_call or not source.has_non_service_host:
@@ -103,6 +101,7 @@ class FunctionTriggers(Struct, kw_only=True):
     async def _listen(self, function: Replica, topic: str) -> None:
         source, ledger = mqtt_trigger.parse_trigger_url(topic), self.agent.ledger
         deployment, workload = function.deployment, function.workload.name
+        egress = partial(permissions.egress_policy, self.agent, function)
         await MqttTrigger(
             client_id=f"{function.slot} on {self.agent.device.name}",
             topic=source.topic,
@@ -112,9 +111,7 @@ class FunctionTriggers(Struct, kw_only=True):
                 policy.reachable_services(ledger.deployments, deployment, workload),
                 self.traffic.container_info("").table,
             ),
-            route=lambda address, port: permissions.egress_policy(
-                self.agent, function
-            ).permitted_endpoint(address, port),
+            route=lambda address, port: egress().permitted_endpoint(address, port),
             on_message=self.runs.wake_reconciler,
             on_problem=lambda trouble: self._set_problem(function.slot, trouble),
         ).run()
@@ -130,8 +127,8 @@ class FunctionTriggers(Struct, kw_only=True):
 
         loop = asyncio.get_running_loop()
 
-        def serve(payload: bytes, is_later: bool) -> FunctionResponse:
-            answer = self._answer(function, payload, is_later=is_later)
+        def serve(payload: bytes, is_async: bool) -> FunctionResponse:
+            answer = self._invoke(function, payload, is_async=is_async)
             return FunctionResponse(*asyncio.run_coroutine_threadsafe(answer, loop).result())
 
         async def listen(address: str, port: int, mark: int = 0) -> HttpTrigger:
@@ -150,9 +147,8 @@ class FunctionTriggers(Struct, kw_only=True):
             if ports.http_trigger_service_port(workload):
                 listener = await listen(ANY_IPV4, 0, SERVERLESS_PACKET_MARK)
                 key = (function.deployment, workload.name)
-                self._listeners[slot] = ServerlessFunctionPort(
-                    slot=slot, workload_key=key, port=listener.port
-                )
+                listening = FunctionPort(slot=slot, workload_key=key, port=listener.port)
+                self._listeners[slot] = listening
                 self._update_routes()
             for each in ports.http_trigger_host_ports(workload):
                 await listen(each.address, each.host)
@@ -167,18 +163,16 @@ class FunctionTriggers(Struct, kw_only=True):
     def _update_routes(self) -> None:
         self.traffic.set_serverless_ports(tuple(self._listeners.values()))
 
-    async def _answer(
-        self, function: Replica, payload: bytes, *, is_later: bool
-    ) -> tuple[int, bytes]:
+    async def _invoke(self, function: Replica, body: bytes, *, is_async: bool) -> tuple[int, bytes]:
         """Run the function for a message; return the HTTP status and response body."""
         slot, job = function.slot, f"{function.deployment}/{function.workload.name}"
         try:
-            number = self.runs.inbox(slot).put("", payload)
+            number = self.runs.inbox(slot).put("", body)
         except StoreError:
             return HTTPStatus.SERVICE_UNAVAILABLE, b""
         self.runs.wake_reconciler()
         name = f"{job}@m{number}"
-        if is_later:
+        if is_async:
             return HTTPStatus.ACCEPTED, f"{name}\n".encode()
         run = None
         while run is None or run.is_running_or_due:

@@ -23,12 +23,7 @@ READ_CHUNK_BYTES = 64 * 1024
 NICENESS = 19  # the lowest CPU priority
 CRC_BITS = 64
 CRC_MASK = (1 << CRC_BITS) - 1
-CRC_POLYNOMIAL_SHIFTS = (
-    60,
-    61,
-    63,
-    64,
-)  # the shift of each polynomial term, counted from the lowest bit
+CRC_POLYNOMIAL_SHIFTS = (60, 61, 63, 64)  # one per polynomial term, counted from the lowest bit
 
 
 class ImageDamage(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,16 +48,10 @@ def check_image_integrity(store: Path, image_id: str) -> ImageDamage:
     layers, images = podman_store.stored_layers(store), podman_store.stored_images(store)
     if image_id not in images:
         return ImageDamage()
-    corrupt = {
-        layer: file
-        for layer in podman_store.layer_chain(images[image_id], layers)
-        if (file := next(_corrupt_files(store, layer), ""))
-    }
-    sharing = (
-        each.id
-        for each in images.values()
-        if not corrupt.keys().isdisjoint(podman_store.layer_chain(each, layers))
-    )
+    chain = podman_store.layer_chain(images[image_id], layers)
+    corrupt = {layer: file for layer in chain if (file := next(_corrupt_files(store, layer), ""))}
+    chains = {each.id: podman_store.layer_chain(each, layers) for each in images.values()}
+    sharing = (image for image, used in chains.items() if not corrupt.keys().isdisjoint(used))
     return ImageDamage(file=next(iter(corrupt.values()), ""), images=tuple(sorted(sharing)))
 
 
@@ -129,7 +118,7 @@ def crc64(data: bytes, before: int = 0) -> int:
 
 
 def _scale(left: int) -> int:
-    """Return the largest power-of-two step for folding ``left`` bits into the CRC."""
+    """Return the largest power-of-two block size at which `crc64` can process ``left`` bits."""
     widest = (left + CRC_BITS) // (CRC_POLYNOMIAL_SHIFTS[0] + CRC_POLYNOMIAL_SHIFTS[-1])
     scale: int = 1 << max(0, widest.bit_length() - 1)
     return scale

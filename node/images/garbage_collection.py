@@ -25,11 +25,11 @@ from node.device import checksum
 from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.registry_proxy import partial
-from node.images.retention import ImageRemoval, ImageRetentionInput
+from node.images.retention import ImageRemoval, RetentionInput
 
 PULLED_IMAGES_FILE = "images.json"
 MAX_RECORDED_IMAGES = 256
-"""Images recorded per device; further ones are pulled but never removed."""
+"""The most images tracked for garbage collection. Further images are never removed."""
 MAX_IMAGE_NAME_CHARS = 256  # characters
 MAX_NAMES_PER_IMAGE = 8  # names under which one image was fetched
 MAX_PULLED_IMAGES_FILE_BYTES = MIB  # bytes; a full one has about 600 KiB
@@ -68,17 +68,13 @@ class PulledImages:
         """
         known = self._images.get(image, ())
         is_full = image not in self._images and len(self._images) >= MAX_RECORDED_IMAGES
-        if (
-            is_full
-            or name in known
-            or len(known) >= MAX_NAMES_PER_IMAGE
-            or len(name) > MAX_IMAGE_NAME_CHARS
-        ):
+        is_too_large = len(known) >= MAX_NAMES_PER_IMAGE or len(name) > MAX_IMAGE_NAME_CHARS
+        if is_full or is_too_large or name in known:
             return
         self._save({**self._images, image: (*known, name)})
 
     def forget_image(self, image: str) -> None:
-        """Drop an image from the record, because it was removed or others use it too.
+        """Stop tracking an image, because it was removed or another program also uses it.
 
         Raises `StoreError` if the write fails.
         """
@@ -91,7 +87,7 @@ class PulledImages:
 
 
 GC_KEY_PREFIX = "collect "
-"""Prefix of the key under which an image removal in progress is tracked."""
+"""Prefix of the key that marks an image removal as in progress in the reconciler."""
 
 
 class ImageCollector(Struct, kw_only=True):
@@ -106,15 +102,12 @@ class ImageCollector(Struct, kw_only=True):
     _idle: Mapping[str, float] = field(default_factory=dict)
 
     def load(self) -> None:
-        """Load the record of pulled images; unrecorded images are never removed."""
+        """Load the list of images that this daemon pulled. Other images are never removed."""
         try:
             self.pulled.load()
         except StoreError as error:
-            self.agent.emit_event(
-                "damaged",
-                PULLED_IMAGES_FILE,
-                f"{error}; images pulled earlier will not be garbage-collected",
-            )
+            text = f"{error}; images pulled earlier will not be garbage-collected"
+            self.agent.emit_event("damaged", PULLED_IMAGES_FILE, text)
 
     async def record_pull(self, pull: Pull) -> None:
         """Record an image that is about to be pulled, unless it is already present."""
@@ -144,7 +137,7 @@ class ImageCollector(Struct, kw_only=True):
         that are no longer needed are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
-        usage = ImageRetentionInput(
+        usage = RetentionInput(
             replicas=replicas,
             places=(*agent.assigned.values(), *agent.rollback_targets()),
             deployments=agent.ledger.deployments,
@@ -154,15 +147,11 @@ class ImageCollector(Struct, kw_only=True):
         )
         images = retention.replica_image_ids(replicas, self.architecture)
         largest_pull = max((self.sizes.get(each, 0) for each in images), default=0)
-        retained = replace(
-            retention.retained_images(usage, self.architecture, used), disk=largest_pull
-        )
-        partial.prune_partial_downloads(
-            self.pulled.folder, retention.images_with_resumable_pulls(retained, used, space)
-        )
-        removal = retention.choose_image_to_remove(
-            self.pulled.images, retained, self._idle, space, now
-        )
+        retained = retention.retained_images(usage, self.architecture, used)
+        retained = replace(retained, disk=largest_pull)
+        resumable = retention.images_with_resumable_pulls(retained, used, space)
+        partial.prune_partial_downloads(self.pulled.folder, resumable)
+        removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)
         self._idle = removal.idle
         return removal
 
@@ -175,9 +164,7 @@ class ImageCollector(Struct, kw_only=True):
         self._idle = {**self._idle, removal.image: now}
         names = self.pulled.images.get(removal.image, ())
         is_gone = await self.runtime.remove_image(removal.image, names)
-        result = (
-            "removed" if is_gone else "not removed: the image has tags that Tutti did not create"
-        )
+        result = "removed" if is_gone else "not removed: it has tags that Tutti did not create"
         self.agent.emit_event("image", removal.image, f"{result}; {removal.reason}")
         self._drop(removal.image)
 

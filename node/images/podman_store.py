@@ -15,9 +15,9 @@ class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
 
     id: str
     parent: str = ""
-    """For a layer: the one below it."""
+    """For a layer: the ID of its parent layer."""
     layer: str = ""
-    """For an image: its top layer."""
+    """For an image: the ID of its top layer."""
     compressed_diff_digest: str = ""
     diff_digest: str = ""
 

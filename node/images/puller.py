@@ -10,12 +10,7 @@ from msgspec import Struct, field
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
-from node.containers.runtime import (
-    REGISTRY_PROXY_HOST,
-    REGISTRY_PROXY_NAMESPACE,
-    RegistryProxyPull,
-    Runtime,
-)
+from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
 from node.device import disk_space
 from node.device.disk_space import DISK_RESERVE, FreeSpace
 from node.images import pull_route, retention
@@ -23,10 +18,7 @@ from node.images.registry_proxy import partial
 from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImageRequest
 from node.images.registry_proxy.process import RegistryProxyProcess
 
-SIGNATURE_POLICY_FILES = (
-    Path.home() / ".config/containers/policy.json",
-    Path("/etc/containers/policy.json"),
-)
+POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
 """Podman's image signature policy files. The first one that exists is used."""
 ACCEPT_ANYTHING_POLICY = "insecureAcceptAnything"
 
@@ -42,13 +34,13 @@ class ImagePuller(Struct, kw_only=True):
     folder: Path
     """The state folder, in which partial downloads are kept."""
     is_confined: Callable[[str], bool] = lambda _: False
-    """Returns whether no deployment with access to the host uses an image."""
+    """Returns True for an image unless a deployment with access to the host uses it."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
     """Image ID → its reference, and the registry login with which the pull failed."""
     _open: dict[str, str] = field(default_factory=dict)
-    """Image ID → its request ID at the proxy."""
+    """Image ID → the ID of its running request to the registry proxy."""
 
     @property
     def progress(self) -> dict[str, str]:
@@ -69,7 +61,7 @@ class ImagePuller(Struct, kw_only=True):
         return frozenset(changed)
 
     async def check_pullable(self, pull: Pull) -> None:
-        """Raise an error unless the registry could deliver a local image again right now."""
+        """Raise an error unless an image can be pulled again from its registry right now."""
         request = await self._proxy_request(pull)
         if request is None:  # Podman contacts the registry but downloads nothing
             await self.runtime.pull(pull.image, pull.platform)
@@ -137,7 +129,7 @@ class ImagePuller(Struct, kw_only=True):
         if access is None or not load_signature_policy().accepts_unsigned(reference):
             return None
         return ServeImageRequest(
-            id=f"{REGISTRY_PROXY_NAMESPACE}/{os.urandom(16).hex()}",
+            id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
             registry=registry,
             repository=repository,
             manifest=pull.platform.manifest,
@@ -157,16 +149,14 @@ class ImagePuller(Struct, kw_only=True):
             return
         self._check_room(pull, answer.needed)
         try:
-            via = RegistryProxyPull(
-                answer.source, retention.local_image_name(pull.image, pull.platform)
-            )
+            via = ProxyPull(answer.source, retention.local_image_name(pull.image, pull.platform))
             await self.runtime.pull(pull.image, pull.platform, via)
         except RuntimeFailure as error:
             failure = self.proxy.pull_error(request.id)
             raise (_error(pull, failure) if failure else error) from error
 
     async def _pull_directly(self, pull: Pull, failure: PullError) -> str:
-        """Let Podman pull directly when we have no login; return the image's ID.
+        """Pull without the proxy when the fleet has no registry login; return the image ID.
 
         Podman may have local credentials: ``podman login``, ``certs.d``.
         """
@@ -211,21 +201,16 @@ class SignaturePolicy(msgspec.Struct, frozen=True):
 
         That must hold both for the registry's name and for the local proxy's.
         """
-        return all(
-            each.type == ACCEPT_ANYTHING_POLICY
-            for name in (reference, REGISTRY_PROXY_HOST)
-            for each in self._rules(name)
-        )
+        rules = (*self._rules(reference), *self._rules(PROXY_HOST))
+        return all(each.type == ACCEPT_ANYTHING_POLICY for each in rules)
 
     def _rules(self, reference: str) -> SignaturePolicyRules:
         scopes = self.transports.get("docker", {})
-        fitting = [
-            each for each in scopes if not each or pull_route.image_matches_prefix(reference, each)
-        ]
+        fitting = [e for e in scopes if not e or pull_route.image_matches_prefix(reference, e)]
         return scopes[max(fitting, key=len)] if fitting else self.default
 
 
-def load_signature_policy(files: Iterable[Path] = SIGNATURE_POLICY_FILES) -> SignaturePolicy:
+def load_signature_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePolicy:
     """Load Podman's image signature policy; a damaged file is left for Podman to report."""
     for file in files:
         try:

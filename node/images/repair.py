@@ -26,10 +26,10 @@ from node.images.puller import ImagePuller
 INTEGRITY_CHECK_COMMAND = (sys.executable, "-Pm", "node.images.damage")
 REPAIR_HISTORY_FILE = "mended.json"
 MAX_HISTORY_FILE_BYTES = 64 * 1024  # bytes; each image has a hundred
-FAILURES_BEFORE_IMAGE_CHECK = 3
-"""Consecutive failures before an image is checked; most failures have other causes."""
+FAILURES_BEFORE_CHECK = 3
+"""Consecutive container failures after which the image is checked for corruption."""
 REGISTRY_RETRY_INTERVAL = 600.0
-"""Seconds until the next check if the registry did not respond."""
+"""Seconds until a corrupt image's repair is retried after its registry did not respond."""
 SHA256_PREFIX = "sha256:"
 CORRUPTION_SYMPTOMS = (
     "exec format error",
@@ -69,12 +69,12 @@ class ImageRepairer(Struct, kw_only=True):
     _next_check: dict[str, float] = field(default_factory=dict)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
-    def is_integrity_check_due(self, image: str, failures: int, now: float) -> bool:
+    def is_check_due(self, image: str, failures: int, now: float) -> bool:
         """Return whether to check an image after this many consecutive failures.
 
         ``now`` is a monotonic time.
         """
-        return failures >= FAILURES_BEFORE_IMAGE_CHECK and now >= self._next_check.get(image, now)
+        return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(image, now)
 
     async def repair(self, pull: Pull, now: float) -> bool:
         """Check an image; return whether it was corrupt and has been removed.

@@ -25,13 +25,14 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
 UNUSED_IMAGE_TTL = HOUR
-"""Seconds that an unneeded image is kept; a replica that moved often returns by then."""
+"""Seconds that an unused image is kept, in case its replica moves back to this device."""
 ROLLBACK_IMAGE_TTL = DAY
 """Seconds to keep the previous revision's image after the new one has proved stable."""
 LOW_DISK_IMAGE_TTL = 60.0
 """Seconds that any unneeded image is kept when the disk is nearly full.
 
-It is not zero, because standby replicas are known only a while after startup.
+It is not zero, because after startup the daemon takes a while to learn which images it needs for a
+failover.
 """
 LOW_DISK_BYTES = (
     disk_space.DISK_RESERVE
@@ -48,16 +49,16 @@ class RetainedImages(Struct, frozen=True, kw_only=True):
     needed: frozenset[str] = frozenset()
     spare: frozenset[str] = frozenset()
     disk: int = 0
-    """Bytes needed by the largest pull that did not fit."""
+    """Bytes needed by the largest image pull that did not fit on the disk."""
 
 
-class ImageRetentionInput(Struct, frozen=True, kw_only=True):
+class RetentionInput(Struct, frozen=True, kw_only=True):
     """What decides which images to keep: replicas, revisions and rollout health."""
 
     replicas: Collection[Replica] = ()
-    """The running and standby replicas."""
+    """The replicas that run on this device, and those that may fail over to it."""
     places: Collection[ReplicaPlace] = ()
-    """The replicas assigned to this device; one may also appear with its previous revision."""
+    """The replicas assigned to this device, and the previous revisions they may roll back to."""
     deployments: Mapping[str, Deployment]
     """The newest revision of each deployment."""
     revisions: Mapping[tuple[str, int], Deployment]
@@ -88,7 +89,7 @@ def replica_image_ids(replicas: Iterable[Replica], architecture: str) -> set[str
 
 
 def retained_images(
-    inputs: ImageRetentionInput, architecture: str, used: Iterable[str] = ()
+    inputs: RetentionInput, architecture: str, used: Iterable[str] = ()
 ) -> RetainedImages:
     """Return the images to keep; ``used`` are those of all existing containers."""
     deployed = {each.deployment for each in inputs.places}
@@ -118,7 +119,7 @@ def images_with_resumable_pulls(
     return (retained.needed | retained.spare).difference(used)
 
 
-def choose_image_to_remove(
+def choose_removal(
     pulled: Iterable[str],
     retained: RetainedImages,
     idle: Mapping[str, float],
@@ -153,7 +154,7 @@ def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
     return ROLLBACK_IMAGE_TTL if image in retained.spare else UNUSED_IMAGE_TTL
 
 
-def _has_baked(newest: Deployment, inputs: ImageRetentionInput) -> bool:
+def _has_baked(newest: Deployment, inputs: RetentionInput) -> bool:
     """Return whether all local replicas of the newest revision stayed healthy long enough."""
     slots = {e.slot for e in inputs.places if e.deployment == newest.name}
     return all(inputs.proved.get(slot) == newest.version for slot in slots)
@@ -172,7 +173,6 @@ def local_image_name(image: Image, platform: PlatformImage) -> str:
     store. So the local tag combines the deployment's tag with the start of the digest.
     """
     digest = platform.manifest.partition(":")[2][:SHORT_DIGEST_LENGTH]
-    tag = (
-        f"{image.tag[: MAX_TAG_CHARS - SHORT_DIGEST_LENGTH - 1]}-{digest}" if image.tag else digest
-    )
+    max_tag_chars = MAX_TAG_CHARS - SHORT_DIGEST_LENGTH - 1
+    tag = f"{image.tag[:max_tag_chars]}-{digest}" if image.tag else digest
     return f"{image.reference}:{tag}"

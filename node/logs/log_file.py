@@ -14,7 +14,7 @@ from node.containers.log_rotation import CURRENT_SUFFIX, PREVIOUS_SUFFIX
 from node.logs.open_file import READ_SIZE, OpenLogFile
 
 OPEN_FILES_MAX = 8
-"""Files kept open. All but the newest are deleted, yet still take disk space."""
+"""The most rotated log files that a reader keeps open. Deleted ones still use disk space."""
 
 
 class RotatingLogReader:
@@ -25,7 +25,7 @@ class RotatingLogReader:
         self._path = path
         self._files: list[OpenLogFile] = []
         self.has_gap = False
-        """Whether lines were lost before the next read."""
+        """Whether log lines were rotated away before they could be read."""
         for ending in (PREVIOUS_SUFFIX, CURRENT_SUFFIX, ""):
             self._add(path.with_name(f"{path.name}{ending}"))
 

@@ -14,7 +14,7 @@ from edge.errors import WireError
 DEVICE_LOG_SOURCE_NAME = "edge-node"
 """The source name of the device's own event log."""
 CHUNK_MAX_BYTES = 256 * 1024
-"""Uncompressed bytes of records in one message."""
+"""The most bytes of log records in one message, before compression."""
 COMPRESSION_LEVEL = 1
 LENGTH_PREFIX_BYTES = 4
 MESSAGE_MAX_BYTES = 2 * CHUNK_MAX_BYTES
@@ -24,9 +24,9 @@ class LogChunk(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, ta
     """A compressed batch of log records from one container or from the device's event log."""
 
     source: str
-    """Identifies a container, even among those of one replica, or the device."""
+    """The name of the log's source: a specific container, or the device's event log."""
     slot: str = ""
-    """The container's replica slot, or "" for the device's own log."""
+    """The ID of the container's replica, or "" for the device's event log."""
     mark: str = ""
     packed: bytes = b""
     has_gap: bool = False

@@ -9,7 +9,7 @@ from node.logs import records
 
 READ_SIZE = 64 * 1024
 RECORD_MAX_BYTES = 16 * 1024
-"""Bytes. conmon reads 8 KiB at a time, so anything longer is left from a power cut."""
+"""The longest valid log record. conmon writes at most 8 KiB, so longer ones are corrupt."""
 FILE_FINGERPRINT_BYTES = 35
 """Leading bytes that identify a file: the timestamp of its first line."""
 

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
-TIMESTAMP_CHARS_UP_TO_SECONDS = 19  # characters of a timestamp up to the seconds
+DATETIME_CHARS = 19  # characters of a timestamp up to the seconds
 UTC_OFFSET_CHARS = 6  # characters of the UTC offset
 RECORD_FIELD_COUNT = 4
 NANOS_PER_SECOND = 1_000_000_000
@@ -42,8 +42,8 @@ def parse_record(line: bytes) -> ContainerLogRecord | None:
 
 def parse_timestamp(stamp: bytes) -> int | None:
     """Return nanoseconds since the epoch, or None for an invalid timestamp."""
-    whole = _parse_seconds(stamp[:TIMESTAMP_CHARS_UP_TO_SECONDS], stamp[-UTC_OFFSET_CHARS:])
-    fraction = stamp[TIMESTAMP_CHARS_UP_TO_SECONDS + 1 : -UTC_OFFSET_CHARS]
+    whole = _parse_seconds(stamp[:DATETIME_CHARS], stamp[-UTC_OFFSET_CHARS:])
+    fraction = stamp[DATETIME_CHARS + 1 : -UTC_OFFSET_CHARS]
     if whole is None or not fraction.isdigit():
         return None
     return whole * NANOS_PER_SECOND + int(fraction[:9].ljust(9, b"0"))
@@ -68,7 +68,7 @@ def format_record(at: float, text: str) -> bytes:
 def find_last_lines(content: bytes, lines: int) -> tuple[int, int]:
     """Return the offset of the last ``lines`` lines, and how many were found.
 
-    Offset 0 means that more lines, or the start of one, may precede this content.
+    An offset of 0 means that the caller may need to read further back in the file.
     """
     count, start = 0, len(content)
     while start > 0:

@@ -20,7 +20,7 @@ from node.logs.messages import DEVICE_LOG_SOURCE_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 PODMAN_LOG_PATH = "userdata/ctr.log"
-"""A container's log within Podman's own folder for that container."""
+"""The default path of a container's log, relative to Podman's folder for that container."""
 SHORT_CONTAINER_ID_LENGTH = 12
 
 

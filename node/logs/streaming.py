@@ -16,11 +16,11 @@ from node.logs.sources import LogCatalog, LogReader, LogSource
 POLL_INTERVAL = 0.1
 """Seconds between checks for new lines in follow mode."""
 Clock = Callable[[], float]
-SendBytesCallback = Callable[[bytes], Awaitable[None]]
+SendBytes = Callable[[bytes], Awaitable[None]]
 
 
 async def stream_logs(
-    request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: SendBytesCallback
+    request: DeviceLogsRequest, catalog: LogCatalog, clock: Clock, send: SendBytes
 ) -> None:
     """Send the requested logs; in follow mode, until cancelled."""
     session = LogSession(request, catalog, clock())
@@ -33,7 +33,7 @@ async def stream_logs(
         session.close()
 
 
-async def _stream(session: "LogSession", clock: Clock, send: SendBytesCallback) -> None:
+async def _stream(session: "LogSession", clock: Clock, send: SendBytes) -> None:
     has_caught_up = False
     while True:
         has_read = False
@@ -67,11 +67,11 @@ class LogSession:
         self._catalog = catalog
         self._logs: dict[str, tuple[LogSource, LogReader]] = {}
         self._present: frozenset[str] = frozenset()
-        """The sources that existed at the last refresh."""
+        """The names of the logs that existed at the last check."""
         self._closed_cursors: dict[str, str] = {}
-        """Vanished source → its cursor, in case it comes back."""
+        """Log name → last read position, for closed logs whose container may be recreated."""
         self._unannounced: set[str] = set()
-        """Sources for which no chunk has been sent yet."""
+        """The names of the logs for which nothing has been sent to the client yet."""
         for source, log in self._open_new():
             self._seek_to_start(source, log, now)
 

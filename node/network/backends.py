@@ -1,4 +1,4 @@
-"""Choose the containers that are load balancing backends of their service."""
+"""Chooses the containers that a service's load balancer sends connections to."""
 
 from collections.abc import Iterable, Mapping
 

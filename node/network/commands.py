@@ -7,7 +7,7 @@ from edge.debug_log import debug
 from edge.errors import RuntimeFailure
 
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
-COMMAND_TIMEOUT = 30.0  # seconds; enough for a slow, busy board
+TIMEOUT = 30.0  # seconds; enough for a slow, busy board
 MAX_ERROR_CHARS = 300
 
 
@@ -22,11 +22,7 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
             debug(program, "| %s", line.strip())
     try:
         result = subprocess.run(
-            [path, *args],
-            input=text.encode(),
-            capture_output=True,
-            check=False,
-            timeout=COMMAND_TIMEOUT,
+            [path, *args], input=text.encode(), capture_output=True, check=False, timeout=TIMEOUT
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RuntimeFailure(f"cannot run {program}: {error}") from error

@@ -17,14 +17,14 @@ from node.network.nft_table import NftTable
 RULES_FILE = Path(__file__).with_name("table.nft")
 NETLINK_NETFILTER = 12
 NFTABLES_NETLINK_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
-NEW_TABLE_MESSAGE_TYPE = 10 << 8  # NFNL_SUBSYS_NFTABLES, NFT_MSG_NEWTABLE
-DELETE_TABLE_MESSAGE_TYPE = NEW_TABLE_MESSAGE_TYPE | 2  # NFT_MSG_DELTABLE
+NFT_MSG_NEWTABLE = 10 << 8  # the high byte is NFNL_SUBSYS_NFTABLES
+NFT_MSG_DELTABLE = NFT_MSG_NEWTABLE | 2
 NETLINK_HEADER = struct.Struct("=IHHII")
-ENCODED_NFT_TABLE_NAME = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
+TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
 NETLINK_RECEIVE_BYTES = 64 * KIB
 NETFILTER_DIR = Path("/proc/sys/net/netfilter")
 CONNTRACK_FULL_RATIO = 0.95
-"""Conntrack usage that counts as full: a second of new connections may fill the rest."""
+"""The usage at which the conntrack table counts as full, since the rest can fill in a second."""
 
 
 class Firewall:
@@ -37,7 +37,7 @@ class Firewall:
         self._targets: frozenset[str] = frozenset()
         """Addresses that connections may have been forwarded to."""
         self._was_missing = False
-        """Whether the table has been missing since it was last written."""
+        """Whether the nftables table was deleted or absent since it was last written."""
         self.monitor: socket.socket | None = None
         """Netlink socket that becomes readable when any table changes."""
 
@@ -79,15 +79,15 @@ class Firewall:
     def drop_stale_connections(self, alive: frozenset[str]) -> None:
         """Drop connections to containers whose address is not in ``alive``.
 
-        Clients then fail at once instead of waiting for a timeout, which UDP does not
-        have.
+        Clients then fail at once. Otherwise TCP clients would wait for a timeout, and UDP clients
+        forever.
         """
         for address in sorted(self._targets - alive):
             _drop_connections("--reply-src", address)
         self._targets &= alive
 
     def is_up_to_date(self, desired: NftTable, alive: frozenset[str]) -> bool:
-        """Return whether `update` and `drop_stale_connections` have nothing to do."""
+        """Return whether the table matches ``desired`` and no connections need to be dropped."""
         return desired == self.applied and self._targets <= alive
 
     def was_table_deleted(self) -> bool:
@@ -112,9 +112,8 @@ class Firewall:
 def conntrack_warning(folder: Path = NETFILTER_DIR) -> str:
     """Return a warning if the conntrack table is full, which drops new connections, else ""."""
     try:
-        count, limit = (
-            int((folder / f"nf_conntrack_{name}").read_text()) for name in ("count", "max")
-        )
+        count = int((folder / "nf_conntrack_count").read_text())
+        limit = int((folder / "nf_conntrack_max").read_text())
     except (OSError, ValueError):  # a kernel without connection tracking
         return ""
     if not limit or count < limit * CONNTRACK_FULL_RATIO:
@@ -143,10 +142,7 @@ def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
         length, kind, *_ = NETLINK_HEADER.unpack_from(messages)
         if length < NETLINK_HEADER.size:
             break
-        if (
-            kind in {NEW_TABLE_MESSAGE_TYPE, DELETE_TABLE_MESSAGE_TYPE}
-            and ENCODED_NFT_TABLE_NAME in messages[:length]
-        ):
-            deleted = kind == DELETE_TABLE_MESSAGE_TYPE
+        if kind in {NFT_MSG_NEWTABLE, NFT_MSG_DELTABLE} and TABLE_NAME_BYTES in messages[:length]:
+            deleted = kind == NFT_MSG_DELTABLE
         messages = messages[length + 3 & ~3 :]
     return deleted

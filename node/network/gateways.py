@@ -2,7 +2,7 @@
 
 The hub chooses the gateway devices and lists them in the site's failover plan. Tunnel keys come
 from the devices' own signed documents, and permissions from the manifests. So a compromised hub
-cannot route traffic to an outsider.
+cannot route traffic to a machine outside the fleet.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,8 @@
 """The network manager: keeps nftables, DNS and hosts files in step with containers.
 
-Each container on Tutti's network is added to the nftables table before it starts (`admit`), and its
-ports are forwarded from then on. Later changes of its health or manifest are applied as soon as the
-reconcile loop notices them. If another program flushes the table, it is written again.
+Each container on Tutti's network is added to the nftables table before it starts, and its ports are
+forwarded from then on. Later changes of its health or manifest are applied as soon as the reconcile
+loop notices them. If another program flushes the table, it is written again.
 """
 
 import asyncio
@@ -19,11 +19,12 @@ from edge.names import Slot, WorkloadName
 from edge.placement import ports
 from edge.services import policy
 from node.containers.actions import Stop
-from node.containers.network import veth, veth_manager
+from node.containers.network import veth
 from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
 from node.containers.network.veth import ContainerEndpoint
+from node.containers.network.veth_manager import interface_exists
 from node.containers.podman_runtime import PodmanRuntime
-from node.containers.replica import BLUE_GREEN_OLD_KEY_SUFFIX
+from node.containers.replica import BLUE_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
 from node.network import link_monitor, nft_table
@@ -31,7 +32,7 @@ from node.network.backends import select_backends
 from node.network.dns import etc_files
 from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_dns_args, lan_dns_args
 from node.network.firewall import Firewall, conntrack_warning
-from node.network.nft_table import AllowedServices, NetworkState, NftTable, ServerlessFunctionPort
+from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
 
 NFTABLES_RETRY_DELAY = 5.0
@@ -39,26 +40,27 @@ NFTABLES_RETRY_DELAY = 5.0
 PORT_FREE_TIMEOUT, PORT_POLL_INTERVAL = 2.0, 0.1
 """Seconds to wait for a port to become free, and between checks."""
 DRAIN_DELAY = 0.2
-"""Seconds between announcing that a container will stop and signalling it."""
+"""Seconds between telling other devices that a container will stop, and stopping it."""
 VETH_RECHECK_DELAY = 1.0
 """Seconds before a container with a missing veth pair is checked again."""
 DNS_FILES_REFRESH_INTERVAL = 60.0
 """Seconds between checks of the device's own hosts and resolv.conf files."""
-WARNING_DEDUP_PREFIX_CHARS = 40
-"""Warnings that share this many first characters count as the same; numbers follow."""
+WARNING_PREFIX_CHARS = 40
+"""Characters compared to detect a repeated warning. The rest may hold changing numbers."""
 DEVICE_HOSTS_FILE = Path("/etc/hosts")
 RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 PROC_NET = Path("/proc/net")
 
+Endpoints = tuple[ContainerEndpoint, ...]
 ContainerServices = Mapping[str, ServiceNames]
 """Container name → the services that it may call."""
 
 
-class ContainerNetworkInfo(Struct, frozen=True, kw_only=True):
+class ContainerNetwork(Struct, frozen=True, kw_only=True):
     """The data needed to diagnose a container's connections."""
 
     endpoint: ContainerEndpoint | None
-    """None for a container on Podman's network."""
+    """The container's address and ports, or None if it is on Podman's network."""
     table: NftTable
     devices: Mapping[str, str]
     """Device names by subnet prefix, such as ``240.0.5``."""
@@ -68,28 +70,28 @@ class NetworkManager:
     """Applies load balancing, network policy and DNS for this device's containers."""
 
     def __init__(self, agent: Agent, runtime: PodmanRuntime, wake: asyncio.Event) -> None:
-        """``wake`` is set each time the containers have been inspected."""
+        """The reconciler sets ``wake`` after each pass, to trigger a network update."""
         self._agent = agent
         self._runtime = runtime
         self._veths = runtime.veths
         self._wake = wake
         self._firewall = Firewall()
         self._is_loaded = False
-        """Whether the table is still as it was last written."""
+        """Whether the kernel's nftables table still matches what this daemon last wrote."""
         self._starting: dict[str, ContainerEndpoint] = {}
-        """Containers that are starting, by the key of the action in progress."""
+        """Replica ID → address and ports of its container that is starting."""
         self._draining: frozenset[str] = frozenset()
         """Names of containers that are being stopped."""
         self._missing_veth: frozenset[str] = frozenset()
         """Names of running containers that had no veth pair at the last check."""
-        self._function_ports: tuple[ServerlessFunctionPort, ...] = ()
+        self._function_ports: tuple[FunctionPort, ...] = ()
         self._warning = ""
         self._lock = asyncio.Lock()
         self._overlay: OverlayNetwork | None = None
         self._written: ContainerServices = {}
         self._resolver = DnsmasqPool()
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
-        """Ledger revision, and the services that each workload may call under it."""
+        """A cache of the services each workload may call, and the config version it is for."""
 
     async def create_nftables_table(self, hooks: Path) -> None:
         """Create the nftables table before any container starts.
@@ -122,12 +124,10 @@ class NetworkManager:
             return []
         return await asyncio.to_thread(self._overlay.tunnel_status)
 
-    def container_info(self, container: str) -> ContainerNetworkInfo:
+    def container_info(self, container: str) -> ContainerNetwork:
         endpoint = self._endpoint(container)
         devices = self._overlay.device_subnets() if self._overlay else {}
-        return ContainerNetworkInfo(
-            endpoint=endpoint, table=self._firewall.applied, devices=devices
-        )
+        return ContainerNetwork(endpoint=endpoint, table=self._firewall.applied, devices=devices)
 
     async def route_traffic_to_container(self, slot: Slot, container: str) -> None:
         """Route traffic to a container that is about to start.
@@ -161,7 +161,7 @@ class NetworkManager:
         self._draining -= {self._name_of(container)}
         self._wake.set()
 
-    def set_serverless_ports(self, listeners: tuple[ServerlessFunctionPort, ...]) -> None:
+    def set_serverless_ports(self, listeners: tuple[FunctionPort, ...]) -> None:
         """Route requests for serverless functions to the daemon's listening ports."""
         self._function_ports = listeners
         # The first table has to wait until the containers are known.
@@ -179,10 +179,8 @@ class NetworkManager:
     def _has_remote_callers(self, endpoint: ContainerEndpoint) -> bool:
         deployment = self._agent.ledger.deployments.get(endpoint.deployment)
         workloads = deployment.workloads if deployment else ()
-        return any(
-            each.name == endpoint.workload and policy.is_forwarded_by_peers(each)
-            for each in workloads
-        )
+        same_name = (each for each in workloads if each.name == endpoint.workload)
+        return any(map(policy.is_forwarded_by_peers, same_name))
 
     async def run(self) -> None:
         """Apply container changes to nftables and DNS as they happen, until cancelled."""
@@ -204,10 +202,7 @@ class NetworkManager:
                 self._wake.set()
 
     def _warn_once(self, warning: str) -> None:
-        if (
-            warning
-            and warning[:WARNING_DEDUP_PREFIX_CHARS] != self._warning[:WARNING_DEDUP_PREFIX_CHARS]
-        ):
+        if warning and warning[:WARNING_PREFIX_CHARS] != self._warning[:WARNING_PREFIX_CHARS]:
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
 
@@ -267,13 +262,10 @@ class NetworkManager:
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         observed = self._agent.observed
-        changing = {key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX) for key in observed.busy}
+        changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         running = (e for e in observed.containers if e.is_running and e.slot not in changing)
-        missing = {
-            each.name: each
-            for each in running
-            if each.name in endpoints and not veth_manager.interface_exists(endpoints[each.name])
-        }
+        attached = (each for each in running if each.name in endpoints)
+        missing = {e.name: e for e in attached if not interface_exists(endpoints[e.name])}
         for name in missing.keys() & self._missing_veth:
             lost = missing.pop(name)
             reason = "the container's veth pair was deleted"
@@ -285,25 +277,18 @@ class NetworkManager:
         if missing:
             asyncio.get_running_loop().call_later(VETH_RECHECK_DELAY, self._wake.set)
 
-    def _snapshot(
-        self, endpoints: tuple[ContainerEndpoint, ...], allowed: AllowedServices
-    ) -> NetworkState:
+    def _snapshot(self, endpoints: Endpoints, allowed: AllowedServices) -> NetworkState:
         agent, observed = self._agent, self._agent.observed
-        busy = {key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX) for key in observed.busy}
+        busy = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         self._starting = {k: v for k, v in self._starting.items() if k in busy}
-        running = sorted(
-            (each.name for each in observed.containers if each.is_running), reverse=True
-        )
+        running = sorted((e.name for e in observed.containers if e.is_running), reverse=True)
         by_name = {each.name: each for each in endpoints}
         started = (by_name[name] for name in running if name in by_name)
         newer = {each.slot: each for each in agent.replicas()}
         # After the traffic switch, the old (blue) replica is kept only for rollback.
         retained = agent.rollouts.bake.state.elders
-        old = {
-            e.slot: e
-            for e in agent.blue_replicas()
-            if not retained[e.slot].is_removal_timer_running
-        }
+        blues = agent.blue_replicas()
+        old = {e.slot: e for e in blues if not retained[e.slot].is_removal_timer_running}
         healthy = select_backends(observed.containers, observed.statuses, newer, old)
         self._draining &= set(running)
         return NetworkState(
@@ -323,11 +308,8 @@ class NetworkManager:
 
     def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
         """Start DNS servers for containers and LAN; add their ports to ``state``."""
-        configs = {
-            each.name: container_dns_args(services[each.name])
-            for each in state.published
-            if each.address and services.get(each.name)
-        }
+        clients = (e.name for e in state.published if e.address and services.get(e.name))
+        configs = {name: container_dns_args(services[name]) for name in clients}
         lan = lan_dns_args(state.lan_records) if state.lan_records else ()
         ports = self._resolver.sync_processes({*configs.values(), *([lan] if lan else [])})
         dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
@@ -351,28 +333,19 @@ class NetworkManager:
         return {key: cache[key] for key in callers}
 
     def _write_etc_files(
-        self,
-        endpoints: tuple[ContainerEndpoint, ...],
-        services: ContainerServices,
-        state: NetworkState,
+        self, endpoints: Endpoints, services: ContainerServices, state: NetworkState
     ) -> None:
-        device, servers = (
-            _read_or_empty(DEVICE_HOSTS_FILE),
-            [*map(_read_or_empty, RESOLV_CONF_FILES)],
-        )
+        device = _read_or_empty(DEVICE_HOSTS_FILE)
+        servers = [_read_or_empty(path) for path in RESOLV_CONF_FILES]
         documents = self._agent.ledger.deployments
         for endpoint in endpoints:
             first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""
             resolv_conf = etc_files.render_resolv_conf(*servers, first=first)
             own = (endpoint.address, endpoint.host_name)
             gateway = veth.GATEWAY_ADDRESS if endpoint.address else nft_table.LOOPBACK
-            extra_hosts = policy.extra_hosts(documents, endpoint.deployment, endpoint.workload)
-            hosts = etc_files.render_hosts(
-                device, own, gateway, services[endpoint.name], extra_hosts
-            )
-            self._veths.write_container_etc_files(
-                endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf}
-            )
+            extra = policy.extra_hosts(documents, endpoint.deployment, endpoint.workload)
+            hosts = etc_files.render_hosts(device, own, gateway, services[endpoint.name], extra)
+            self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
 
 
 async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:

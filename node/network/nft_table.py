@@ -1,8 +1,8 @@
 """Compute the nftables sets and maps for load balancing, ingress and network policy.
 
-`build_table` returns the complete contents. `diff_script` returns one nft transaction
-with only the differences. nft cannot overwrite an element, so a changed one is deleted
-and added again.
+`build_table` returns the complete contents. `render_nft_update_script` returns one nft transaction
+with only the differences. nft cannot overwrite an element, so a changed one is deleted and added
+again.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -18,16 +18,14 @@ from node.network.peers import LanDnsRecords, RemoteReplica
 
 TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
-"""Listen address of the DNS servers, and of functions while the device has no subnet.
-"""
+"""The listen address of the DNS servers, and of functions if there is no overlay network."""
 LB_BUCKET_COUNT, LB_BUCKET_PACKET_MARK = 20, 0x5475_0000
 """Number of load balancing buckets, and the base of their packet marks.
 
 Connections to a service rotate through the buckets, which its replicas share.
 """
 TEST_CONNECTION_MARK, TEST_CONNECTION_OCTET = 0x5476_0000, 255
-"""Packet mark of the daemon's test connections for a container, and the last octet of
-the source address that peers see for them."""
+"""Packet mark and last source address octet of connections made on a container's behalf."""
 SERVERLESS_PACKET_MARK = 0x5477_0000
 """Packet mark that allows a packet to reach a serverless function."""
 WILDCARD_ADDRESSES = frozenset({"", "::"})
@@ -41,15 +39,15 @@ NFT_SET_NAMES = (
     *("functions", "devices_may_start"),
 )
 
-NftSetEntry = tuple[str, str, str]
-"""Set or map name, element and value."""
+SetEntry = tuple[str, str, str]
+"""One nftables entry: the name of its set or map, its element and its value."""
 NftTable = Mapping[str, Mapping[str, str]]
-"""Set or map name → element → value ("" in a set)."""
+"""The contents of an nftables table: set or map name → element → value ("" in a set)."""
 AllowedServices = Mapping[tuple[str, str], Collection[ServiceRecord]]
 """Deployment and workload name → the services that the workload may call."""
 
 
-class ServerlessFunctionPort(Struct, frozen=True, kw_only=True):
+class FunctionPort(Struct, frozen=True, kw_only=True):
     """The port on which the daemon accepts requests for a serverless function."""
 
     slot: str
@@ -62,7 +60,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """A snapshot of all inputs to the nftables table."""
 
     endpoints: Collection[ContainerEndpoint] = ()
-    """Local containers, running or not."""
+    """The addresses and ports of this device's containers, running or not."""
     published: Collection[ContainerEndpoint] = ()
     """Containers whose ports are published, in order of precedence."""
     healthy: Collection[str] = ()
@@ -71,14 +69,14 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The services that each local workload may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
     """The ports that each local workload serves to permitted callers at this site."""
-    function_ports: Collection[ServerlessFunctionPort] = ()
+    function_ports: Collection[FunctionPort] = ()
     """The daemon's listening ports for the local serverless functions."""
     http_ports: Mapping[tuple[str, str], int] = field(default_factory=dict)
-    """For each serverless function, the port that leads to the daemon, not a container."""
+    """The HTTP port of each serverless function. The daemon serves it, not a container."""
     open_to_devices: Collection[tuple[str, str]] = ()
     """Workloads that may also be called from a device's host network."""
     number: int = 0
-    """This device's subnet number at its site, or 0 for none."""
+    """The number of this device's subnet in the site's overlay network, or 0 for none."""
     remotes: Collection[RemoteReplica] = ()
     """Healthy containers on other devices."""
     site_ports: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
@@ -94,7 +92,7 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     lan_dns_port: int = 0
     """Port of the DNS server for the LAN, or 0 for none."""
     dns_ports: Mapping[str, int] = field(default_factory=dict)
-    """Container name → port of the DNS server that serves its names."""
+    """Container name → port of the dnsmasq process that answers its DNS queries."""
 
 
 def build_table(state: NetworkState) -> NftTable:
@@ -105,7 +103,7 @@ def build_table(state: NetworkState) -> NftTable:
     return sets
 
 
-def _entries(state: NetworkState) -> Iterator[NftSetEntry]:
+def _entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the entries of the whole table."""
     remote = {key: _remote_backends(key, state) for key in state.site_ports}
     for endpoint in state.published:
@@ -127,7 +125,7 @@ def _entries(state: NetworkState) -> Iterator[NftSetEntry]:
 
 def _load_balancing(
     state: NetworkState, remote: Mapping[tuple[str, str], list[str]]
-) -> Iterator[NftSetEntry]:
+) -> Iterator[SetEntry]:
     """Yield the backends of services and of site-wide ingress ports."""
     for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
@@ -149,7 +147,7 @@ def _load_balancing(
                 yield from _buckets("shared_to", key, backends)
 
 
-def _site_entries(state: NetworkState) -> Iterator[NftSetEntry]:
+def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
     """Yield the nftables entries for other sites, connectivity tests and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
@@ -171,7 +169,7 @@ def _destination(address: str, served: Serve) -> str:
     return f"{address} . {served.protocol} . {served.port}"
 
 
-def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[NftSetEntry]:
+def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield a container's entries for NAT, DNS and network policy."""
     address, ipv6 = endpoint.address, veth.ipv6_address(endpoint.address)
     yield "itself", f"{address} . {address}", ""
@@ -188,7 +186,7 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
         yield from _inbound_entries(endpoint, state)
 
 
-def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[NftSetEntry]:
+def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield the ports of a container that other devices may connect to."""
     key = (endpoint.deployment, endpoint.workload)
     for served in state.served.get(key, ()):
@@ -213,11 +211,8 @@ def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
 
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
     """Return each local address and port that accepts a serverless function's requests."""
-    return sorted(
-        f"{device_overlay_address(state)} . {e.port}"
-        for e in state.function_ports
-        if e.workload_key == key
-    )
+    address = device_overlay_address(state)
+    return sorted(f"{address} . {e.port}" for e in state.function_ports if e.workload_key == key)
 
 
 def _remote_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
@@ -245,8 +240,8 @@ def device_overlay_address(state: NetworkState) -> str:
 
 def render_nft_update_script(desired: NftTable, current: NftTable) -> str:
     """Return the nft commands that turn ``current`` into ``desired``, or ""."""
-    deletions = _diff_commands("delete", current, desired, has_values=False)
-    return "".join([*deletions, *_diff_commands("add", desired, current, has_values=True)])
+    deletions = _diff("delete", current, desired, has_values=False)
+    return "".join([*deletions, *_diff("add", desired, current, has_values=True)])
 
 
 def backend_addresses(table: NftTable) -> frozenset[str]:
@@ -277,7 +272,7 @@ def revoked_connections(desired: NftTable, current: NftTable) -> Iterator[tuple[
         yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
-def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[NftSetEntry]:
+def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
     key = f"{port.protocol} . {port.host}"
     ipv4 = f"{endpoint.address} . {port.container}"
     ipv6 = f"{veth.ipv6_address(endpoint.address)} . {port.container}"
@@ -297,19 +292,14 @@ def _services(allowed: AllowedServices) -> Iterable[Service]:
     return {(each.deployment, each.workload): each for each in services}.values()
 
 
-def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[NftSetEntry]:
+def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:
     """Yield nftables map entries that spread load balancing buckets over the backends."""
     for bucket in range(LB_BUCKET_COUNT if backends else 0):
-        yield (
-            map_name,
-            f"{key} . {LB_BUCKET_PACKET_MARK + bucket}",
-            backends[bucket % len(backends)],
-        )
+        mark = LB_BUCKET_PACKET_MARK + bucket
+        yield map_name, f"{key} . {mark}", backends[bucket % len(backends)]
 
 
-def _diff_commands(
-    verb: str, source: NftTable, others: NftTable, *, has_values: bool
-) -> Iterator[str]:
+def _diff(verb: str, source: NftTable, others: NftTable, *, has_values: bool) -> Iterator[str]:
     for name, elements in source.items():
         other = others.get(name, {})
         differing = [(k, v) for k, v in elements.items() if other.get(k) != v]

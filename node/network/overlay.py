@@ -66,13 +66,13 @@ class OverlayNetwork:
         self._announced: dict[str, bytes] = {}
         self._problem = ""
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
-        """Ledger revision and local workloads for which the fields below are valid."""
+        """The config version and local workloads for which the cached ports were computed."""
         self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
         self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
         self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
         self._http: Mapping[tuple[str, str], int] = {}
         self._callable_functions: frozenset[tuple[str, str]] = frozenset()
-        """Local functions that have callers. Other functions need no tunnel."""
+        """The local serverless functions that have callers, and therefore need a tunnel."""
         self._routes = gateways.GatewayRoutes()
         self._relay = CachedDnsLookup(wake)
 
@@ -129,9 +129,7 @@ class OverlayNetwork:
             {
                 "node": members[each.device].member.name,
                 "endpoint": each.endpoint,
-                "heard_ago": max(0.0, round(now - each.last_handshake))
-                if each.last_handshake
-                else None,
+                "heard_ago": max(0.0, round(now - at)) if (at := each.last_handshake) else None,
                 "received": each.received,
                 "sent": each.sent,
             }
@@ -184,11 +182,8 @@ class OverlayNetwork:
     def _is_called_by_devices(self, deployment: str, workload: str) -> bool:
         deployments = self._agent.ledger.deployments
         callers = policy.allowed_callers(deployments, deployment, workload)
-        return any(
-            (name, each.name) in callers and each.network == "host"
-            for name, document in deployments.items()
-            for each in document.workloads
-        )
+        workloads = ((name, w) for name, each in deployments.items() for w in each.workloads)
+        return any((name, w.name) in callers and w.network == "host" for name, w in workloads)
 
     def _announce(self, state: NetworkState, *, is_known: bool) -> None:
         """Gossip changes to the set of local containers that accept connections.
@@ -214,22 +209,16 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
     running: dict[str, list[ContainerEndpoint]] = {}
     for endpoint in state.published:
         if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
-            running.setdefault(f"{peers.ENDPOINT_GOSSIP_PREFIX}{endpoint.slot}", []).append(
-                endpoint
-            )
+            key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{endpoint.slot}"
+            running.setdefault(key, []).append(endpoint)
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
         announced = peers.strip_serverless_port(before.get(key, b""))
-        draining = {
-            endpoint.address
-            for endpoint in copies
-            if endpoint.address != first and veth.last_ipv4_octet(endpoint.address) in announced
-        }
+        others = {each.address for each in copies} - {first}
+        draining = sorted(each for each in others if veth.last_ipv4_octet(each) in announced)
         if first or draining:
-            bodies[key] = peers.encode_endpoints(
-                first, sorted(draining)[: peers.MAX_ENDPOINTS_PER_REPLICA - 1]
-            )
+            bodies[key] = peers.encode_endpoints(first, draining[: peers.MAX_REPLICA_ENDPOINTS - 1])
     for listener in state.function_ports:
         key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{listener.slot}"
         bodies[key] = peers.encode_serverless_port(listener.port) + bodies.get(key, b"")

@@ -22,16 +22,16 @@ from node.containers.network import veth
 ENDPOINT_GOSSIP_PREFIX = "="
 """Prefix of the gossip key under which a replica's container addresses are announced.
 
-The replica ID without a prefix is the key of a device's claim to run that replica.
+The prefix is needed because failover already uses the plain replica ID as a gossip key.
 """
 WorkloadKey = tuple[str, str]
 """Deployment name and workload name."""
 LanDnsRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
 """DNS name → addresses, and SRV labels of its ports such as ``_80._tcp``."""
-MAX_ENDPOINTS_PER_REPLICA = 8
-"""Containers announced per replica. There are at most two unless a stop is slow."""
-DEVICE_OVERLAY_IP_OCTET = b"\1"
-"""Last address octet of the device itself. No container has it."""
+MAX_REPLICA_ENDPOINTS = 8
+"""The most container addresses gossiped per replica. More than two occur only in slow stops."""
+DEVICE_IP_OCTET = b"\1"
+"""The last octet of a device's own overlay address, which is never given to a container."""
 ONLINE_MEMBER_STATES = frozenset({"alive", "suspect"})
 
 
@@ -41,7 +41,7 @@ class TunnelPeer(Struct, frozen=True, kw_only=True):
     device: str
     number: int
     key: str
-    """WireGuard's public key, base64url."""
+    """The peer's WireGuard public key, in base64url."""
     address: str = ""
     """The peer's last known address, or "" if the peer has to initiate the tunnel."""
     port: int = 0
@@ -74,23 +74,19 @@ def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
 
 def encode_serverless_port(port: int) -> bytes:
     """Encode a serverless function's listening port as the prefix of a gossip entry."""
-    return DEVICE_OVERLAY_IP_OCTET + port.to_bytes(2)
+    return DEVICE_IP_OCTET + port.to_bytes(2)
 
 
 def strip_serverless_port(body: bytes) -> bytes:
     """Return a gossip entry's container addresses, without the function port prefix."""
-    return (
-        body[len(encode_serverless_port(0)) :] if body.startswith(DEVICE_OVERLAY_IP_OCTET) else body
-    )
+    return body[len(encode_serverless_port(0)) :] if body.startswith(DEVICE_IP_OCTET) else body
 
 
 def device_subnet_numbers(plan: Plan | None) -> dict[str, int]:
     """Return each device's overlay subnet number; a number assigned twice is ignored."""
     members = plan.members if plan else ()
     counts = Counter(each.number for each in members)
-    return {
-        each.device: each.number for each in members if each.number and counts[each.number] == 1
-    }
+    return {e.device: e.number for e in members if e.number and counts[e.number] == 1}
 
 
 def subnet_prefix(number: int) -> str:
@@ -152,10 +148,10 @@ def _is_online(view: MeshView, device: str) -> bool:
 
 def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteReplica | None:
     parts = SLOT.fullmatch(slot)
-    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_OVERLAY_IP_OCTET) else 0
+    port = int.from_bytes(body[1:3]) if body.startswith(DEVICE_IP_OCTET) else 0
     body = strip_serverless_port(body)
     octets = [each for each in body if each]
-    is_valid = (octets or port) and len(body) <= MAX_ENDPOINTS_PER_REPLICA and all(body[1:])
+    is_valid = (octets or port) and len(body) <= MAX_REPLICA_ENDPOINTS and all(body[1:])
     if parts is None or not is_valid:
         return None
     if not all(veth.FIRST_HOST_OCTET <= each <= veth.LAST_HOST_OCTET for each in octets):
@@ -175,8 +171,8 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
 def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port, ...]]:
     """Return the site-wide ingress ports that a device serves, by workload.
 
-    If a deployment was signed by an operator with a limited permission scope, only devices with
-    that scope's labels serve its ports. Unscoped deployments are listed first, so they win if two
+    If the operator who signed a deployment is restricted to devices with certain labels, only those
+    devices serve its ports. Unrestricted deployments are listed first, so they win if two
     deployments ask for the same port.
     """
     approval = ledger.word_on(device)

@@ -47,9 +47,7 @@ def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
     return [
         revision
         for revision in agent.revisions.values()
-        if any(
-            each.reference == image for workload in revision.workloads for each in workload.images
-        )
+        if any(each.reference == image for w in revision.workloads for each in w.images)
     ]
 
 
@@ -73,6 +71,5 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.deployment_signing_keys(revision.name, revision.version)
-    return authority.signers_still_authorised(
-        ledger, revision.scope, signers, host_access.has_host_access
-    )
+    is_allowed = host_access.has_host_access
+    return authority.signers_still_authorised(ledger, revision.scope, signers, is_allowed)

@@ -23,8 +23,7 @@ The rest of the name is unique per device, because a lab runs several devices on
 MAX_INTERFACE_NAME_CHARS = 13
 MTU = "1420"
 OVERLAY_NETWORK = "240.0.0.0/7"
-"""Container and service addresses. Services without a local replica are at other sites.
-"""
+"""The range of all container and service addresses, routed through the WireGuard interface."""
 KEEPALIVE_INTERVAL = 25
 """Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
 WG_DUMP_FIELD_COUNT = 7
@@ -38,7 +37,7 @@ class TunnelStats(Struct, frozen=True, kw_only=True):
     endpoint: str = ""
     """The peer's last known address and port."""
     last_handshake: int = 0
-    """Unix time in seconds, or 0 for never."""
+    """The Unix time of the last WireGuard handshake with the peer, or 0 for never."""
     received: int = 0
     sent: int = 0
 
@@ -70,9 +69,8 @@ class WireGuardInterface:
         address = f"{peers.subnet_prefix(number)}1"
         commands.run_checked("ip", "address", "replace", f"{address}/32", "dev", self.name)
         commands.run_checked("ip", "link", "set", self.name, "mtu", MTU, "up")
-        commands.run_checked(
-            "ip", "route", "replace", OVERLAY_NETWORK, "dev", self.name, "src", address
-        )
+        route = (OVERLAY_NETWORK, "dev", self.name, "src", address)
+        commands.run_checked("ip", "route", "replace", *route)
         self._applied = (number, links)
 
     def peer_stats(self) -> tuple[TunnelStats, ...]:
@@ -124,17 +122,12 @@ def parse_wg_dump(dump: str, links: Iterable[TunnelPeer]) -> tuple[TunnelStats, 
         if fields is None:
             stats.append(TunnelStats(device=peer.device))
             continue
-        handshake, received, sent = map(int, fields[4:WG_DUMP_FIELD_COUNT])
+        last, rx, tx = map(int, fields[4:WG_DUMP_FIELD_COUNT])
         endpoint = "" if fields[2] == "(none)" else fields[2]
-        stats.append(
-            TunnelStats(
-                device=peer.device,
-                endpoint=endpoint,
-                last_handshake=handshake,
-                received=received,
-                sent=sent,
-            )
+        peer_stats = TunnelStats(
+            device=peer.device, endpoint=endpoint, last_handshake=last, received=rx, sent=tx
         )
+        stats.append(peer_stats)
     return tuple(stats)
 
 

@@ -38,12 +38,12 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     image_folder: Callable[[], Path]
     """Returns the folder in which Podman keeps images."""
     clock: Callable[[], float]
-    """Seconds since boot."""
+    """Returns the seconds since boot."""
     wakeup: Wakeup
     report_due: asyncio.Event
     before_start: PreStartHook
     record_job_note: Callable[[Slot, str], None]
-    """Asks the site's lease quorum to record the progress of an at-most-once job."""
+    """Asks the site's quorum members to record the progress of an at-most-once job."""
     before_stop: PreStopHook
 
     @property

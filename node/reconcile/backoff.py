@@ -29,9 +29,9 @@ BACKOFF_RESET_AFTER = 60.0
 PODMAN_RESTART_GRACE = 1.0
 """Seconds to wait for Podman's own restart, which was measured at 0.13–0.35 s."""
 STALE_RUNNING_STATE_TIMEOUT = 2.0
-"""Seconds that Podman may report a dead process as running.
+"""Seconds to wait for Podman to notice that a container's process has exited.
 
-conmon notices an exit in milliseconds, so after this it must be dead too.
+conmon normally notices within milliseconds, so after this time conmon is assumed dead too.
 """
 RECREATE_AFTER_FAILURES = 3
 """Failed starts after which a container is recreated; power cuts can corrupt one."""
@@ -45,31 +45,31 @@ class RestartRecord(Struct, frozen=True, kw_only=True):
     """The revision and spec hash that this record applies to."""
     process_key: str = ""
     since: float = 0.0
-    """When the current process was first seen."""
+    """When the container's current process was first seen running."""
     gone_at: float | None = None
-    """When its process was first seen to be gone."""
+    """When the container's process was first seen to have exited."""
     is_counted: bool = False
     """Whether this process's exit or failed health check was already counted."""
     is_started: bool = False
-    """Whether the daemon started it but has not seen it running.
+    """Whether the daemon has started the container but not yet seen it running.
 
     Without this, a process that exits between two observations would not be counted.
     """
     failures: int = 0
     failed_at: float = 0.0
     problem: str = ""
-    """The last failure's message; a stable run clears it."""
+    """The message of the last failure. It is cleared after the container has run stably."""
     retry_after: float = 0.0
     """The minimum delay in seconds that a registry requested."""
     failed_actions: int = 0
     """Consecutive failed actions; reset when the container runs."""
     restarts: int = 0
     restarts_before_reset: int = 0
-    """The restart count at the time of the last stable run."""
+    """The restart count when the container last ran long enough to reset the backoff."""
     reported: tuple[str, bool] = ("", False)
-    """State and health as last reported."""
+    """The replica's state and health in the last status report."""
     reported_at: float = 0.0
-    """Seconds since the epoch, by the device's clock, when that changed."""
+    """When the replica's reported state or health last changed (Unix time)."""
 
     @property
     def consecutive_failures(self) -> int:
@@ -180,10 +180,8 @@ def _observe_exited(record: RestartRecord, container: Container, now: float) -> 
     gone_at = now if record.gone_at is None else record.gone_at
     record = replace(record, gone_at=gone_at)
     if now < gone_at + _grace_period(container):
-        is_known = (
-            bool(record.process_key or record.is_started)
-            and not container.is_running_without_process
-        )
+        has_run = bool(record.process_key or record.is_started)
+        is_known = has_run and not container.is_running_without_process
         return replace(record, problem=exit_reason(container)) if is_known else record
     if record.is_started:
         restarts = record.restarts + (1 if record.process_key else 0)

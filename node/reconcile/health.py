@@ -26,9 +26,9 @@ class ProbeState(Struct, frozen=True, kw_only=True):
     started_at: float
     next_at: float
     gap: float = FIRST_PROBE_DELAY
-    """Seconds between the last two probes, until the first success."""
+    """Seconds between probes while the container is starting. It doubles after each failure."""
     counted_at: float
-    """When a failure last counted, or the end of the start period."""
+    """When a probe result last counted towards the verdict, or when the start period ends."""
     failures: int = 0
     verdict: HealthVerdict = "starting"
     has_passed: bool = False
@@ -39,25 +39,15 @@ class ProbeState(Struct, frozen=True, kw_only=True):
 
 def initial_state(now: float, health: Health) -> ProbeState:
     """Return the probe state of a container that was just seen running."""
-    return ProbeState(
-        started_at=now,
-        next_at=now + min(FIRST_PROBE_DELAY, health.every),
-        counted_at=now + health.start_period,
-    )
+    next_at = now + min(FIRST_PROBE_DELAY, health.every)
+    return ProbeState(started_at=now, next_at=next_at, counted_at=now + health.start_period)
 
 
 def record_result(state: ProbeState, health: Health, now: float, problem: str) -> ProbeState:
     """Return the state after a probe; an empty ``problem`` means success."""
     if not problem:
-        return replace(
-            state,
-            next_at=_next_probe_at(now, health),
-            counted_at=now,
-            failures=0,
-            verdict="healthy",
-            has_passed=True,
-            reason="",
-        )
+        state = replace(state, next_at=_next_probe_at(now, health), counted_at=now)
+        return replace(state, failures=0, verdict="healthy", has_passed=True, reason="")
     state = _count_failure(state, health, now)
     return replace(_schedule_retry(state, health, now), reason=problem)
 
@@ -92,8 +82,7 @@ def _schedule_retry(state: ProbeState, health: Health, now: float) -> ProbeState
 def _next_probe_at(now: float, health: Health) -> float:
     """Return the next probe time, at least half an interval from now.
 
-    Probes with the same interval are aligned, because each wake-up costs a small
-    device.
+    Probes with the same interval run at the same time, so that the device wakes up less often.
     """
     tick = (now + health.every / 2) // health.every + 1
     return tick * health.every
@@ -102,7 +91,7 @@ def _next_probe_at(now: float, health: Health) -> float:
 def health_sample(
     status: ReplicaStatus, record: RestartRecord, state: ProbeState | None
 ) -> HealthSample:
-    """Summarise a replica's status, restarts and health checks, for judging a rollout."""
+    """Summarise a replica's status, restarts and health checks, to decide on a rollback."""
     is_unhealthy = state is not None and state.verdict == "unhealthy"
     probed = state.reason if state else ""
     return HealthSample(

@@ -26,10 +26,10 @@ class HealthChecker(Struct, kw_only=True):
     wakeup: Wakeup
     clock: Callable[[], float]
     states: dict[str, ProbeState] = field(default_factory=dict)
-    """By process key."""
+    """The health check state of each container process, by `Container.process_key`."""
     _tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _checks: dict[str, Health] = field(default_factory=dict)
-    """Each process's health check; a revision may change it without a restart."""
+    """The health check settings of each container process, kept to detect changes."""
 
     def health_by_container(self) -> dict[str, HealthVerdict]:
         """Return starting, healthy or unhealthy for each checked container process."""

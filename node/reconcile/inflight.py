@@ -1,8 +1,8 @@
 """Tracks the replicas whose container actions are running or not yet visible in Podman.
 
 A container that was just started is not visible until the containers are next listed. Until then
-its replica counts as busy. Otherwise it would look stopped, and a running at-most-once (``strict``)
-replica would release its lease.
+its replica counts as busy. Otherwise it would look stopped, and an at-most-once (``strict``)
+replica would lose its lease while still running.
 """
 
 from collections.abc import Set as AbstractSet
@@ -36,6 +36,6 @@ class InFlightActions(Struct):
         self._unseen -= observed
 
     @property
-    def replicas_in_unknown_state(self) -> frozenset[str]:
-        """Return the replicas whose actual state is not known for certain."""
+    def unsettled_replicas(self) -> frozenset[str]:
+        """Return the replicas whose actions are running or not yet visible in a Podman listing."""
         return frozenset(self.busy | self._unseen)

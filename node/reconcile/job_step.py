@@ -10,22 +10,17 @@ from msgspec.structs import replace
 from edge.model import ReplicaStatus
 from node.containers.actions import Action, Stop, WipeSecrets
 from node.reconcile import backoff, next_step
-from node.reconcile.next_step import ReplicaPlanningInput, ReplicaStep
+from node.reconcile.next_step import ReplicaStep, ReplicaStepInput
 from node.rollout.bake_time import HealthSample
 from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD
 from node.runs.job_state import JobState
 
 
-def plan_job(inputs: ReplicaPlanningInput, job: JobState) -> ReplicaStep:
+def plan_job(inputs: ReplicaStepInput, job: JobState) -> ReplicaStep:
     """Return the next container actions and the status of a job; no actions if none are due."""
     idle = _cleanup_actions(inputs) if job.attempt is None else ()
-    step = ReplicaStep(
-        state=job.state,
-        actions=idle,
-        is_healthy=job.is_healthy,
-        reason=job.reason,
-        wake_at=job.wake_at,
-    )
+    step = ReplicaStep(state=job.state, is_healthy=job.is_healthy, reason=job.reason)
+    step = replace(step, actions=idle, wake_at=job.wake_at)
     if job.has_started:
         return replace(step, actions=_stop_actions(inputs, job))
     waiting = None if job.state == "done" else next_step.wait_for_image_or_secrets(inputs)
@@ -34,7 +29,7 @@ def plan_job(inputs: ReplicaPlanningInput, job: JobState) -> ReplicaStep:
     return step if job.attempt is None else _start(inputs, step)
 
 
-def _start(inputs: ReplicaPlanningInput, step: ReplicaStep) -> ReplicaStep:
+def _start(inputs: ReplicaStepInput, step: ReplicaStep) -> ReplicaStep:
     """Return the actions that start a job's due run, or wait for a backoff or a host port."""
     if inputs.now < backoff.retry_at(inputs.record):
         return next_step.wait_for_restart_backoff(inputs)
@@ -46,7 +41,8 @@ def _start(inputs: ReplicaPlanningInput, step: ReplicaStep) -> ReplicaStep:
 def job_health_sample(status: ReplicaStatus) -> HealthSample:
     """Summarise a job's health, for deciding whether its new revision is rolled back.
 
-    A running job does not start the rollout's deadline, because its own timeout may be longer.
+    The rollout's deadline does not apply while the job runs, because the job's own timeout may be
+    longer.
     """
     has_failed = status.state == "failed"
     return HealthSample(
@@ -61,18 +57,17 @@ def job_health_sample(status: ReplicaStatus) -> HealthSample:
     )
 
 
-def _stop_actions(inputs: ReplicaPlanningInput, job: JobState) -> tuple[Action, ...]:
+def _stop_actions(inputs: ReplicaStepInput, job: JobState) -> tuple[Action, ...]:
     """Return the action that stops a job that has exceeded its timeout or storage limit."""
     current, reason = inputs.current, job.stop_reason or inputs.storage_violation
     if current is None or not current.is_running or not reason:
         return ()
     is_immediate = job.is_immediate or bool(inputs.storage_violation)
-    return (
-        Stop(slot=current.slot, container=current.id, reason=reason, is_immediate=is_immediate),
-    )
+    stop = Stop(slot=current.slot, container=current.id, reason=reason, is_immediate=is_immediate)
+    return (stop,)
 
 
-def _cleanup_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
+def _cleanup_actions(inputs: ReplicaStepInput) -> tuple[Action, ...]:
     """Return the actions that remove an idle job's containers, except that of its last run."""
     last = max(inputs.others, key=lambda each: (each.started_at, each.name), default=None)
     actions: list[Action] = []

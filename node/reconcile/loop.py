@@ -4,12 +4,13 @@ It is level-triggered: events only wake it, and only the failure history carries
 passes. The action sequences of different replicas run concurrently, so a slow pull delays no
 restart and a new revision never waits for an older one.
 
-Listing the containers starts Podman's service, so it happens only after an event (a document, a
+Listing the containers starts Podman's service, so it happens only after an event (new config, a
 process exit, a finished action sequence) or periodically. A health check result is handled using
 the last listing.
 """
 
 import asyncio
+from asyncio import TaskGroup
 from collections.abc import Awaitable, Callable, Iterable
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
@@ -37,7 +38,7 @@ from node.device.disk_space import FreeSpace
 from node.images import repair, retention
 from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
-from node.images.repair import FAILURES_BEFORE_IMAGE_CHECK, ImageRepairer
+from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
 from node.reconcile import health, job_step, outcome, perform, planner, start_order, storage_limits
 from node.reconcile.health_checks import HealthChecker
@@ -50,9 +51,9 @@ from node.runs.scheduler import JobScheduler
 
 Clock = Callable[[], float]
 PreStartHook = Callable[[Slot, str, str], Awaitable[None]]
-"""Called with the replica, the container and, for a ``strict`` job, its attempt."""
+"""Called before a container starts, with its replica ID, name or ID, and job attempt record."""
 PreStopHook = Callable[[str], Awaitable[None]]
-DiagnoseReplica = Callable[[Replica], Awaitable[object]]
+DiagnoseCallback = Callable[[Replica], Awaitable[object]]
 PODMAN_RETRY_INTERVAL = 2.0
 """Seconds between retries while Podman is unreachable."""
 FAILURE_LOG_READ_TIMEOUT = 3.0
@@ -82,7 +83,7 @@ class Reconciler(Struct, kw_only=True):
     report_due: asyncio.Event
     """Set when there is something new to report."""
     before_start: PreStartHook
-    """Awaited before each start: a ``strict`` replica needs its lease and guard."""
+    """Awaited before each container start, e.g. to check an at-most-once replica's lease."""
     before_stop: PreStopHook | None = None
     """Awaited before each graceful stop, to route traffic elsewhere."""
     statuses: tuple[ReplicaStatus, ...] = ()
@@ -94,7 +95,7 @@ class Reconciler(Struct, kw_only=True):
     _snapshot: RuntimeSnapshot = field(default_factory=RuntimeSnapshot)
     _is_reconciling: bool = False
     _hours_at: float = float("inf")
-    """When the next replica's active hours start or end."""
+    """The next time at which a replica's active hours start or end."""
     _diagnosing: set[str] = field(default_factory=set)
     """Failed replicas whose log or image is being examined."""
 
@@ -114,7 +115,7 @@ class Reconciler(Struct, kw_only=True):
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
-        async with asyncio.TaskGroup() as group:
+        async with TaskGroup() as group:
             while True:
                 self.wakeup.clear()
                 self._is_reconciling = True
@@ -123,7 +124,7 @@ class Reconciler(Struct, kw_only=True):
                 await asyncio.sleep(0)  # let the new tasks run before the next pass
                 await self.wakeup.wait(wake_at - self.clock())
 
-    async def _reconcile(self, group: asyncio.TaskGroup) -> float:
+    async def _reconcile(self, group: TaskGroup) -> float:
         """Run one reconcile pass; return the latest time for the next one."""
         self.agent.apply_due_updates()
         self.agent.rollouts.remove_expired_old_replicas(self.clock())
@@ -136,9 +137,7 @@ class Reconciler(Struct, kw_only=True):
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
         now, containers = self.clock(), self._snapshot.containers
-        newer = self.runs.advance(
-            newer, containers, self._flight.replicas_in_unknown_state, self._history
-        )
+        newer = self.runs.advance(newer, containers, self._flight.unsettled_replicas, self._history)
         self.runs.prune(self.agent.active_deployments())
         newer = start_order.wait_for_dependencies(self._in_hours(newer), self.statuses)
         newer = start_order.wait_for_removed_workloads(newer, containers)
@@ -149,9 +148,7 @@ class Reconciler(Struct, kw_only=True):
         )
         # Each container is probed with its own revision's health check.
         self.health_checks.sync_probe_tasks(group, replicas, containers, self.host)
-        retryable = {
-            f"{planner.PULL_ACTION_KEY_PREFIX}{each}" for each in self.puller.pop_retryable_images()
-        }
+        retryable = {f"{planner.PULL_KEY_PREFIX}{e}" for e in self.puller.pop_retryable_images()}
         self._history = {k: v for k, v in self._history.items() if k not in retryable}
         observed = self._planner_input(standbys)
         plan = planner.plan_container_actions(replicas, observed, self._history, self.host, now)
@@ -186,7 +183,7 @@ class Reconciler(Struct, kw_only=True):
         self.agent.observed = ObservedState(
             containers=self._snapshot.containers,
             images=self._snapshot.images,
-            busy=self._flight.replicas_in_unknown_state,
+            busy=self._flight.unsettled_replicas,
             statuses=self.statuses,
         )
         self.wakeup.site.set()
@@ -208,11 +205,7 @@ class Reconciler(Struct, kw_only=True):
             yield now + UPDATE_WINDOW_POLL_INTERVAL
 
     def _collect_image(
-        self,
-        group: asyncio.TaskGroup,
-        replicas: Iterable[Replica],
-        observed: PlannerInput,
-        now: float,
+        self, group: TaskGroup, replicas: Iterable[Replica], observed: PlannerInput, now: float
     ) -> float:
         """Garbage-collect one unused image if idle; return when to check again."""
         used, space = self._snapshot.used, observed.free_space or self.free_space()
@@ -232,7 +225,7 @@ class Reconciler(Struct, kw_only=True):
             self.wakeup.request_container_refresh()
 
     def _evaluate_bake(
-        self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
+        self, group: TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
     ) -> AbstractSet[str]:
         """Check the health of newly updated replicas; return those whose revision has failed."""
         watched = self.agent.rollouts.bake.state.watched
@@ -250,9 +243,9 @@ class Reconciler(Struct, kw_only=True):
         return results.failing.keys()
 
     def _detect_crash_loops(
-        self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica]
+        self, group: TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica]
     ) -> None:
-        """Report crash loops of replicas that no rollout health check is watching."""
+        """Report crash loops of the replicas that have no automatic rollback check."""
         unwatched = {s for s, e in self.agent.assigned.items() if not self.agent.has_bake_time(e)}
         samples = [self._health_sample(e, plan) for e in plan.statuses if e.slot in unwatched]
         looping = self.agent.rollouts.crash_loops.detect(samples)
@@ -261,9 +254,7 @@ class Reconciler(Struct, kw_only=True):
                 reason = looping[replica.slot]
                 self._diagnose(group, replica, partial(self._report_crash_loop, reason=reason))
 
-    def _diagnose(
-        self, group: asyncio.TaskGroup, replica: Replica, examine: DiagnoseReplica
-    ) -> None:
+    def _diagnose(self, group: TaskGroup, replica: Replica, examine: DiagnoseCallback) -> None:
         """Diagnose a failing replica in a new task, unless a diagnosis is already running."""
 
         async def run() -> None:
@@ -297,34 +288,29 @@ class Reconciler(Struct, kw_only=True):
         If its image turns out to be corrupt on disk, the revision is not marked failed.
         """
         log = await self._last_lines(replica)
-        if repair.log_suggests_corrupt_image(f"{reason}\n{log}") and await self._repair_images(
-            replica
-        ):
+        is_suspect = repair.log_suggests_corrupt_image(f"{reason}\n{log}")
+        if is_suspect and await self._repair_images(replica):
             return
         self.agent.fail_revision(replica.slot, reason, log, replica.version)
         self.wakeup.request_container_refresh()
         self.report_due.set()
 
     def _check_failing_images(
-        self, group: asyncio.TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
+        self, group: TaskGroup, plan: ReconcilePlan, replicas: Iterable[Replica], now: float
     ) -> None:
         """Check the images of repeatedly failing replicas for disk corruption."""
         for replica in replicas:
             images = container_spec.image_ids(replica, self.host.architecture)
             failures = plan.history[replica.key].failures if replica.key in plan.history else 0
-            if any(
-                self.image_repair.is_integrity_check_due(image, failures, now) for image in images
-            ):
+            if any(self.image_repair.is_check_due(image, failures, now) for image in images):
                 self._diagnose(group, replica, self._repair_images)
 
     async def _repair_images(self, replica: Replica) -> bool:
-        """Repair a replica's corrupt image and reset the backoff; return whether it did."""
+        """Repair a replica's corrupt image and reset the backoff; return True if repaired."""
         wanted = platforms.images_to_pull(replica.workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
-            is_due = self.image_repair.is_integrity_check_due(
-                image_id, FAILURES_BEFORE_IMAGE_CHECK, self.clock()
-            )
+            is_due = self.image_repair.is_check_due(image_id, FAILURES_BEFORE_CHECK, self.clock())
             if is_due and await self.image_repair.repair(pull, self.clock()):
                 self._history = {}
                 self.wakeup.request_container_refresh()
@@ -354,16 +340,11 @@ class Reconciler(Struct, kw_only=True):
             raise
         frozen, agent = self.agent.replicas_missing_revision(), self.agent
         lost = agent.rollouts.old_replicas_missing_revision(agent.assigned, agent.revisions)
-        managed = (
-            each
-            for each in snapshot.containers
-            if each.slot not in frozen and (each.slot, each.version) not in lost
-        )
+        known = (each for each in snapshot.containers if each.slot not in frozen)
+        managed = (each for each in known if (each.slot, each.version) not in lost)
         self._snapshot = replace(snapshot, containers=tuple(managed))
         self._flight.end_container_listing(finished)
-        self.exit_watcher.set_watched_pids(
-            {each.pid for each in snapshot.containers if each.is_running}
-        )
+        self.exit_watcher.set_watched_pids({e.pid for e in snapshot.containers if e.is_running})
 
     def _planner_input(self, standbys: tuple[Replica, ...]) -> PlannerInput:
         return PlannerInput(
@@ -374,21 +355,21 @@ class Reconciler(Struct, kw_only=True):
             unhealthy_reasons=self.health_checks.unhealthy_reasons(),
             storage_violations=self.storage.violations,
             # An observation that began before a chain finished may be out of date.
-            busy=self._flight.replicas_in_unknown_state,
+            busy=self._flight.unsettled_replicas,
             free_space=self.free_space(),
             sizes=self.puller.needed,
             jobs=self.runs.states,
             pull_progress={
-                f"{planner.PULL_ACTION_KEY_PREFIX}{k}": v for k, v in self.puller.progress.items()
+                f"{planner.PULL_KEY_PREFIX}{k}": v for k, v in self.puller.progress.items()
             },
             # If the clock is not set, the time floor is a safe lower bound.
             clock=max(self.agent.device.clock(), self.agent.ledger.floor),
         )
 
-    def _begin(self, group: asyncio.TaskGroup, chain: ActionChain) -> None:
+    def _begin(self, group: TaskGroup, chain: ActionChain) -> None:
         self._flight.begin(chain.key)
         task = group.create_task(self._perform(chain))
-        if chain.key.startswith(planner.PULL_ACTION_KEY_PREFIX):
+        if chain.key.startswith(planner.PULL_KEY_PREFIX):
             self._pulls[chain.key] = task
             task.add_done_callback(lambda _: self._pulls.pop(chain.key, None))
 
@@ -406,8 +387,9 @@ class Reconciler(Struct, kw_only=True):
                 for remark in await self._act(action):
                     self.agent.emit_event("remark", chain.key, remark)
         except (EdgeError, OSError) as error:
+            now, delay = self.clock(), _retry_after(chain, error)
             self._history = outcome.record_actions_failed(
-                self._history, chain, str(error), self.clock(), _retry_after(chain, error)
+                self._history, chain, str(error), now, delay
             )
             self.agent.emit_event("failed", chain.key, str(error))
             await self._kill_orphans()
@@ -424,7 +406,7 @@ class Reconciler(Struct, kw_only=True):
                 self._open_secrets(action.replica)
 
     async def _act(self, action: Action) -> tuple[str, ...]:
-        """Perform an action, including its preparation."""
+        """Perform one container action, with its pre-start or pre-stop hook."""
         if isinstance(action, Start):
             await self._prepare_start(action)
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
@@ -447,9 +429,8 @@ class Reconciler(Struct, kw_only=True):
 
     async def _prepare_start(self, start: Start) -> None:
         """Wait until a container is allowed to start, and record the start."""
-        await self.before_start(
-            start.slot, start.container, self.runs.attempt_record_for_quorum(start.slot)
-        )
+        attempt = self.runs.attempt_record_for_quorum(start.slot)
+        await self.before_start(start.slot, start.container, attempt)
         self.agent.rollouts.mark_revision_started(start.slot, start.version)
         self.runs.mark_started(start.slot, start.version)  # must be the last step before the start
 
@@ -462,9 +443,8 @@ class Reconciler(Struct, kw_only=True):
             return
         known = (each.id for each in snapshot.containers)
         for orphan in processes.find_orphaned_conmons(running, known):
-            self.agent.emit_event(
-                "orphan", orphan.name, "killed an orphaned container that Podman no longer lists"
-            )
+            text = "killed an orphaned container that Podman no longer lists"
+            self.agent.emit_event("orphan", orphan.name, text)
             processes.kill_orphaned_container(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:
@@ -485,5 +465,5 @@ class Reconciler(Struct, kw_only=True):
 
 def _retry_after(chain: ActionChain, error: Exception) -> float:
     """Return the delay in seconds that a registry requested, or 0."""
-    is_pull = chain.key.startswith(planner.PULL_ACTION_KEY_PREFIX)
+    is_pull = chain.key.startswith(planner.PULL_KEY_PREFIX)
     return error.retry_after if is_pull and isinstance(error, TemporaryError) else 0.0

@@ -1,12 +1,12 @@
 """Decides the next actions for one replica, by comparing it with its containers.
 
-- A replica that waits (for a secret or its image) is not started, and its running
-  container is left alone. Its image is pulled meanwhile.
+- A replica that waits (for a secret or its image) is not started, and its running container is left
+  alone. Its image is pulled meanwhile.
 - An update creates the new container, stops the old one, then starts the new one. So a replica
   never runs twice, and a container that cannot be created stops nothing.
 - In a start-first rollout, the old container serves until the new one is healthy. A rollback stops
-  the newer one at once. So does a secret change for a container with volumes at its image's
-  `VOLUME` paths, because a second container would lack its data.
+  the running container first. So does a secret change if the container has data at its image's
+  `VOLUME` paths, which a second container would lack.
 - An exited or unhealthy container is restarted when `backoff` allows.
 - A container over its storage limit is removed at once, and recreated with backoff.
 - A container that Podman wrongly reports as running, or cannot start, is recreated.
@@ -49,7 +49,10 @@ A restart takes about 0.15 s, and the new process is not watched until it is obs
 """
 
 
-class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
+Actions = tuple[Action, ...]
+
+
+class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
@@ -61,14 +64,14 @@ class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     neighbours: tuple[Container, ...] = ()
     """Running containers of other replicas, which may hold a port that it needs."""
     leaving: frozenset[str] = frozenset()
-    """The IDs of the containers that will be removed."""
+    """The IDs of all containers on the device that this reconcile pass will remove."""
     has_image: bool = True
     secret_digests: Mapping[str, str] = field(default_factory=dict)
-    """Container name → digest of the secrets that are in the vault for it."""
+    """Container name → digest of the secrets currently written for that container."""
     storage_violation: str = ""
-    """Why `current` must be removed for exceeding its storage limit, or ""."""
+    """The error message if the current container exceeds its storage limit, or ""."""
     verdict: HealthVerdict | None = None
-    """The health verdict of `current`; None before its first probe."""
+    """The health check result of the current container, or None before its first probe."""
     record: RestartRecord
     now: float
 
@@ -84,24 +87,16 @@ class ReplicaPlanningInput(Struct, frozen=True, kw_only=True):
     @property
     def name(self) -> str:
         """Return the name of the desired container, existing or not."""
-        return (
-            self.reusable_container.name
-            if self.reusable_container
-            else container_spec.container_name(self.replica)
-        )
+        reusable = self.reusable_container
+        return reusable.name if reusable else container_spec.container_name(self.replica)
 
     @property
     def old_serving_container(self) -> Container | None:
         """Return the older container that serves until the new one is healthy."""
         if not self.replica.starts_first:
             return None
-        older = [
-            each
-            for each in self.others
-            if each.is_running
-            and each.version < self.replica.version
-            and not self._hands_over_volumes(each)
-        ]
+        running = (e for e in self.others if e.is_running and e.version < self.replica.version)
+        older = [each for each in running if not self._hands_over_volumes(each)]
         # If there are two, the newer one was superseded before it became healthy.
         return min(older, key=lambda each: (each.version, each.name), default=None)
 
@@ -124,15 +119,15 @@ class ReplicaStep(Struct, frozen=True, kw_only=True):
     """The next actions for a replica, and the status to report."""
 
     state: ReplicaState
-    actions: tuple[Action, ...] = ()
+    actions: Actions = ()
     is_healthy: bool = False
     reason: str = ""
     wake_at: float | None = None
-    """When to reconcile again even without an event, by the clock of ``now``."""
+    """The monotonic time at which to reconcile again even without an event."""
     needs_image: bool = False
 
 
-def plan_replica(inputs: ReplicaPlanningInput) -> ReplicaStep:
+def plan_replica(inputs: ReplicaStepInput) -> ReplicaStep:
     """Return the next container actions and the status of a service's replica."""
     if inputs.replica.pause_reason:
         return _paused(inputs)
@@ -141,15 +136,14 @@ def plan_replica(inputs: ReplicaPlanningInput) -> ReplicaStep:
             gone = teardown_actions(inputs.current, inputs.storage_violation, inputs.secret_digests)
             return ReplicaStep(state="stopping", reason=inputs.storage_violation, actions=gone)
         return _running(inputs, inputs.current)
-    return (
-        wait_for_image_or_secrets(inputs) or wait_for_free_host_port(inputs) or _not_running(inputs)
-    )
+    waiting = wait_for_image_or_secrets(inputs) or wait_for_free_host_port(inputs)
+    return waiting or _not_running(inputs)
 
 
-def wait_for_image_or_secrets(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
+def wait_for_image_or_secrets(inputs: ReplicaStepInput) -> ReplicaStep | None:
     """Return the waiting status of a replica that lacks its image or secrets, or else None."""
     if not inputs.image_id:
-        reason = f"cannot run here: the image was not signed for {inputs.host.architecture}"
+        reason = f"cannot run on this device: no image was signed for {inputs.host.architecture}"
         return ReplicaStep(state="failed", reason=reason)
     needs_image = inputs.reusable_container is None and not inputs.has_image
     if reason := inputs.replica.waits_for:
@@ -157,7 +151,7 @@ def wait_for_image_or_secrets(inputs: ReplicaPlanningInput) -> ReplicaStep | Non
     return ReplicaStep(state="pulling", needs_image=True) if needs_image else None
 
 
-def _paused(inputs: ReplicaPlanningInput) -> ReplicaStep:
+def _paused(inputs: ReplicaStepInput) -> ReplicaStep:
     """Return the actions and status for a paused replica: its container is stopped but kept."""
     containers = (inputs.current, *inputs.others) if inputs.current else inputs.others
     reason = inputs.replica.pause_reason
@@ -175,14 +169,12 @@ def describe_old_replica(blue: Replica, step: ReplicaStep) -> str:
     return f"running alongside revision {blue.version}{state}{reason}"
 
 
-def teardown_actions(
-    container: Container, reason: str, secret_digests: Mapping[str, str]
-) -> tuple[Action, ...]:
+def teardown_actions(container: Container, reason: str, digests: Mapping[str, str]) -> Actions:
     """Return the actions that stop and remove a container and wipe its secrets."""
-    return (*_stops([container], reason), *_removals([container], reason, secret_digests))
+    return (*_stops([container], reason), *_removals([container], reason, digests))
 
 
-def _running(inputs: ReplicaPlanningInput, current: Container) -> ReplicaStep:
+def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     ready = backoff.retry_at(inputs.record)
     is_ready = inputs.now >= ready
     is_behind = bool(inputs.record.failed_actions and _reload_actions(inputs))
@@ -206,26 +198,23 @@ def _running(inputs: ReplicaPlanningInput, current: Container) -> ReplicaStep:
     )
 
 
-def _is_healthy(inputs: ReplicaPlanningInput, current: Container) -> bool:
+def _is_healthy(inputs: ReplicaStepInput, current: Container) -> bool:
     if inputs.replica.workload.health is not None:
         return inputs.verdict == "healthy"
-    return _is_tracked(inputs, current) and inputs.now >= backoff.min_uptime_reached_at(
-        inputs.record
-    )
+    stable_at = backoff.min_uptime_reached_at(inputs.record)
+    return _is_tracked(inputs, current) and inputs.now >= stable_at
 
 
-def _is_tracked(inputs: ReplicaPlanningInput, current: Container) -> bool:
-    """Return whether the restart history refers to this process; False while it is starting."""
+def _is_tracked(inputs: ReplicaStepInput, current: Container) -> bool:
+    """Return whether the restart history already refers to the container's current process."""
     return inputs.record.process_key == current.process_key
 
 
 def _describe_predecessor(old: Container | None) -> str:
-    return f"revision {old.version} serves until this one is healthy" if old else ""
+    return f"revision {old.version} serves until the new one is healthy" if old else ""
 
 
-def _cleanup_actions(
-    inputs: ReplicaPlanningInput, predecessor: Container | None
-) -> tuple[Action, ...]:
+def _cleanup_actions(inputs: ReplicaStepInput, predecessor: Container | None) -> Actions:
     """Return the actions that remove old containers and update secrets or files."""
     others = (each for each in inputs.others if each is not predecessor)
     gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
@@ -233,7 +222,7 @@ def _cleanup_actions(
     return (*tidied, *_secret_actions(inputs), *_reload_actions(inputs))
 
 
-def _reload_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
+def _reload_actions(inputs: ReplicaStepInput) -> Actions:
     """Return the action that updates the container's config files, if they changed."""
     workload, current = inputs.replica.workload, inputs.reusable_container
     if current is None or not workload.reload:
@@ -245,7 +234,7 @@ def _reload_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
     return (Reload(replica=inputs.replica, **fields),)
 
 
-def _restart_actions(current: Container, version: int) -> tuple[Action, ...]:
+def _restart_actions(current: Container, version: int) -> Actions:
     slot, container = current.slot, current.id
     # A process that does not answer its probe may not answer its stop signal either.
     kill = Stop(slot=slot, container=container, reason="unhealthy", is_immediate=True)
@@ -253,7 +242,7 @@ def _restart_actions(current: Container, version: int) -> tuple[Action, ...]:
     return (kill, start)
 
 
-def _wake_at(inputs: ReplicaPlanningInput, current: Container) -> float | None:
+def _wake_at(inputs: ReplicaStepInput, current: Container) -> float | None:
     """Return when a container's uptime will next make it healthy or reset its backoff."""
     stable_at = backoff.min_uptime_reached_at(inputs.record)
     if inputs.replica.workload.health is None and inputs.now < stable_at:
@@ -261,7 +250,7 @@ def _wake_at(inputs: ReplicaPlanningInput, current: Container) -> float | None:
     return inputs.record.since + backoff.BACKOFF_RESET_AFTER if inputs.record.failures else None
 
 
-def _not_running(inputs: ReplicaPlanningInput) -> ReplicaStep:
+def _not_running(inputs: ReplicaStepInput) -> ReplicaStep:
     current = inputs.current
     if current is not None:
         until = backoff.podman_restart_deadline(inputs.record, current)
@@ -276,37 +265,29 @@ def _not_running(inputs: ReplicaPlanningInput) -> ReplicaStep:
             return ReplicaStep(state="stopping", reason=current.state, wake_at=wake_at)
     if inputs.now < backoff.retry_at(inputs.record):
         return wait_for_restart_backoff(inputs)
-    return ReplicaStep(
-        state="starting", reason=inputs.record.problem, actions=start_actions(inputs)
-    )
+    actions = start_actions(inputs)
+    return ReplicaStep(state="starting", reason=inputs.record.problem, actions=actions)
 
 
-def start_actions(inputs: ReplicaPlanningInput) -> tuple[Action, ...]:
+def start_actions(inputs: ReplicaStepInput) -> Actions:
     """Return the actions that lead from the current state to a running container."""
-    reason = _start_reason(inputs)
-    conflicting = () if inputs.reusable_container else _conflicting(inputs)
+    reason, reusable = _start_reason(inputs), inputs.reusable_container
+    conflicting = () if reusable else _conflicting(inputs)
     staying = (*conflicting, inputs.old_serving_container)
     rest = [each for each in inputs.others if each not in staying]
-    creation = (
-        () if inputs.reusable_container else _create_actions(inputs, conflicting, rest, reason)
-    )
-    container = inputs.reusable_container.id if inputs.reusable_container else inputs.name
+    creation = () if reusable else _create_actions(inputs, conflicting, rest, reason)
+    container, replica = reusable.id if reusable else inputs.name, inputs.replica
     return (
         *creation,
         *_stops(rest, reason),
         *_secret_actions(inputs, is_new=bool(creation)),
         *_reload_actions(inputs),
-        Start(
-            slot=inputs.replica.slot,
-            container=container,
-            version=inputs.replica.version,
-            reason=reason,
-        ),
+        Start(slot=replica.slot, container=container, version=replica.version, reason=reason),
         *_removals(rest, reason, inputs.secret_digests),
     )
 
 
-def _conflicting(inputs: ReplicaPlanningInput) -> tuple[Container, ...]:
+def _conflicting(inputs: ReplicaStepInput) -> tuple[Container, ...]:
     """Return the containers to remove before creating one: broken ones, or one of the same name.
 
     A broken container may still hold its ports through Podman's firewall rules.
@@ -316,11 +297,11 @@ def _conflicting(inputs: ReplicaPlanningInput) -> tuple[Container, ...]:
 
 
 def _create_actions(
-    inputs: ReplicaPlanningInput,
+    inputs: ReplicaStepInput,
     conflicting: Iterable[Container],
     replaced: Iterable[Container],
     reason: str,
-) -> tuple[Action, ...]:
+) -> Actions:
     """Return the actions that remove conflicting containers and create the new one."""
     gone = [teardown_actions(each, reason, inputs.secret_digests) for each in conflicting]
     replaces = (*conflicting, *replaced)
@@ -328,7 +309,7 @@ def _create_actions(
     return (*(action for actions in gone for action in actions), create)
 
 
-def _start_reason(inputs: ReplicaPlanningInput) -> str:
+def _start_reason(inputs: ReplicaStepInput) -> str:
     if inputs.record.problem:
         return inputs.record.problem
     if inputs.others:
@@ -336,7 +317,7 @@ def _start_reason(inputs: ReplicaPlanningInput) -> str:
     return "not running" if inputs.current else "assigned"
 
 
-def _secret_actions(inputs: ReplicaPlanningInput, *, is_new: bool = False) -> tuple[Action, ...]:
+def _secret_actions(inputs: ReplicaStepInput, *, is_new: bool = False) -> Actions:
     wanted = inputs.replica.secrets
     if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
@@ -346,36 +327,28 @@ def _secret_actions(inputs: ReplicaPlanningInput, *, is_new: bool = False) -> tu
     return (ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason),)
 
 
-def _stops(containers: Iterable[Container], reason: str) -> tuple[Action, ...]:
-    return tuple(
-        Stop(slot=each.slot, container=each.id, reason=reason)
-        for each in containers
-        if each.is_running
-    )
+def _stops(containers: Iterable[Container], reason: str) -> Actions:
+    running = (each for each in containers if each.is_running)
+    return tuple(Stop(slot=each.slot, container=each.id, reason=reason) for each in running)
 
 
-def _removals(
-    containers: Iterable[Container], reason: str, secret_digests: Mapping[str, str]
-) -> tuple[Action, ...]:
+def _removals(containers: Iterable[Container], reason: str, digests: Mapping[str, str]) -> Actions:
     actions: list[Action] = []
     for container in containers:
         actions.append(Remove(slot=container.slot, container=container.id, reason=reason))
-        if container.name in secret_digests:
+        if container.name in digests:
             actions.append(WipeSecrets(container=container.name, reason=reason))
     return tuple(actions)
 
 
-def wait_for_restart_backoff(inputs: ReplicaPlanningInput) -> ReplicaStep:
+def wait_for_restart_backoff(inputs: ReplicaStepInput) -> ReplicaStep:
     """Return the waiting status of a replica whose restart backoff has not ended."""
     seconds = backoff.backoff_delay(inputs.record.failures)
-    return ReplicaStep(
-        state="backing-off",
-        reason=f"{inputs.record.problem}; retrying after {seconds:.0f} s",
-        wake_at=backoff.retry_at(inputs.record),
-    )
+    reason = f"{inputs.record.problem}; retrying after {seconds:.0f} s"
+    return ReplicaStep(state="backing-off", reason=reason, wake_at=backoff.retry_at(inputs.record))
 
 
-def wait_for_free_host_port(inputs: ReplicaPlanningInput) -> ReplicaStep | None:
+def wait_for_free_host_port(inputs: ReplicaStepInput) -> ReplicaStep | None:
     """Return the waiting status of a replica whose host port is in use, or else None.
 
     If the container that holds the port is also being removed, this replica's old containers stop

@@ -28,7 +28,7 @@ from node.containers import container_spec
 from node.containers.actions import Action, Create, Pull, WipeSecrets
 from node.containers.container_spec import ContainerHostSettings
 from node.containers.replica import (
-    BLUE_GREEN_OLD_KEY_SUFFIX,
+    BLUE_KEY_SUFFIX,
     Container,
     HealthVerdict,
     Replica,
@@ -38,19 +38,19 @@ from node.device import disk_space
 from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, job_step, next_step, standby
 from node.reconcile.backoff import RestartRecord
-from node.reconcile.next_step import ReplicaPlanningInput, ReplicaStep
+from node.reconcile.next_step import ReplicaStep, ReplicaStepInput
 from node.runs.job_state import JobState
 
 RestartHistory = Mapping[str, RestartRecord]
 
 LOW_SPACE_RETRY_INTERVAL = 30.0
 """Seconds between checks whether disk or memory has been freed for a pull."""
-PULL_ACTION_KEY_PREFIX = "pull "
-WIPE_SECRETS_ACTION_PREFIX = "wipe "
-STANDBY_ACTION_KEY_PREFIX = "spare "
+PULL_KEY_PREFIX = "pull "
+WIPE_KEY_PREFIX = "wipe "
+STANDBY_KEY_PREFIX = "spare "
 UNWANTED_CONTAINER_SUBJECT = "unwanted"
 TRANSITIONAL_STATES = frozenset({"pulling", "starting", "stopping"})
-"""While any replica is in one of these states, no standby container is created."""
+"""Replica states during which no containers are pre-created for a possible failover."""
 
 
 class PlannerInput(Struct, frozen=True, kw_only=True):
@@ -58,23 +58,23 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
 
     snapshot: RuntimeSnapshot
     secret_digests: Mapping[str, str] = field(default_factory=dict)
-    """Container name → digest of the secrets in the vault."""
+    """Container name → digest of the secrets currently written for that container."""
     verdicts: Mapping[str, HealthVerdict] = field(default_factory=dict)
-    """Process key → health verdict."""
+    """The health check result of each container process, by `Container.process_key`."""
     unhealthy_reasons: Mapping[str, str] = field(default_factory=dict)
-    """Process key → why it is unhealthy."""
+    """Why each unhealthy container process is unhealthy, by `Container.process_key`."""
     storage_violations: Mapping[str, str] = field(default_factory=dict)
     """Container ID → message, for containers over their storage limit."""
     busy: frozenset[str] = frozenset()
-    """Keys of chains in flight."""
+    """The keys of the action sequences (`ActionChain`) that are still running."""
     standbys: tuple[Replica, ...] = ()
-    """Replicas that may run here later; their images and containers are prepared."""
+    """Replicas that may fail over to this device. Their images and containers are prepared."""
     free_space: FreeSpace | None = None
     """Free disk and memory; None skips that check."""
     sizes: Mapping[str, int] = field(default_factory=dict)
-    """Image ID → bytes of disk, for those known to be large."""
+    """Image ID → bytes of disk needed, for images whose pull did not fit."""
     pull_progress: Mapping[str, str] = field(default_factory=dict)
-    """Key of a slow pull → progress message."""
+    """The progress message of each slow image pull, by the key of its `ActionChain`."""
     jobs: Mapping[str, JobState] = field(default_factory=dict)
     """Replica ID → run status, for jobs."""
     clock: float = 0.0
@@ -87,7 +87,7 @@ class ActionChain(Struct, frozen=True, kw_only=True):
     key: str
     actions: tuple[Action, ...]
     subject: str = ""
-    """The revision and spec it is for, so its failure does not delay a later one."""
+    """The revision and spec that the actions are for, so a failure never delays a newer one."""
 
 
 class ReconcilePlan(Struct, frozen=True, kw_only=True):
@@ -97,7 +97,7 @@ class ReconcilePlan(Struct, frozen=True, kw_only=True):
     statuses: tuple[ReplicaStatus, ...]
     history: RestartHistory
     wake_at: float | None
-    """When to plan again, by the clock of ``now``; None if only an event can matter."""
+    """The monotonic time at which to plan again, or None to wait for an event."""
 
     @property
     def actions(self) -> tuple[Action, ...]:
@@ -163,14 +163,11 @@ class _Planner:
         for container in observed.snapshot.containers:
             self.slots.setdefault(container.slot, []).append(container)
         newer = {each.slot: each for each in replicas if not each.is_blue}
-        self.blues = {
-            each.slot: each
-            for each in replicas
-            if each.is_blue and self._needs_own_container(each, newer.get(each.slot))
-        }
+        blues = (each for each in replicas if each.is_blue)
+        self.blues = {e.slot: e for e in blues if self._needs_own_container(e, newer.get(e.slot))}
         self.greens = newer
         self.blue_notes: dict[Slot, str] = {}
-        """Replica ID → status text about its blue replica."""
+        """Replica ID → status text about its old (blue) replica in a blue-green rollout."""
         self.replicas = (*newer.values(), *self.blues.values())
         snapshot = observed.snapshot
         stateless = (
@@ -197,7 +194,7 @@ class _Planner:
             )
         elif not self.is_busy(replica.key):
             if current is not None:
-                record = self._with_known_uptime(replica.key, record, current)
+                record = self._keep_uptime(replica.key, record, current)
             why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
             unhealthy = excess or (why if verdict == "unhealthy" else "")
             record = backoff.update_restart_record(record, current, self.now, unhealthy=unhealthy)
@@ -231,7 +228,7 @@ class _Planner:
         for slot, replica in self.standbys.items():
             if self._missing_image(replica) is not None or slot in self.slots:
                 continue
-            key = f"{STANDBY_ACTION_KEY_PREFIX}{slot}"
+            key = f"{STANDBY_KEY_PREFIX}{slot}"
             name = container_spec.container_name(replica)
             create = Create(replica=replica, container=name, reason="standby for failover")
             record = self._record(key, self._subject(replica))
@@ -271,19 +268,18 @@ class _Planner:
             ended=job.ended if job else 0,
             job=job.status if job else None,
         )
-        return _Entry(
-            key=replica.key,
-            record=record,
-            actions=step.actions,
-            status=None if replica.is_blue else status,
-            wake_at=step.wake_at,
-        )
+        entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
+        return entry if replica.is_blue else replace(entry, status=status)
 
     def unwanted(self) -> Iterable[_Entry]:
         """Yield the removal of the containers of replicas that are no longer assigned."""
         for slot in sorted(self.slots.keys() - self.greens.keys()):
             containers = self.slots[slot]
-            leaving = [e for e in containers if not standby.is_standby(e, self.standbys, self.host)]
+            leaving = [
+                e
+                for e in containers
+                if not standby.is_standby_container(e, self.standbys, self.host)
+            ]
             if leaving:
                 yield self._removal(slot, leaving)
 
@@ -294,16 +290,17 @@ class _Planner:
         names |= {container_spec.container_name(each) for each in coming}
         for name in sorted(self.observed.secret_digests.keys() - names):
             wipe = WipeSecrets(container=name, reason="its container is gone")
-            key = f"{WIPE_SECRETS_ACTION_PREFIX}{name}"
+            key = f"{WIPE_KEY_PREFIX}{name}"
             record = self._record(key, UNWANTED_CONTAINER_SUBJECT)
             yield self._with_backoff(_Entry(key=key, record=record, actions=(wipe,)))
 
     def is_busy(self, key: str) -> bool:
-        """Return whether actions are already running for this key or for the same replica ID.
+        """Return whether actions are running for this key or the same replica in another role.
 
-        A new (green) or standby container can change roles, and must not be acted on twice.
+        A container can change roles (standby to active, green to blue), and must not be acted on
+        twice.
         """
-        same = {key, _counterpart_key(key), f"{STANDBY_ACTION_KEY_PREFIX}{key}"}
+        same = {key, _counterpart_key(key), f"{STANDBY_KEY_PREFIX}{key}"}
         return not same.isdisjoint(self.observed.busy)
 
     def _missing_image(self, replica: Replica) -> str | None:
@@ -311,26 +308,19 @@ class _Planner:
 
     def _needs_own_container(self, blue: Replica, newer: Replica | None) -> bool:
         """Return whether the old side of a blue-green rollout needs a container of its own."""
-        if newer is None:
-            return False
-        architecture = self.host.architecture
-        one, other = (
-            (container_spec.spec_digest(e, self.host), container_spec.image_id(e, architecture))
-            for e in (blue, newer)
-        )
-        return one != other
+        return newer is not None and self._identity(blue) != self._identity(newer)
+
+    def _identity(self, replica: Replica) -> tuple[str, str]:
+        """Return the spec hash and image ID that a replica's container must have."""
+        image_id = container_spec.image_id(replica, self.host.architecture)
+        return container_spec.spec_digest(replica, self.host), image_id
 
     def _current(self, replica: Replica) -> Container | None:
         """Return the container that matches ``replica``, preferring a running one."""
-        spec = container_spec.spec_digest(replica, self.host)
-        image_id = container_spec.image_id(replica, self.host.architecture)
-        fitting = [
-            each
-            for each in self.slots.get(replica.slot, [])
-            if each.attempt == replica.attempt
-            # A job run finishes in the revision that it started in.
-            and (_is_run(each) or (each.spec == spec and each.image_id == image_id))
-        ]
+        identity = self._identity(replica)
+        same_run = (e for e in self.slots.get(replica.slot, []) if e.attempt == replica.attempt)
+        # A job run finishes in the revision that it started in.
+        fitting = [e for e in same_run if _is_run(e) or (e.spec, e.image_id) == identity]
         fitting.sort(key=lambda each: (not each.is_running, -each.version, each.name))
         return fitting[0] if fitting else None
 
@@ -340,13 +330,13 @@ class _Planner:
         current: Container | None,
         verdict: HealthVerdict | None,
         record: RestartRecord,
-    ) -> ReplicaPlanningInput:
+    ) -> ReplicaStepInput:
         snapshot, violations = self.observed.snapshot, self.observed.storage_violations
         others = self._others(replica, current)
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
-        return ReplicaPlanningInput(
+        return ReplicaStepInput(
             replica=replica,
             host=self.host,
             current=current,
@@ -362,12 +352,12 @@ class _Planner:
         )
 
     def _others(self, replica: Replica, current: Container | None) -> list[Container]:
-        """Return a replica's containers to remove; in blue-green, the old side only its own."""
+        """Return the replica's outdated containers. Blue and green each get only their own."""
         others = [e for e in self.slots.get(replica.slot, []) if e is not current]
         return [each for each in others if self._belongs_to_blue(each) == replica.is_blue]
 
     def _belongs_to_blue(self, container: Container) -> bool:
-        """Return whether a container belongs to the old blue-green side, or is replaced by it."""
+        """Return whether a container is the old (blue) replica's, current or outdated."""
         blue = self.blues.get(container.slot)
         if blue is None:
             return False
@@ -381,7 +371,7 @@ class _Planner:
 
     def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
         subject = ",".join(f"{each.slot}:{each.version}" for each in replicas)
-        key = f"{PULL_ACTION_KEY_PREFIX}{image_id}"
+        key = f"{PULL_KEY_PREFIX}{image_id}"
         record = self._record(key, subject)
         workload = replicas[0].workload
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
@@ -406,11 +396,8 @@ class _Planner:
     def _removal(self, slot: Slot, containers: list[Container]) -> _Entry:
         ordered = sorted(containers, key=lambda each: each.name)
         reason = "no longer assigned here"
-        actions = [
-            action
-            for each in ordered
-            for action in next_step.teardown_actions(each, reason, self.observed.secret_digests)
-        ]
+        digests = self.observed.secret_digests
+        actions = tuple(a for e in ordered for a in next_step.teardown_actions(e, reason, digests))
         last = ordered[-1]
         record = self._record(slot, UNWANTED_CONTAINER_SUBJECT)
         if not record.reported_at:
@@ -426,9 +413,7 @@ class _Planner:
             reason=record.problem or reason,
         )
         has_run = not all(each.has_never_run for each in containers)
-        entry = _Entry(
-            key=slot, record=record, actions=tuple(actions), status=status if has_run else None
-        )
+        entry = _Entry(key=slot, record=record, actions=actions, status=status if has_run else None)
         return self._with_backoff(entry)
 
     def _with_backoff(self, entry: _Entry) -> _Entry:
@@ -438,13 +423,11 @@ class _Planner:
             return entry
         return replace(entry, actions=(), wake_at=ready)
 
-    def _with_known_uptime(
-        self, key: str, record: RestartRecord, current: Container
-    ) -> RestartRecord:
+    def _keep_uptime(self, key: str, record: RestartRecord, current: Container) -> RestartRecord:
         """Return a new restart history that keeps the uptime of an already running container.
 
-        It ran under an earlier revision with the same spec, or before the daemon
-        started.
+        The container may have started under an earlier revision with the same spec, or before the
+        daemon started.
         """
         if record.process_key or not current.is_running:
             return record
@@ -468,7 +451,7 @@ class _Planner:
         return f"{subject}:{attempt.run}:{attempt.number}" if attempt else subject
 
     def _record(self, key: str, subject: str) -> RestartRecord:
-        """Return the restart history under ``key``, or a new one if it was for something else."""
+        """Return the restart history for ``key``, or a new one if its revision or spec changed."""
         record = self.history.get(key, RestartRecord())
         return record if record.subject == subject else RestartRecord(subject=subject)
 
@@ -480,8 +463,8 @@ def _is_run(container: Container) -> bool:
 
 def _counterpart_key(key: str) -> str:
     """Return the key of the same replica's other side in a blue-green rollout."""
-    green = key.removesuffix(BLUE_GREEN_OLD_KEY_SUFFIX)
-    return f"{key}{BLUE_GREEN_OLD_KEY_SUFFIX}" if key == green else green
+    green = key.removesuffix(BLUE_KEY_SUFFIX)
+    return f"{key}{BLUE_KEY_SUFFIX}" if key == green else green
 
 
 def _plan_of(entries: list[_Entry], is_busy: Callable[[str], bool]) -> ReconcilePlan:

@@ -1,8 +1,8 @@
 """Standby images and containers, prepared for replicas that may fail over to this device.
 
 A pull takes minutes, and creating a container takes longer than starting it, so both are done ahead
-of a takeover. A standby container has never run. It is removed when this device is no longer the
-first failover candidate for its replica.
+of a failover. A standby container has never run. It is removed when this device is no longer the
+first choice to take over its replica.
 """
 
 from collections.abc import Iterable, Mapping
@@ -35,9 +35,9 @@ def replicas_to_precreate(
 ) -> dict[Slot, Replica]:
     """Return the neighbours' replicas whose containers can be created ahead of a failover.
 
-    At-most-once (``strict``) replicas are excluded, because their spec includes the takeover
-    counter. So are replicas with volumes, which would be left behind, and jobs, whose containers
-    belong to one run.
+    At-most-once (``strict``) replicas are excluded, because their spec includes the failover count.
+    So are replicas with volumes, which would be left behind, and jobs, whose containers belong to
+    one run.
     """
     return {
         each.slot: each
@@ -58,7 +58,7 @@ def has_image_volumes(
     return bool(image_volumes.unmounted_volume_paths(replica.workload, declared))
 
 
-def is_standby(
+def is_standby_container(
     container: Container, standbys: Mapping[Slot, Replica], host: ContainerHostSettings
 ) -> bool:
     """Return whether a container was created ahead of a failover and is still up to date."""

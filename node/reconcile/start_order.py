@@ -42,11 +42,8 @@ def wait_for_removed_workloads(
     """
     wanted = tuple(replicas)
     workloads = {(each.deployment, each.workload.name) for each in wanted}
-    stopping = {
-        each.deployment: each.slot
-        for each in containers
-        if each.is_running and (each.deployment, each.workload) not in workloads
-    }
+    removed = (each for each in containers if (each.deployment, each.workload) not in workloads)
+    stopping = {each.deployment: each.slot for each in removed if each.is_running}
     return tuple(
         replace(each, waits_for=f"waiting for {stopping[each.deployment]} to stop")
         if each.deployment in stopping

@@ -1,8 +1,8 @@
 """Enforces `ephemeral_storage`, the limit on a container's writable layer.
 
-Ordinary file systems have no such quota, so Podman measures the layer, which means
-reading all its files. It is measured when total disk use has grown by the container's
-remaining allowance, and periodically in case other files were deleted meanwhile.
+Ordinary file systems have no such quota, so Podman measures the layer, which means reading all its
+files. As that is slow, a container is measured only when total disk use has grown enough for it to
+exceed its limit. It is also measured periodically, because deleted files can hide that growth.
 """
 
 import asyncio
@@ -22,9 +22,9 @@ from node.containers.runtime import Runtime
 DISK_POLL_INTERVAL = 10.0
 """Seconds between checks of the free disk space, which are cheap."""
 DISK_USAGE_SCAN_INTERVAL = 6 * HOUR
-"""Seconds between measurements while disk use grows little."""
-DISK_SCAN_PAUSE_MULTIPLIER = 100.0
-"""Pause after a measurement, in multiples of its duration: at most 1 % of a core."""
+"""Maximum seconds between measurements of a container's writable layer."""
+SCAN_PAUSE_FACTOR = 100.0
+"""Wait this many times as long as a size measurement took, to use at most 1 % of a CPU."""
 
 
 class WritableLayerUsage(Struct, frozen=True, kw_only=True):
@@ -33,11 +33,11 @@ class WritableLayerUsage(Struct, frozen=True, kw_only=True):
     size: int
     at: float
     duration: float = 0.0
-    """Seconds."""
+    """Seconds that the last measurement took."""
     free: int
     """Free bytes on the disk at the last check."""
     growth: int = 0
-    """Bytes by which disk use grew between checks; decreases are ignored."""
+    """Bytes by which total disk use has grown since the measurement, ignoring decreases."""
 
 
 def update_usage_estimate(usage: WritableLayerUsage, free: int) -> WritableLayerUsage:
@@ -47,7 +47,7 @@ def update_usage_estimate(usage: WritableLayerUsage, free: int) -> WritableLayer
 
 def is_measurement_due(usage: WritableLayerUsage, limit: int, now: float) -> bool:
     """Return whether a container may have exceeded its limit and must be measured."""
-    if now < usage.at + DISK_SCAN_PAUSE_MULTIPLIER * usage.duration:
+    if now < usage.at + SCAN_PAUSE_FACTOR * usage.duration:
         return False
     return usage.size + usage.growth > limit or now >= usage.at + DISK_USAGE_SCAN_INTERVAL
 
@@ -61,11 +61,8 @@ def container_limits(
         for each in replicas
         if (limit := each.workload.resources.ephemeral_storage)
     }
-    return {
-        each.id: limited[each.slot, each.spec]
-        for each in containers
-        if each.is_running and (each.slot, each.spec) in limited
-    }
+    running = (each for each in containers if each.is_running)
+    return {e.id: limited[e.slot, e.spec] for e in running if (e.slot, e.spec) in limited}
 
 
 class StorageLimiter(Struct, kw_only=True):

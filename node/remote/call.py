@@ -13,12 +13,12 @@ from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 from node.runs.scheduler import JobScheduler
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RemoteHandlerContext:
+class HandlerContext:
     """The parts of the device daemon that handlers of remote calls (exec, logs…) use."""
 
     agent: Agent
@@ -30,7 +30,7 @@ class RemoteHandlerContext:
     """Returns what `edge-node status` shows."""
     traffic: NetworkManager
     runs: Callable[[], JobScheduler]
-    """Returns the jobs of this device."""
+    """Returns this device's job scheduler."""
     on_volumes_changed: Callable[[], None] = lambda: None
     """Called after a call that may have created or removed a volume."""
     helper_containers: set[str] = field(default_factory=set)
@@ -45,10 +45,10 @@ class RemoteCall:
     body: str
     operators: str
     """The names of the operators who signed it, for messages."""
-    context: RemoteHandlerContext
+    context: HandlerContext
     target_container: Container | None = None
     may_access: Callable[[RemoteCallTarget], bool] = lambda _: False
-    """Returns whether the signers' scope covers a subject."""
+    """Returns whether the operators who signed the call may access a given workload."""
 
     @property
     def container(self) -> Container:
@@ -62,24 +62,24 @@ class RemoteCall:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RemoteHandlerSpec:
+class HandlerSpec:
     """The handler of one kind of remote call (such as exec), and how it is authorised."""
 
-    serve: Callable[[RemoteCall, RemoteSessionStream], Awaitable[None]]
+    serve: Callable[[RemoteCall, CallStream], Awaitable[None]]
     targets_container: bool = True
-    """Whether the body names a replica, whose container must be in the operator's scope.
+    """Whether the request names a replica, which the operator must be allowed to access.
 
-    Calls about the device itself need an unscoped operator.
+    Calls about the device itself need an operator with unrestricted permissions.
     """
     targets_job: bool = False
-    """Whether the body names a job, which may have no container yet."""
+    """Whether the request names a job, which may not have a container yet."""
     volume: type[VolumeRequest] | None = None
-    """The type of the body, if it names a volume."""
+    """The request type if the remote call targets a volume, or else None."""
     filters_by_scope: bool = False
-    """Whether any operator may call, with the result filtered to their scope."""
+    """Whether any operator may make the call, and sees only the results they may access."""
 
 
-def find_container(context: RemoteHandlerContext, slot: str) -> Container:
+def find_container(context: HandlerContext, slot: str) -> Container:
     """Return a replica's container on this device; the newer one if there are two."""
     matches = [each for each in context.agent.observed.containers if each.slot == slot]
     if not matches:
@@ -88,8 +88,8 @@ def find_container(context: RemoteHandlerContext, slot: str) -> Container:
     return max(matches, key=lambda each: (each.is_running, each.version, each.term))
 
 
-def workload_to_authorize_job(context: RemoteHandlerContext, slot: str) -> RemoteCallTarget:
-    """Return the deployment and workload that an operator must have access to, to run a job."""
+def workload_to_authorize_job(context: HandlerContext, slot: str) -> RemoteCallTarget:
+    """Return a job's deployment and workload, for checking an operator's permission to run it."""
     for replica in context.agent.replicas():
         if replica.slot == slot:
             return RemoteCallTarget(deployment=replica.deployment, workload=replica.workload)
@@ -98,7 +98,7 @@ def workload_to_authorize_job(context: RemoteHandlerContext, slot: str) -> Remot
 
 
 def workload_to_authorize_container(
-    context: RemoteHandlerContext, container: Container
+    context: HandlerContext, container: Container
 ) -> RemoteCallTarget | None:
     """Return a container's deployment and workload, for checking an operator's permissions.
 
@@ -115,36 +115,27 @@ def workload_to_authorize_container(
     return None
 
 
-def assigned_replicas(context: RemoteHandlerContext) -> tuple[Replica, ...]:
+def assigned_replicas(context: HandlerContext) -> tuple[Replica, ...]:
     """Return the replicas assigned to this device, including those waiting for a lease."""
     agent = context.agent
     return (*filter(None, map(agent.replica, agent.assigned)), *agent.blue_replicas())
 
 
-def replicas_mounting_volume(
-    context: RemoteHandlerContext, volume: VolumeRequest
-) -> tuple[Replica, ...]:
+def replicas_mounting(context: HandlerContext, volume: VolumeRequest) -> tuple[Replica, ...]:
     """Return the replicas here that mount a volume, whether or not they run."""
-    return tuple(
-        each
-        for each in assigned_replicas(context)
-        if each.deployment == volume.deployment
-        and any(mount.source == volume.volume for mount in each.workload.volumes)
-    )
+    replicas = (each for each in assigned_replicas(context) if each.deployment == volume.deployment)
+    return tuple(e for e in replicas if any(v.source == volume.volume for v in e.workload.volumes))
 
 
 def workload_to_authorize_volume(
-    context: RemoteHandlerContext, volume: VolumeRequest
+    context: HandlerContext, volume: VolumeRequest
 ) -> RemoteCallTarget:
     """Return the most privileged workload that uses a volume, for checking permissions."""
-    workloads = [each.workload for each in replicas_mounting_volume(context, volume)]
+    workloads = [each.workload for each in replicas_mounting(context, volume)]
+    deployment, name = volume.deployment, volume.volume
+    replicas = (each for each in assigned_replicas(context) if each.deployment == deployment)
     workloads += [
-        each.workload
-        for each in assigned_replicas(context)
-        if each.deployment == volume.deployment
-        and stored_volumes.is_image_volume_of_replica(volume.volume, each.slot)
+        e.workload for e in replicas if stored_volumes.is_image_volume_of_replica(name, e.slot)
     ]
-    subjects = (
-        RemoteCallTarget(deployment=volume.deployment, workload=e) for e in (None, *workloads)
-    )
+    subjects = (RemoteCallTarget(deployment=deployment, workload=e) for e in (None, *workloads))
     return max(subjects, key=lambda each: each.needs_host_access)

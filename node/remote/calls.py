@@ -12,7 +12,7 @@ from node.network.manager import NetworkManager
 from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
-    from node.remote.dispatcher import RemoteSessionDispatcher
+    from node.remote.dispatcher import CallDispatcher
 
 
 class HubUplink(Protocol):
@@ -36,9 +36,9 @@ class RemoteCallServer:
     runs: Callable[[], JobScheduler]
     on_volumes_changed: Callable[[], None] = lambda: None
     clock: Callable[[], float]
-    """Seconds since boot, so that a wrong date cannot end a call."""
+    """Returns seconds since boot, so that a wall clock change cannot time out a call."""
     _tasks: asyncio.TaskGroup | None = None
-    _dispatcher: "RemoteSessionDispatcher | None" = None
+    _dispatcher: "CallDispatcher | None" = None
     _publish: Callable[[bytes], Awaitable[bool]] | None = None
 
     async def run(self, uplink: HubUplink) -> None:
@@ -58,11 +58,11 @@ class RemoteCallServer:
 
     def _create_dispatcher(
         self, tasks: asyncio.TaskGroup, publish: Callable[[bytes], Awaitable[bool]]
-    ) -> "RemoteSessionDispatcher":
-        from node.remote.call import RemoteHandlerContext
-        from node.remote.dispatcher import RemoteSessionDispatcher
+    ) -> "CallDispatcher":
+        from node.remote.call import HandlerContext
+        from node.remote.dispatcher import CallDispatcher
 
-        context = RemoteHandlerContext(
+        context = HandlerContext(
             agent=self.agent,
             runtime=self.runtime,
             host=self.host,
@@ -72,6 +72,4 @@ class RemoteCallServer:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
         )
-        return RemoteSessionDispatcher(
-            context=context, tasks=tasks, publish=publish, clock=self.clock
-        )
+        return CallDispatcher(context=context, tasks=tasks, publish=publish, clock=self.clock)

@@ -19,7 +19,7 @@ from node.containers import podman_api
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.podman.archives import ContainerFiles
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
 MOVE_SCRIPT = (
@@ -29,24 +29,23 @@ MOVE_SCRIPT = (
 CLEANUP_SCRIPT = 'rm -rf "$1"'
 
 
-async def copy_from_container(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the container to the operator."""
     await send_archive(_files(call), call.decode_body(CopyFromContainerRequest).path, stream)
 
 
-async def send_archive(files: ContainerFiles, path: str, stream: RemoteSessionStream) -> None:
+async def send_archive(files: ContainerFiles, path: str, stream: CallStream) -> None:
     """Send the tar archive of a path."""
     async with aclosing(files.read(path)) as archive:
         async for content in archive:
             await stream.send(content)
 
 
-async def copy_into_container(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def copy_into_container(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the container."""
     files = _files(call)
-    target, folder = await files.resolve_copy_destination(
-        call.decode_body(CopyToContainerRequest).path
-    )
+    request = call.decode_body(CopyToContainerRequest)
+    target, folder = await files.resolve_copy_destination(request.path)
     await stream.send(msgspec.json.encode(target))
     staging = posixpath.join(folder, f".tutti-cp-{os.urandom(4).hex()}")
     if not await _run(call, MKDIR_SCRIPT, staging):
@@ -67,7 +66,7 @@ async def _move_into_place(call: RemoteCall, staging: str, folder: str) -> None:
         raise RuntimeFailure(f"cannot move the copied files to {folder}")
 
 
-async def receive_archive(stream: RemoteSessionStream) -> AsyncIterator[bytes]:
+async def receive_archive(stream: CallStream) -> AsyncIterator[bytes]:
     """Yield the chunks of the archive that the operator sends."""
     while (part := await stream.take()) is not None:
         if part:

@@ -15,15 +15,15 @@ from edge.remote.bodies import DeviceDiagnosticsRequest
 from node.containers import podman_api
 from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.call import RemoteCall
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 
 CONTAINER_FIELDS = ("Names", "Image", "State", "ExitCode", "Created", "StartedAt", "ExitedAt")
 """The container fields that are reported; commands and labels may hold secrets."""
 PODMAN_TIMEOUT = 20.0
-"""Seconds; a hung Podman may be the problem, and the rest is still reported."""
+"""Seconds to wait for Podman. If it hangs, the rest of the diagnostics is still sent."""
 
 
-async def serve_device_status(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve_device_status(call: RemoteCall, stream: CallStream) -> None:
     """Send the device's status, its newest events and Podman's state."""
     request, context = call.decode_body(DeviceDiagnosticsRequest), call.context
     newest = list(islice(reversed(context.agent.journal.events), request.events))
@@ -49,9 +49,7 @@ async def _podman_state(api: PodmanApi) -> dict[str, object]:
         async with asyncio.timeout(PODMAN_TIMEOUT):
             info = await podman_api.run_in_thread(api.send_request, PodmanRequest("GET", "/info"))
             listed = await podman_api.run_in_thread(api.send_request, everything)
-        containers = [
-            {name: each.get(name) for name in CONTAINER_FIELDS} for each in listed.json() or ()
-        ]
+        containers = [{key: e.get(key) for key in CONTAINER_FIELDS} for e in listed.json() or ()]
         return {"info": info.json(), "containers": containers}
     except TimeoutError:
         return {"trouble": f"Podman did not answer in {PODMAN_TIMEOUT:g} s"}

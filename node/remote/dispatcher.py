@@ -1,8 +1,8 @@
 """Dispatches remote calls (exec, logs…): handshake, authorisation, one task per call.
 
-Every handshake is answered, whoever sent it. An answer costs a signature, so handshakes are
-rate-limited and the number of pending ones is bounded. A command is valid only if operators signed
-it for this very call; a replay fails because the call's key is gone.
+Handshakes are unauthenticated and each reply must be signed, so they are rate-limited and the
+number of pending handshakes is bounded. A command is valid only if operators signed it for this
+specific call. A replay fails because the call's ephemeral key no longer exists.
 """
 
 import asyncio
@@ -20,55 +20,55 @@ from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
 from edge.remote.permission import VerifiedCommand
 from node.remote import call as calls
-from node.remote.call import RemoteCall, RemoteHandlerContext, RemoteHandlerSpec
+from node.remote.call import HandlerContext, HandlerSpec, RemoteCall
 from node.remote.handlers import HANDLERS
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 
 HANDSHAKE_RATE_LIMIT = RateLimit(burst=64.0, per_second=8.0)
-"""Loading a page through `edgectl port-forward` opens a dozen calls at once."""
+"""Rate limit for new remote calls. A web page behind a port-forward opens a dozen at once."""
 MAX_PENDING_HANDSHAKES = 64
-"""Handshakes kept while they await a command; older ones must start again."""
+"""The most handshakes that may wait for their command. Beyond that, the oldest is dropped."""
 COMMAND_TIMEOUT = 120.0
-"""Seconds for the command to follow; the operator may have to unlock a key."""
-MAX_CONCURRENT_SESSIONS = 32
-SESSION_ENDED_MESSAGE = "cannot continue: the remote session was ended"
+"""Seconds to wait for the command after a handshake. The operator may have to unlock a key."""
+MAX_CALLS = 32
+CALL_ENDED_MESSAGE = "the remote call was cancelled before it finished"
 SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
-"""Seconds to send a call's result; short when cancelled, so shutdown is not held up."""
+"""Seconds allowed for sending a remote call's result: normally, and after cancellation."""
 IDLE_TIMEOUT = 150.0
-"""Seconds without a frame from edgectl, which sends a keepalive every minute."""
+"""Seconds of silence after which a remote call is cancelled. edgectl pings every minute."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class PendingRemoteSession:
+class PendingCall:
     """A remote call (exec, logs…) that has finished its handshake and awaits its command."""
 
     operator: str
     """The operator's ephemeral public key."""
     own_key: str
-    """This device's ephemeral public key, which the command must quote."""
+    """This device's ephemeral public key, which the signed command must include as a nonce."""
     channel: RemoteCallChannel
     expires_at: float
 
 
 @dataclass(slots=True, kw_only=True)
-class ActiveRemoteSession:
+class ActiveCall:
     """A remote call (exec, logs…) that this device is serving."""
 
-    stream: RemoteSessionStream
+    stream: CallStream
     task: asyncio.Task[None] | None = None
     last_frame_at: float = 0.0
 
 
 @dataclass(slots=True, kw_only=True)
-class RemoteSessionDispatcher:
+class CallDispatcher:
     """Tracks and serves all remote calls to this device."""
 
-    context: RemoteHandlerContext
+    context: HandlerContext
     tasks: asyncio.TaskGroup
     publish: Callable[[bytes], Awaitable[bool]]
     clock: Callable[[], float]
-    pending: dict[bytes, PendingRemoteSession] = field(default_factory=dict)
-    active: dict[bytes, ActiveRemoteSession] = field(default_factory=dict)
+    pending: dict[bytes, PendingCall] = field(default_factory=dict)
+    active: dict[bytes, ActiveCall] = field(default_factory=dict)
     ended: deque[bytes] = field(default_factory=lambda: deque(maxlen=MAX_PENDING_HANDSHAKES))
     """Calls whose result has been sent; late frames for them are ignored."""
     _rate: TokenBucket = field(default_factory=lambda: TokenBucket(HANDSHAKE_RATE_LIMIT))
@@ -93,14 +93,14 @@ class RemoteSessionDispatcher:
         if frame.call in self.pending or frame.call in self.active:
             return
         if not self._rate.take(now):
-            raise TrustError("too-many", "cannot answer the handshake: rate limit exceeded")
+            raise TrustError("too-many", "cannot accept the remote call: rate limit exceeded")
         operator = handshake.decode_operator_hello(frame.content)
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         signer = self.context.agent.device.identity.sign
         content = handshake.encode_device_hello(frame.call, operator, ephemeral, signer)
         while len(self.pending) >= MAX_PENDING_HANDSHAKES:
             del self.pending[next(iter(self.pending))]
-        self.pending[frame.call] = PendingRemoteSession(
+        self.pending[frame.call] = PendingCall(
             operator=operator,
             own_key=ephemeral.public,
             channel=RemoteCallChannel(key=ephemeral.shared_key(operator), is_device=True),
@@ -120,7 +120,7 @@ class RemoteSessionDispatcher:
         pending = self.pending[frame.call]
         if self.clock() > pending.expires_at:
             del self.pending[frame.call]
-            raise TrustError("expired", "cannot run the command: its handshake expired")
+            raise TrustError("expired", "cannot start the remote call: its handshake timed out")
         try:
             data = pending.channel.decrypt_record(frame.content)  # a forged frame leaves it pending
         except WireError:
@@ -131,14 +131,12 @@ class RemoteSessionDispatcher:
         del self.pending[frame.call]
 
         async def publish(part: bytes) -> bool:
-            return await self._send(
-                RemoteCallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
-            )
+            reply = RemoteCallFrame(call=frame.call, kind=frames.ENCRYPTED_FRAME, content=part)
+            return await self._send(reply)
 
-        active = ActiveRemoteSession(
-            stream=RemoteSessionStream(pending.channel, publish), last_frame_at=self.clock()
-        )
-        is_full = len(self.active) >= MAX_CONCURRENT_SESSIONS
+        stream = CallStream(pending.channel, publish)
+        active = ActiveCall(stream=stream, last_frame_at=self.clock())
+        is_full = len(self.active) >= MAX_CALLS
         self.active[frame.call] = active
         work = self._run(frame.call, active, pending, b"" if is_full else data)
         active.task = self.tasks.create_task(work)
@@ -154,11 +152,7 @@ class RemoteSessionDispatcher:
             active.task.cancel()
 
     async def _run(
-        self,
-        call_id: bytes,
-        active: ActiveRemoteSession,
-        pending: PendingRemoteSession,
-        data: bytes,
+        self, call_id: bytes, active: ActiveCall, pending: PendingCall, data: bytes
     ) -> None:
         """Serve one remote call, and always send its result to the client."""
         try:
@@ -168,13 +162,13 @@ class RemoteSessionDispatcher:
                 watchdog.cancel()
             await self._send_result(call_id, result, SEND_RESULT_TIMEOUT)
         except asyncio.CancelledError:
-            result = RemoteCallResult(reason="ended", problem=SESSION_ENDED_MESSAGE)
+            result = RemoteCallResult(reason="ended", problem=CALL_ENDED_MESSAGE)
             await self._send_result(call_id, result, CANCEL_TIMEOUT)
             raise
         finally:
             del self.active[call_id]
 
-    async def _cancel_when_idle(self, active: ActiveRemoteSession) -> None:
+    async def _cancel_when_idle(self, active: ActiveCall) -> None:
         """Cancel a remote call whose client has disappeared."""
         while True:
             left = active.last_frame_at + IDLE_TIMEOUT - self.clock()
@@ -184,13 +178,10 @@ class RemoteSessionDispatcher:
             await asyncio.sleep(left)
 
     async def _outcome(
-        self, stream: RemoteSessionStream, pending: PendingRemoteSession, data: bytes
+        self, stream: CallStream, pending: PendingCall, data: bytes
     ) -> RemoteCallResult:
         if not data:
-            problem = (
-                f"cannot serve more than {MAX_CONCURRENT_SESSIONS}"
-                " remote sessions at once; close some"
-            )
+            problem = f"cannot serve more than {MAX_CALLS} remote calls at once; close some"
             return RemoteCallResult(reason="busy", problem=problem)
         try:
             allowed = permission.verify_signed_command(
@@ -206,11 +197,13 @@ class RemoteSessionDispatcher:
             return RemoteCallResult(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
             self.context.agent.emit_event("failed", "call", f"{type(error).__name__}: {error}")
-            problem = f"cannot continue the session: a bug in edge-node ({type(error).__name__})"
+            problem = (
+                f"the remote call failed because of a bug in edge-node ({type(error).__name__})"
+            )
             return RemoteCallResult(reason="defect", problem=problem)
         return RemoteCallResult()
 
-    def _authorise(self, allowed: VerifiedCommand) -> tuple[RemoteHandlerSpec, RemoteCall]:
+    def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
         """Check the signers' permissions, log the remote call, and return it with its handler."""
         command, context = allowed.command, self.context
         handler = HANDLERS.get(command.call)
@@ -221,17 +214,14 @@ class RemoteSessionDispatcher:
             container = calls.find_container(context, bodies.target_replica_id(command.body))
             target = calls.workload_to_authorize_container(context, container)
         elif handler.targets_job:
-            target = calls.workload_to_authorize_job(
-                context, bodies.target_replica_id(command.body)
-            )
+            slot = bodies.target_replica_id(command.body)
+            target = calls.workload_to_authorize_job(context, slot)
         what = container.slot if container else context.agent.device.name
         action = command.call
         if handler.volume:
             volume = bodies.decode_request_body(command.body, handler.volume)
-            target, action = (
-                calls.workload_to_authorize_volume(context, volume),
-                f"{action} ({volume.title})",
-            )
+            target = calls.workload_to_authorize_volume(context, volume)
+            action = f"{action} ({volume.title})"
         try:
             if not handler.filters_by_scope:
                 permission.require_authorised(allowed, target)

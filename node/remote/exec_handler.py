@@ -9,14 +9,14 @@ from node.containers import secret_mounts
 from node.remote.call import RemoteCall, workload_to_authorize_container
 from node.remote.podman import exec_session
 from node.remote.podman.exec_session import ExecSession
-from node.remote.stream import RemoteSessionStream, run_in_background
+from node.remote.stream import CallStream, run_in_background
 
 
-async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Run the command, stream its output, and send its exit code last."""
     request, container = call.decode_body(ExecRequest), call.container
     if not container.is_running:
-        problem = f"cannot run a command in {container.slot}: it is {container.state}"
+        problem = f"cannot run a command in {container.slot}: its container is {container.state}"
         raise ConfigError(f"{problem}; see `edgectl logs {container.slot}`")
     request = _with_secret_variables(call, request)
     session = await exec_session.create_session(call.context.podman, container.id, request)
@@ -47,7 +47,7 @@ def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecReques
 
 
 async def _forward_input(
-    session: ExecSession, stream: RemoteSessionStream, size: TerminalSize | None
+    session: ExecSession, stream: CallStream, size: TerminalSize | None
 ) -> None:
     """Forward the operator's input and terminal size to the command."""
     if size is not None:

@@ -19,17 +19,17 @@ from node.remote import (
     port_forward_handler,
     restart_handler,
 )
-from node.remote.call import RemoteCall, RemoteHandlerSpec
-from node.remote.stream import RemoteSessionStream
+from node.remote.call import HandlerSpec, RemoteCall
+from node.remote.stream import CallStream
 from node.remote.volumes import volume_admin, volume_copy
 
-Handler = Callable[[RemoteCall, RemoteSessionStream], Awaitable[None]]
+Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
 
 def _changing_volumes(handler: Handler) -> Handler:
     """Wrap a handler so that the device reports its volumes to the hub again afterwards."""
 
-    async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
+    async def serve(call: RemoteCall, stream: CallStream) -> None:
         try:
             await handler(call, stream)
         finally:
@@ -38,38 +38,38 @@ def _changing_volumes(handler: Handler) -> Handler:
     return serve
 
 
-HANDLERS: Mapping[str, RemoteHandlerSpec] = MappingProxyType(
+HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
     {
-        "copy-in": RemoteHandlerSpec(serve=copy_handler.copy_into_container),
-        "copy-out": RemoteHandlerSpec(serve=copy_handler.copy_from_container),
-        "describe": RemoteHandlerSpec(
+        "copy-in": HandlerSpec(serve=copy_handler.copy_into_container),
+        "copy-out": HandlerSpec(serve=copy_handler.copy_from_container),
+        "describe": HandlerSpec(
             serve=describe_handler.serve_device_status, targets_container=False
         ),
-        "exec": RemoteHandlerSpec(serve=exec_handler.serve),
-        "log": RemoteHandlerSpec(serve=logs_handler.serve_replica_log),
-        "logs": RemoteHandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
-        "port-forward": RemoteHandlerSpec(serve=port_forward_handler.serve),
-        "reach": RemoteHandlerSpec(serve=ping_handler.serve_connectivity_test),
-        "restart": RemoteHandlerSpec(serve=restart_handler.serve),
-        "run": RemoteHandlerSpec(
+        "exec": HandlerSpec(serve=exec_handler.serve),
+        "log": HandlerSpec(serve=logs_handler.serve_replica_log),
+        "logs": HandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
+        "port-forward": HandlerSpec(serve=port_forward_handler.serve),
+        "reach": HandlerSpec(serve=ping_handler.serve_connectivity_test),
+        "restart": HandlerSpec(serve=restart_handler.serve),
+        "run": HandlerSpec(
             serve=job_handler.serve_job_run, targets_container=False, targets_job=True
         ),
-        "volume-in": RemoteHandlerSpec(
+        "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),
             targets_container=False,
             volume=CopyVolumeRequest,
         ),
-        "volume-out": RemoteHandlerSpec(
+        "volume-out": HandlerSpec(
             serve=volume_copy.copy_from_volume, targets_container=False, volume=CopyVolumeRequest
         ),
-        "volume-remove": RemoteHandlerSpec(
+        "volume-remove": HandlerSpec(
             serve=_changing_volumes(volume_admin.remove_volume),
             targets_container=False,
             volume=VolumeRequest,
         ),
-        "volumes": RemoteHandlerSpec(
+        "volumes": HandlerSpec(
             serve=volume_admin.list_volumes, targets_container=False, filters_by_scope=True
         ),
     }
 )
-"""Call name, as operators sign it → its handler."""
+"""The handler of each remote call, by the call's name."""

@@ -14,15 +14,15 @@ from node.logs import records
 from node.logs.records import NANOS_PER_SECOND
 from node.logs.sources import LogCatalog, LogReader
 from node.remote.call import RemoteCall
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 from node.runs.record import JobRun
 
 POLL_INTERVAL = 0.1
 DEFAULT_FAILURE_EXIT_CODE = 1
-"""The exit code of a run that has none: it was interrupted or timed out."""
+"""The exit code reported for a job run that was interrupted or timed out."""
 
 
-async def serve_job_run(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
     """Start a job run, stream its output to the operator, and send its exit code last.
 
     The run continues if the operator disconnects.
@@ -50,7 +50,7 @@ async def serve_job_run(call: RemoteCall, stream: RemoteSessionStream) -> None:
         output.close()
 
 
-async def _payload(stream: RemoteSessionStream) -> bytes:
+async def _payload(stream: CallStream) -> bytes:
     """Read the whole input message that the operator sends for the job."""
     content = b""
     while (piece := await stream.take()) is not None:
@@ -60,7 +60,7 @@ async def _payload(stream: RemoteSessionStream) -> bytes:
     return content
 
 
-async def _send_exit_code(run: JobRun, stream: RemoteSessionStream) -> None:
+async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
     is_done = run.state == "done"
     if not is_done:
         await stream.send(exec_stream.STDERR + f"{run.state}: {run.reason}\n".encode())
@@ -98,11 +98,7 @@ class _Output:
     def _find(self) -> LogReader | None:
         """Open the log at the start of this run; None if it does not exist yet."""
         agent, host = self._context.agent, self._context.host
-        own = [
-            each
-            for each in agent.observed.containers
-            if each.attempt is not None and each.attempt.run == self._run
-        ]
+        own = [e for e in agent.observed.containers if e.attempt and e.attempt.run == self._run]
         catalog = LogCatalog(
             containers=lambda: own, journal=agent.journal, store=self._store, folders=host.logs
         )

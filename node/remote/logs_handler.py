@@ -4,20 +4,20 @@ from edge.remote.bodies import DeviceLogsRequest, ReplicaLogsRequest
 from node.logs import streaming
 from node.logs.sources import LogCatalog
 from node.remote.call import RemoteCall
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 
 
-async def serve_replica_log(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve_replica_log(call: RemoteCall, stream: CallStream) -> None:
     """Send one replica's log, including that of containers that replace it."""
     await _serve(call, call.decode_body(ReplicaLogsRequest), stream)
 
 
-async def serve_device_logs(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve_device_logs(call: RemoteCall, stream: CallStream) -> None:
     """Send all logs of this device."""
     await _serve(call, call.decode_body(DeviceLogsRequest), stream)
 
 
-async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: RemoteSessionStream) -> None:
+async def _serve(call: RemoteCall, request: DeviceLogsRequest, stream: CallStream) -> None:
     agent = call.context.agent
     catalog = LogCatalog(
         containers=lambda: agent.observed.containers,

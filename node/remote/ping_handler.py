@@ -1,9 +1,8 @@
 """Handles ``reach`` (`edgectl net ping`): tests a container's access to a service.
 
-The daemon is not in the container's network, so it first checks that container's
-network policy. Then it connects to each replica from the device itself. A socket mark
-makes neighbours treat the connection as a container's, since their rules for the
-device's own programs are stricter.
+The daemon is not in the container's network, so it first checks that container's network policy.
+Then it connects to each replica from the device itself. A firewall mark makes other devices treat
+the connection as coming from a container, because their rules for host programs are stricter.
 """
 
 import asyncio
@@ -23,14 +22,14 @@ from node.containers.network.veth import ContainerEndpoint
 from node.network import commands
 from node.network.nft_table import TABLE_NAME, TEST_CONNECTION_MARK, NftTable
 from node.remote.call import RemoteCall
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 
 CONNECT_TIMEOUT = 3.0
-"""Seconds; the kernel retransmits after one."""
+"""Seconds to wait for a test connection. It allows for one TCP retransmission, after 1 s."""
 TCP = "tcp"
 
 
-async def serve_connectivity_test(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve_connectivity_test(call: RemoteCall, stream: CallStream) -> None:
     """Connect to each replica of the service and send the results."""
     request, context = call.decode_body(PingServiceRequest), call.context
     view = context.traffic.container_info(call.container.name)
@@ -71,20 +70,19 @@ def _targets(
 def require_allowed_service(ledger: Ledger, caller: ContainerEndpoint | None, name: str) -> Service:
     """Return a service such as ``shop/db``; raise if the caller may not call it."""
     if caller is None:
-        problem = "cannot test a connection from a container on Podman's network"
-        raise ConfigError(f"{problem}; after the next deploy, the container gets its own network")
+        problem = "cannot test the connection: the container uses Podman's network, not Tutti's"
+        raise ConfigError(f"{problem}; the next deploy moves it to Tutti's network")
     deployment, workload = caller.deployment, caller.workload
     for entry in policy.reachable_services(ledger.deployments, deployment, workload):
         if entry.service.name == name:
             return entry.service
-    why = explanations.explain_denied_connection(
-        ledger.deployments, f"{deployment}/{workload}", name
-    )
-    raise ConfigError(why or f"{deployment}/{workload} has no name for {name}")
+    title = f"{deployment}/{workload}"
+    why = explanations.explain_denied_connection(ledger.deployments, title, name)
+    raise ConfigError(why or f"{title} cannot resolve the service name {name}")
 
 
 def check_firewall(caller: ContainerEndpoint, service: Service) -> None:
-    """Raise `ConfigError` unless nftables lets a container call every port."""
+    """Raise `ConfigError` unless nftables lets a container reach every port of a service."""
     if not veth_manager.interface_exists(caller):
         raise ConfigError(f"{caller.slot} has no network interface; is it running?")
     for served in service.serves:

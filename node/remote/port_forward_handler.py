@@ -9,12 +9,12 @@ from edge.remote.bodies import PortForwardRequest
 from edge.remote.channel import CHUNK_BYTES_MAX
 from edge.services import egress
 from node.remote.call import RemoteCall, workload_to_authorize_container
-from node.remote.stream import RemoteSessionStream, run_in_background
+from node.remote.stream import CallStream, run_in_background
 
 CONNECT_TIMEOUT = 10.0  # seconds
 
 
-async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def serve(call: RemoteCall, stream: CallStream) -> None:
     """Proxy bytes until the program in the container closes the connection."""
     request, container = call.decode_body(PortForwardRequest), call.container
     address = await call.context.runtime.address(container.id)
@@ -23,7 +23,7 @@ async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
         address = egress.container_address(signed.workload, address)
     if not address:
         problem = f"cannot forward to {container.slot}: it has no network address"
-        advice = 'the container has to be running, and without network = "none"'
+        advice = 'the container must be running, and must not have network = "none"'
         raise ConfigError(f"{problem}; {advice}")
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT):
@@ -42,7 +42,7 @@ async def serve(call: RemoteCall, stream: RemoteSessionStream) -> None:
         writer.close()
 
 
-async def _write(writer: asyncio.StreamWriter, stream: RemoteSessionStream) -> None:
+async def _write(writer: asyncio.StreamWriter, stream: CallStream) -> None:
     with suppress(ConnectionError):  # the reading side notices it too
         while (piece := await stream.take()) is not None:
             writer.write(piece)

@@ -1,8 +1,7 @@
 """Handles ``restart``: stops a container and waits for the daemon to start it.
 
 The reconcile loop notices the exit and starts the container as after any other exit, with the usual
-checks for leases, secrets and the neighbours' permission to update. So a restart needs no logic of
-its own.
+checks for leases, secrets and other devices' permission to update.
 """
 
 import asyncio
@@ -11,15 +10,15 @@ from edge.errors import RuntimeFailure
 from edge.remote.bodies import RestartRequest
 from node.containers.actions import Stop
 from node.containers.replica import Container
-from node.remote.call import RemoteCall, RemoteHandlerContext
-from node.remote.stream import RemoteSessionStream
+from node.remote.call import HandlerContext, RemoteCall
+from node.remote.stream import CallStream
 
 POLL_INTERVAL = 0.05
 RESTART_TIMEOUT = 60.0
 """Seconds until the restart is reported as failed."""
 
 
-async def serve(call: RemoteCall, _stream: RemoteSessionStream) -> None:
+async def serve(call: RemoteCall, _stream: CallStream) -> None:
     """Restart one container; if it has already stopped, only wait for it."""
     call.decode_body(RestartRequest)
     before, context = call.container, call.context
@@ -54,17 +53,17 @@ async def _stop(call: RemoteCall) -> str:
     return ""
 
 
-def _has_restarted(context: RemoteHandlerContext, before: Container) -> bool:
+def _has_restarted(context: HandlerContext, before: Container) -> bool:
     return any(
         each.slot == before.slot and each.is_running and each.process_key != before.process_key
         for each in context.agent.observed.containers
     )
 
 
-def _state(context: RemoteHandlerContext, before: Container) -> str:
+def _state(context: HandlerContext, before: Container) -> str:
     """Describe the replica's current state."""
     statuses = (e for e in context.agent.observed.statuses if e.slot == before.slot)
     status = next(statuses, None)
     if status is None:
         return "the replica is no longer assigned to this device"
-    return f"it is {status.state}" + (f" ({status.reason})" if status.reason else "")
+    return f"the replica is {status.state}" + (f" ({status.reason})" if status.reason else "")

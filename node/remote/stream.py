@@ -15,7 +15,7 @@ FramePublisher = Callable[[bytes], Awaitable[bool]]
 
 @asynccontextmanager
 async def run_in_background(work: Coroutine[object, object, None]) -> AsyncIterator[None]:
-    """Run a coroutine during a block; an error from either is raised unwrapped."""
+    """Run a coroutine for the duration of a ``with`` block, without wrapping errors in a group."""
     try:
         async with asyncio.TaskGroup() as tasks:
             task = tasks.create_task(work)
@@ -25,11 +25,11 @@ async def run_in_background(work: Coroutine[object, object, None]) -> AsyncItera
         raise group.exceptions[0] from None
 
 
-class RemoteSessionStream:
-    """The byte stream through which a handler talks to the operator."""
+class CallStream:
+    """The two-way byte stream of a remote call, between its handler and the operator's client."""
 
     def __init__(self, sealed: RemoteCallChannel, publish: FramePublisher) -> None:
-        """Encrypt with ``sealed`` and send through ``publish``."""
+        """``sealed`` encrypts and decrypts the frames, and ``publish`` sends them to the hub."""
         self._channel = sealed
         self._publish = publish
         self._chunks: deque[bytes | None] = deque()
@@ -95,4 +95,4 @@ class RemoteSessionStream:
 
     async def _send_frame(self, part: bytes) -> None:
         if not await self._publish(part):
-            raise Unreachable("cannot continue the remote session: the hub is unreachable")
+            raise Unreachable("cannot continue the remote call: the hub is unreachable")

@@ -1,9 +1,8 @@
 """The bounded backlog of metrics collected while the hub is unreachable.
 
-When it is full, adjacent aggregation windows of a workload are merged, shortest first.
-After a week it still has the highest temperature and the fullest disk, with less
-precise times. The most important data is sent first: the device before its workloads,
-and the newest first.
+When it is full, adjacent aggregation windows of a workload are merged, shortest first. Peak values,
+such as the highest temperature, are preserved at a lower time resolution. The most important data
+is sent first: the device before its workloads, and the newest first.
 """
 
 from collections.abc import Iterable
@@ -15,7 +14,7 @@ from edge.telemetry import aggregation, messages
 from edge.telemetry.aggregation import MetricsWindow
 
 DOWNSAMPLE_TARGET_FRACTION = 0.5
-"""Fraction of the limit to shrink to when full.
+"""The fraction of its size limit to which a full metrics backlog is shrunk.
 
 Merging one pair at a time would rewrite the file for every new entry.
 """
@@ -27,7 +26,7 @@ class BacklogEntry(Struct, frozen=True):
     workload: str
     window: MetricsWindow
     is_from_this_run: bool = False
-    """Whether this daemon process measured it, so that its time is by this clock."""
+    """Whether the entry was measured since the daemon started, so clock steps apply to it."""
 
     @property
     def encoded(self) -> bytes:
@@ -60,11 +59,9 @@ def next_to_send(entries: Iterable[BacklogEntry]) -> BacklogEntry | None:
 
 def shift_timestamps(entries: Iterable[BacklogEntry], seconds: float) -> tuple[BacklogEntry, ...]:
     """Correct the timestamps of metrics buffered since the daemon started, after a clock step."""
+    shift = aggregation.shift_window_time
     return tuple(
-        replace(each, window=aggregation.shift_window_time(each.window, seconds))
-        if each.is_from_this_run
-        else each
-        for each in entries
+        replace(e, window=shift(e.window, seconds)) if e.is_from_this_run else e for e in entries
     )
 
 

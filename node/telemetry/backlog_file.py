@@ -22,10 +22,8 @@ def load(path: Path) -> tuple[BacklogEntry, ...]:
         content = files.read(path, at_most=BACKLOG_FILE_MAX_BYTES) or b""
     except StoreError:
         return ()
-    parsed = (
-        messages.decode(messages.BUFFERED_TOPIC_SUFFIX, line, now=0.0)
-        for line in content.split(b"\n")
-    )
+    lines = content.split(b"\n")
+    parsed = (messages.decode(messages.BUFFERED_TOPIC_SUFFIX, line, now=0.0) for line in lines)
     return tuple(BacklogEntry(each.workload, each.window) for each in parsed if each)
 
 

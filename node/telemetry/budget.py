@@ -1,8 +1,8 @@
 """The uplink bandwidth budget for metrics: a token bucket of bytes per day.
 
-A message costs its size on the wire. None is dropped for its size: when the budget is
-low, the message waits and then covers a longer window. A device with many workloads
-thus reports each less often, and its data use stays the same.
+A message costs its size on the wire. When the budget is low, a message is delayed rather than
+dropped, and then covers a longer time span. A device with many workloads thus reports each less
+often, and its data use stays the same.
 """
 
 import math
@@ -11,10 +11,12 @@ from dataclasses import dataclass
 from edge.units import DAY
 
 BUCKET_CAPACITY_DAYS = 0.25
-"""Days of budget that can accumulate, so that a month stays within its limit."""
+"""Days of unused bandwidth budget that can be saved up. The cap protects a monthly limit."""
 MESSAGE_OVERHEAD_BYTES = 230
-"""Bytes beyond payload and topic: TCP/IP, TLS and MQTT for the message, the broker's
-reply and its acknowledgement. tests/integration/test_mosquitto.py measures it."""
+"""The TCP/IP, TLS and MQTT overhead of one message, including its acknowledgements.
+
+tests/integration/test_mosquitto.py measures it.
+"""
 
 
 @dataclass(slots=True, kw_only=True)

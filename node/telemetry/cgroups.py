@@ -23,9 +23,7 @@ def controller_paths(text: str) -> dict[str, tuple[str, ...]]:
         if not names:
             paths[""] = (CGROUP_ROOT + path, CGROUP_UNIFIED_ROOT + path)
         for name in filter(None, names.split(",")):
-            candidates = dict.fromkeys(
-                (f"{CGROUP_ROOT}/{names}{path}", f"{CGROUP_ROOT}/{name}{path}")
-            )
+            candidates = dict.fromkeys(f"{CGROUP_ROOT}/{mount}{path}" for mount in (names, name))
             paths[name] = tuple(candidates)
     return paths
 

@@ -23,7 +23,7 @@ class MetricsCollector:
     observed_state: Callable[[], ObservedState]
     """Returns the last observed state of the containers."""
     probes: Mapping[str, float]
-    """Slot → seconds that its last health check took."""
+    """Replica ID → seconds that its last health check took."""
     clock_offset: Callable[[], float | None]
     """Returns how far the hub's clock was ahead, or None if that is unknown."""
     published: Callable[[], Mapping[str, Mapping[str, SeriesSummary]]] = dict
@@ -42,9 +42,8 @@ class MetricsCollector:
         if offset is not None:
             reading.values["clock_offset_s"] = offset
         local = self.observed_state()
-        health = ReplicaHealthStats(
-            restarts={each.slot: each.restarts for each in local.statuses}, probes=self.probes
-        )
+        restarts = {each.slot: each.restarts for each in local.statuses}
+        health = ReplicaHealthStats(restarts=restarts, probes=self.probes)
         workloads = self._workloads.read(local.containers, health, now)
         values = {DEVICE_METRICS_KEY: reading.values, **workloads}
         metrics = {name: aggregation.add_metrics_sample({}, each) for name, each in values.items()}

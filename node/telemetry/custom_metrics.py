@@ -13,8 +13,8 @@ from msgspec import Struct
 from edge.telemetry import keys, messages
 
 REQUEST_MAX_BYTES = 8 * 1024
-METRICS_PER_WORKLOAD_MAX = 32
-"""Custom metrics per workload; each adds bytes to every message."""
+MAX_CUSTOM_METRICS = 32
+"""The most custom metrics per workload, since each one enlarges every telemetry message."""
 HEADERS_END = b"\r\n\r\n"
 CONTENT_LENGTH_PATTERN = re.compile(rb"\r\ncontent-length:[ \t]*(\d{1,9})[ \t]*\r\n", re.IGNORECASE)
 ALLOWED_HTTP_METHODS = (b"POST ", b"PUT ")
@@ -22,7 +22,7 @@ OK_RESPONSE = b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n"
 METRIC_NAME_HINT = "begin with a letter and use at most 40 of a-z, 0-9 and _"
 
 
-class MetricsErrorResponse(Struct, frozen=True):
+class ErrorResponse(Struct, frozen=True):
     """The HTTP error response to a workload that posted invalid custom metrics."""
 
     problem: str
@@ -37,40 +37,38 @@ class MetricsErrorResponse(Struct, frozen=True):
         return head.encode() + text
 
 
-REQUEST_TOO_LARGE = MetricsErrorResponse(
-    "the request is larger than 8 KiB", "413 Content Too Large"
-)
+REQUEST_TOO_LARGE = ErrorResponse("the request is larger than 8 KiB", "413 Content Too Large")
 
 
-def parse_body(data: bytes) -> bytes | MetricsErrorResponse | None:
+def parse_body(data: bytes) -> bytes | ErrorResponse | None:
     """Return a request's body, or None while it is incomplete."""
     head, separator, rest = data.partition(HEADERS_END)
     if not separator:
         return REQUEST_TOO_LARGE if len(data) > REQUEST_MAX_BYTES else None
     if not head.startswith(ALLOWED_HTTP_METHODS):
-        return MetricsErrorResponse("send metrics with POST", "405 Method Not Allowed")
+        return ErrorResponse("send metrics with POST", "405 Method Not Allowed")
     length = CONTENT_LENGTH_PATTERN.search(head + b"\r\n")
     if length is None:
-        return MetricsErrorResponse("Content-Length is required", "411 Length Required")
+        return ErrorResponse("Content-Length is required", "411 Length Required")
     size = int(length[1])
     if size > REQUEST_MAX_BYTES:
         return REQUEST_TOO_LARGE
     return rest[:size] if len(rest) >= size else None
 
 
-def parse_metrics(text: bytes) -> dict[str, float] | MetricsErrorResponse:
+def parse_metrics(text: bytes) -> dict[str, float] | ErrorResponse:
     """Validate a workload's custom metrics, and return them with ``app_`` before each name."""
     try:
         values = msgspec.json.decode(text, type=dict[str, float])
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        return MetricsErrorResponse(f'send numbers, such as {{"water_c": 21.5}}: {error}')
-    if len(values) > METRICS_PER_WORKLOAD_MAX:
-        return MetricsErrorResponse(
-            f"too many metrics ({len(values)}): send {METRICS_PER_WORKLOAD_MAX} at most"
+        return ErrorResponse(
+            f'expected a JSON object of numbers, such as {{"water_c": 21.5}}: {error}'
         )
+    if len(values) > MAX_CUSTOM_METRICS:
+        return ErrorResponse(f"too many metrics ({len(values)}): send {MAX_CUSTOM_METRICS} at most")
     for name, value in values.items():
         if problem := _problem(name, value):
-            return MetricsErrorResponse(problem)
+            return ErrorResponse(problem)
     return {keys.CUSTOM_METRIC_PREFIX + name: value for name, value in values.items()}
 
 
@@ -78,7 +76,7 @@ def _problem(name: str, value: float) -> str:
     if not keys.CUSTOM_METRIC_PATTERN.fullmatch(name):
         return f"invalid metric name {name[:60]!a}: {METRIC_NAME_HINT}"
     if name.endswith((keys.MIN_SUFFIX, keys.MAX_SUFFIX)):
-        return f"invalid metric name {name}: the suffix is reserved for min and max"
+        return f"invalid metric name {name}: {keys.MIN_SUFFIX} and {keys.MAX_SUFFIX} are reserved"
     if not messages.is_number(value, at_most=messages.METRIC_VALUE_MAX):
         return f"invalid value for {name}: it is larger than 2^53"
     return ""

@@ -18,17 +18,16 @@ from msgspec import Struct, field
 from edge.telemetry import aggregation
 from edge.telemetry.aggregation import SeriesSummary
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import METRICS_PER_WORKLOAD_MAX, MetricsErrorResponse
+from node.telemetry.custom_metrics import MAX_CUSTOM_METRICS, ErrorResponse
 
 SOCKETS_FOLDER, SOCKET_NAME = "published", "telemetry.sock"
 REQUEST_TIMEOUT = 1.0
 """Seconds for a workload to send its whole request."""
 MIN_REQUEST_INTERVAL = 0.05
-"""Seconds between two requests of one workload: 20 a second are plenty."""
+"""Minimum seconds between a workload's metrics requests, which allows 20 per second."""
 LISTEN_BACKLOG = 16  # connections the kernel queues; more are refused
 FOLDER_MODE, SOCKET_MODE = 0o755, 0o666
-"""Set regardless of the umask: a container may run as any user, and nothing else can
-reach the folder."""
+"""Open permissions, as a container may run as any user. Only its workload mounts the folder."""
 
 
 class CustomMetricsServer(Struct):
@@ -95,19 +94,16 @@ class CustomMetricsServer(Struct):
             if not more:
                 return b""
             data += more
-        metrics = (
-            body if isinstance(body, MetricsErrorResponse) else custom_metrics.parse_metrics(body)
-        )
-        if isinstance(metrics, MetricsErrorResponse):
+        metrics = body if isinstance(body, ErrorResponse) else custom_metrics.parse_metrics(body)
+        if isinstance(metrics, ErrorResponse):
             return metrics.to_http_bytes
         return self._record(name, metrics)
 
     def _record(self, name: str, metrics: Mapping[str, float]) -> bytes:
         before = self._published.get(name, {})
-        if len(before.keys() | metrics.keys()) > METRICS_PER_WORKLOAD_MAX:
-            return MetricsErrorResponse(
-                f"send at most {METRICS_PER_WORKLOAD_MAX} different metrics"
-            ).to_http_bytes
+        if len(before.keys() | metrics.keys()) > MAX_CUSTOM_METRICS:
+            problem = f"too many metric names: a workload may use at most {MAX_CUSTOM_METRICS}"
+            return ErrorResponse(problem).to_http_bytes
         self._published[name] = aggregation.add_metrics_sample(before, metrics)
         return custom_metrics.OK_RESPONSE
 

@@ -29,22 +29,22 @@ BACKLOG_AGGREGATION_WINDOW = 900.0
 A power cut loses at most this much, and flash is written four times an hour.
 """
 BACKLOG_MAX_BYTES = 64 * 1024
-"""Bytes on disk: 200 entries or more."""
-BACKLOG_MAX_DAYS_OF_BUDGET = 0.4
-"""Days of budget that the backlog may use, so that a slow uplink can drain it."""
+"""The size limit of the file of unsent metrics, enough for at least 200 entries."""
+BACKLOG_BUDGET_DAYS = 0.4
+"""The backlog's size limit in days of bandwidth budget, so that a slow link can send it all."""
 BACKLOG_UPLOAD_DELAY = 30.0
 """Seconds after connecting until the backlog is sent.
 
-Documents, the report and, on boards without a battery, the time come first.
+The delay leaves the link free for config updates, the status report and clock synchronisation.
 """
 BACKLOG_SEND_INTERVAL = 5.0
 """Seconds between backlog messages: a site of 100 devices may reconnect at once."""
 SLEEP_MIN_SECONDS = 0.01
 """Seconds to sleep when work is already due or almost due."""
 BACKLOG_BANDWIDTH_SHARE = 0.5
-"""Fraction of the accumulated budget for the backlog; the rest is for new metrics."""
+"""The share of the bandwidth budget that the backlog may use. The rest is for new metrics."""
 MESSAGES_PER_BACKLOG_SAVE = 50
-"""Backlog messages sent between rewrites of the file; a power cut repeats some."""
+"""Messages sent between rewrites of the backlog file. After a power cut, some are resent."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -55,9 +55,9 @@ class MetricsReporter:
     folder: Path
     """The folder of the backlog file."""
     measure: Callable[[float], SampledMetrics]
-    """Returns ``deployment/workload`` → series; those of the device are under ""."""
+    """Returns the sampled metrics by ``deployment/workload``. The device's own have the key ""."""
     send: Callable[[str, bytes], Awaitable[bool]]
-    """Sends a payload to a topic leaf; returns False if it must be kept for later."""
+    """Publishes a payload under an MQTT topic suffix, and returns whether it was sent."""
     is_connected: Callable[[], bool]
     clock: Callable[[], float]
     wall: Callable[[], float]
@@ -95,7 +95,7 @@ class MetricsReporter:
 
     @property
     def _backlog_limit(self) -> float:
-        return min(BACKLOG_MAX_BYTES, BACKLOG_MAX_DAYS_OF_BUDGET * self.profile.telemetry_budget)
+        return min(BACKLOG_MAX_BYTES, BACKLOG_BUDGET_DAYS * self.profile.telemetry_budget)
 
     def _take_sample(self) -> None:
         now = self.clock()
@@ -118,11 +118,8 @@ class MetricsReporter:
     async def _send_current(self) -> bool:
         """Send the metrics that are due; return whether more can be sent."""
         while (workload := self._pending.next_workload_to_send(self.clock())) is not None:
-            leaf = (
-                f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
-                if workload
-                else messages.SYSTEM_TOPIC_SUFFIX
-            )
+            workload_leaf = f"{messages.WORKLOAD_TOPIC_SUFFIX}/{workload}"
+            leaf = workload_leaf if workload else messages.SYSTEM_TOPIC_SUFFIX
             payload = messages.encode(self._pending.windows[workload])
             if not await self._send_within_budget(leaf, payload, share=1.0):
                 return False
@@ -170,9 +167,8 @@ class MetricsReporter:
         ahead = self.wall() - self.clock()
         new = []
         for workload, window in self._pending.pop_windows_longer_than(seconds):
-            stored = aggregation.shift_window_time(
-                aggregation.without_unbuffered_metrics(window), ahead
-            )
+            buffered = aggregation.without_unbuffered_metrics(window)
+            stored = aggregation.shift_window_time(buffered, ahead)
             new.append(BacklogEntry(workload, stored, is_from_this_run=True))
         if not new:
             return

@@ -13,7 +13,7 @@ from edge.telemetry.aggregation import MetricsWindow
 
 DEVICE_METRICS_KEY = ""
 REPORTED_WORKLOADS_MAX = 256
-"""Workloads whose metrics are sent; a device with more has bigger problems."""
+"""The most workloads per device whose metrics are sent. The rest are dropped."""
 
 
 class PendingMetrics(Struct, kw_only=True):

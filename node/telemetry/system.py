@@ -1,8 +1,7 @@
 """System metrics of this device, read from /proc and /sys without a subprocess.
 
-The parsers are pure functions; `read` does the I/O. Percentages of time cover the
-period since the previous reading. A metric that the hardware does not provide is
-omitted.
+The parsers are pure functions; `sample_system_metrics` does the I/O. Percentages of time cover the
+period since the previous reading. A metric that the hardware does not provide is omitted.
 """
 
 import os
@@ -14,13 +13,13 @@ from msgspec import Struct
 
 from edge.units import KIB
 
-MILLIS_PER_UNIT = 1000.0
+MILLI_FACTOR = 1000.0
 SECTOR_BYTES = 512  # bytes, whatever the disk reports (Documentation/block/stat.rst)
 FS_ROOT = Path("/")
 TEMPERATURE_PATH = "sys/class/thermal/thermal_zone0/temp"
 COOLING_DEVICES_PATH = "sys/class/thermal"
 PI_THROTTLED_PATH = "sys/devices/platform/soc/soc:firmware/get_throttled"
-PI_THROTTLED_NOW_MASK = 0xF
+PI_THROTTLED_MASK = 0xF
 """Raspberry Pi flags for the current state: under-voltage, capped, throttled, hot."""
 CPU_COOLING_TYPES = ("processor", "cpufreq")  # cooling devices that throttle the CPU
 MODEM_INTERFACE_PREFIX = "ppp"  # modem interfaces have no device entry in sysfs
@@ -41,7 +40,7 @@ class SystemSample(Struct, frozen=True, kw_only=True):
 
 
 def parse_cpu(stat: str) -> CpuTime:
-    """Return the first line of /proc/stat; idle and iowait are not busy (proc(5))."""
+    """Parse the CPU times in /proc/stat. Idle and iowait time do not count as busy."""
     ticks = [int(word) for word in stat.splitlines()[0].split()[1:9]]
     idle = ticks[3] + ticks[4]
     return CpuTime(busy=sum(ticks) - idle, total=sum(ticks))
@@ -78,9 +77,7 @@ def parse_disk_bytes_written(diskstats: str, disks: Iterable[str]) -> int:
     return sum(int(words[9]) * SECTOR_BYTES for words in lines if words[2] in wanted)
 
 
-def sum_network_traffic(
-    counts: dict[str, tuple[int, int]], physical: Iterable[str]
-) -> dict[str, int]:
+def sum_traffic(counts: dict[str, tuple[int, int]], physical: Iterable[str]) -> dict[str, int]:
     """Return the bytes received and sent on the device's external interfaces.
 
     Traffic between containers is excluded. Without physical interfaces, as in a
@@ -119,7 +116,7 @@ def _space(disk: Path) -> dict[str, float]:
 
 def _temperature(root: Path) -> dict[str, float]:
     try:
-        return {"temp_c": int((root / TEMPERATURE_PATH).read_text()) / MILLIS_PER_UNIT}
+        return {"temp_c": int((root / TEMPERATURE_PATH).read_text()) / MILLI_FACTOR}
     except (OSError, ValueError):
         return {}
 
@@ -132,7 +129,7 @@ def cpu_throttled_percent(root: Path) -> dict[str, float]:
 
 def _throttle_flags(root: Path) -> Iterator[bool]:
     with suppress(OSError, ValueError):
-        yield bool(int((root / PI_THROTTLED_PATH).read_text(), 16) & PI_THROTTLED_NOW_MASK)
+        yield bool(int((root / PI_THROTTLED_PATH).read_text(), 16) & PI_THROTTLED_MASK)
     for device in (root / COOLING_DEVICES_PATH).glob("cooling_device*"):
         with suppress(OSError, ValueError):
             kind = (device / "type").read_text().lower()
@@ -145,13 +142,9 @@ def _network(root: Path) -> dict[str, float]:
         counts = parse_network((root / "proc/net/dev").read_text())
     except OSError:
         return {}
-    physical = [
-        name
-        for name in counts
-        if name.startswith(MODEM_INTERFACE_PREFIX)
-        or (root / "sys/class/net" / name / "device").exists()
-    ]
-    return {**sum_network_traffic(counts, physical)}
+    modems = [name for name in counts if name.startswith(MODEM_INTERFACE_PREFIX)]
+    cards = [name for name in counts if (root / "sys/class/net" / name / "device").exists()]
+    return {**sum_traffic(counts, modems + cards)}
 
 
 def _disk_writes(root: Path) -> dict[str, float]:

@@ -15,7 +15,7 @@ from node.containers.replica import Container
 from node.telemetry import cgroups, system
 
 FS_ROOT = Path("/")
-HEALTH_CHECK_DURATION_METRIC = "probe_ms"
+PROBE_MS_METRIC = "probe_ms"
 
 
 class CpuUsage(Struct, frozen=True, kw_only=True):
@@ -53,15 +53,11 @@ class WorkloadSampler(Struct, kw_only=True):
             if container.slot in health.restarts:
                 values["restarts"] = health.restarts[container.slot]
             if container.slot in health.probes:
-                values[HEALTH_CHECK_DURATION_METRIC] = (
-                    health.probes[container.slot] * system.MILLIS_PER_UNIT
-                )
+                values[PROBE_MS_METRIC] = health.probes[container.slot] * system.MILLI_FACTOR
             totals = metrics.setdefault(f"{container.deployment}/{container.workload}", {})
             for key, value in values.items():
                 total = totals.get(key, 0.0)
-                totals[key] = (
-                    max(total, value) if key == HEALTH_CHECK_DURATION_METRIC else total + value
-                )
+                totals[key] = max(total, value) if key == PROBE_MS_METRIC else total + value
         return metrics
 
     def _read(self, container: Container, before: CpuUsage | None, now: float) -> dict[str, float]:
@@ -112,7 +108,7 @@ class WorkloadSampler(Struct, kw_only=True):
         except OSError:
             return {}
         text = files.read_small_file_or_empty(f"{process}/net/dev") if is_own else ""
-        return {**system.sum_network_traffic(system.parse_network(text), ())} if text else {}
+        return {**system.sum_traffic(system.parse_network(text), ())} if text else {}
 
     def _file(self, groups: Mapping[str, tuple[str, ...]], controller: str, name: str) -> str:
         folders = groups.get(controller, ())

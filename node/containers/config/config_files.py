@@ -15,9 +15,9 @@ from node.containers.config.config_mounts import config_file_host_paths, config_
 
 FILE_MODE, FOLDER_MODE = 0o644, 0o755
 CONTAINER_NAME_PREFIX = "tutti-"
-"""Only folders with this prefix are ever removed."""
+"""The prefix of Tutti's container names. Cleanup removes only folders with this prefix."""
 LOADED_DIGEST_FILE, MAX_DIGEST_BYTES = "told", 64
-"""Holds the digest of the files that the process has loaded; survives a power cut."""
+"""Name and maximum size of the file with the digest of the config a container has loaded."""
 
 
 class ConfigFiles:
@@ -30,7 +30,7 @@ class ConfigFiles:
         self._lock = Lock()
 
     def write(self, container: str, texts: Mapping[str, str]) -> None:
-        """Write the files for a container that is about to be created."""
+        """Write the config files of a container that is about to be created."""
         with self._lock:
             self._known = (self._known or frozenset()) - {container}
             files.make_folder(Path(self._root, container), mode=FOLDER_MODE)
@@ -39,10 +39,9 @@ class ConfigFiles:
         self.mark_loaded_by_container(container, texts)
 
     def overwrite_in_place(self, container: str, texts: Mapping[str, str]) -> None:
-        """Overwrite the files in place, as a bind mount does not follow a rename.
+        """Overwrite a container's config files in place, as a bind mount ignores a rename.
 
-        First checks that the new content fits on the disk, because the old content is
-        lost.
+        First checks that the new content fits on the disk, because the old content is lost.
         """
         marker = Path(self._root, container, LOADED_DIGEST_FILE)
         with self._lock:
@@ -56,7 +55,7 @@ class ConfigFiles:
                     os.fsync(file.fileno())
 
     def mark_loaded_by_container(self, container: str, texts: Mapping[str, str]) -> None:
-        """Record that a container's process has loaded these files."""
+        """Record that a container's process has loaded these config files."""
         with self._lock:
             checksum = config_files_digest(texts)
             files.write(Path(self._root, container, LOADED_DIGEST_FILE), checksum.encode())
@@ -72,18 +71,17 @@ class ConfigFiles:
             return self._loaded[container]
 
     def prune(self, containers: Iterable[str]) -> None:
-        """Remove the files of containers not listed; call it before creating any.
+        """Remove the config files of containers that no longer exist.
 
-        A container created after the list was read keeps its files.
+        Call it before creating any container. A container created after ``containers`` was listed
+        keeps its files.
         """
         if not self._root:  # an empty path would be the working directory
             return
         existing, root = frozenset(containers), Path(self._root)
         with self._lock:
             if self._known is None:
-                self._known = frozenset(
-                    each.name for each in root.glob(f"{CONTAINER_NAME_PREFIX}*")
-                )
+                self._known = frozenset(e.name for e in root.glob(f"{CONTAINER_NAME_PREFIX}*"))
             for name in self._known - existing:
                 shutil.rmtree(root / name, ignore_errors=True)
                 self._loaded.pop(name, None)

@@ -14,12 +14,7 @@ from pathlib import Path
 from edge import files
 from edge.errors import StoreError
 from edge.units import MIB
-from node.containers.config.run_mounts import (
-    MAX_JOB_OUTPUT_BYTES,
-    job_mount_host_paths,
-    trigger_message_folder,
-    workflow_run_folder,
-)
+from node.containers.config import run_mounts
 from node.containers.replica import Replica
 
 RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
@@ -27,16 +22,16 @@ MIN_COUNTED_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644
 OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
-"""A job may run as any user, and the daemon's umask would lock it out."""
+"""Modes of a job's output and input folders. They are open, as a job may run as any user."""
 OPEN_FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 OPEN_FOLDER_FLAGS = OPEN_FILE_FLAGS | os.O_DIRECTORY
 PARENT_FOLDERS_TO_FSYNC = 4
-"""Parents of an output folder: run, deployment, all outputs, and the state folder."""
+"""How many parents of a job's output folder are fsynced, up to the daemon's state folder."""
 
 
 def prepare_job_folders(root: str, replica: Replica) -> None:
     """Create a job's input and output folders, discarding the previous attempt's output."""
-    for host_path, is_written in job_mount_host_paths(root, replica).values():
+    for host_path, is_written in run_mounts.job_mount_host_paths(root, replica).values():
         if is_written:
             remove_job_folder(host_path)
         path = Path(host_path)
@@ -44,10 +39,10 @@ def prepare_job_folders(root: str, replica: Replica) -> None:
             path.mkdir(parents=True, exist_ok=True)
             path.chmod(OUTPUT_MODE if is_written else INPUT_MODE)
     if replica.message is not None and replica.attempt is not None:
-        run = workflow_run_folder(root, replica.deployment, replica.attempt.run)
-        message_file = Path(trigger_message_folder(run, replica.workload.name), MESSAGE_FILE)
-        message_file.write_bytes(replica.message.payload)
-        message_file.chmod(FILE_MODE)
+        run = run_mounts.workflow_run_folder(root, replica.deployment, replica.attempt.run)
+        file = Path(run_mounts.trigger_message_folder(run, replica.workload.name), MESSAGE_FILE)
+        file.write_bytes(replica.message.payload)
+        file.chmod(FILE_MODE)
 
 
 def read_function_response(root: str, deployment: str, run: str, workload: str) -> bytes:
@@ -55,7 +50,7 @@ def read_function_response(root: str, deployment: str, run: str, workload: str) 
 
     A symlink is ignored, because it would resolve to a file on the host.
     """
-    path = f"{workflow_run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
+    path = f"{run_mounts.workflow_run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
     with suppress(OSError):
         if stat.S_ISREG(os.lstat(path).st_mode):
             with os.fdopen(os.open(path, OPEN_FILE_FLAGS), "rb") as file:
@@ -64,12 +59,12 @@ def read_function_response(root: str, deployment: str, run: str, workload: str) 
 
 
 def folder_size(path: str) -> int:
-    """Return a folder's size in bytes; counting stops above the output limit."""
+    """Return a folder's size in bytes. Counting stops once `MAX_JOB_OUTPUT_BYTES` is exceeded."""
     total = 0
     for parent, name in _walk(path):
         with suppress(OSError):  # the job may have just removed it
             total += max(os.lstat(name, dir_fd=parent).st_size, MIN_COUNTED_FILE_BYTES)
-        if total > MAX_JOB_OUTPUT_BYTES:
+        if total > run_mounts.MAX_JOB_OUTPUT_BYTES:
             break
     return total
 
@@ -102,7 +97,7 @@ def remove_job_folder(path: str) -> None:
 
 def prune_job_outputs(root: str, deployment: str, runs: Iterable[str]) -> None:
     """Delete the output folders of a deployment's job runs, except those listed in ``runs``."""
-    retained = {workflow_run_folder(root, deployment, each) for each in runs}
+    retained = {run_mounts.workflow_run_folder(root, deployment, each) for each in runs}
     with suppress(OSError):
         for path in Path(root, deployment).iterdir():
             if str(path) not in retained:

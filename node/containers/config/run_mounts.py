@@ -8,9 +8,9 @@ from edge.units import MIB
 from node.containers.replica import Replica
 
 OUTPUT_PATH, INPUT_PATH = "/run/edge/out", "/run/edge/in"
-"""Paths in the container; inputs have one subfolder per earlier step."""
+"""A job's output and input folders in its container. Inputs have a subfolder per earlier step."""
 MAX_JOB_OUTPUT_BYTES = 64 * MIB
-"""The most that a step may pass on; larger data belongs in a volume."""
+"""The most output that a workflow step may pass to later steps. Use a volume for more."""
 
 
 def job_mount_host_paths(root: str, replica: Replica) -> dict[str, tuple[str, bool]]:
@@ -30,5 +30,5 @@ def trigger_message_folder(run: str, workload: str) -> str:
 
 
 def workflow_run_folder(root: str, deployment: str, run: str) -> str:
-    """Return the host folder of one workflow run; ``run`` is the run name of any of its jobs."""
+    """Return the host folder that all jobs of one workflow run share."""
     return f"{root}/{deployment}/{run.partition('@')[2].replace(':', '-')}"

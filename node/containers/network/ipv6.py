@@ -20,12 +20,7 @@ from netmesh.addresses import NetworkState
 from node.containers.podman_api import PodmanApi, PodmanRequest
 
 NETWORK_NAME = "tutti"
-IPV6_NETWORK_SPEC = {
-    "name": NETWORK_NAME,
-    "driver": "bridge",
-    "ipv6_enabled": True,
-    "dns_enabled": False,
-}
+NETWORK_OPTIONS = {"driver": "bridge", "ipv6_enabled": True, "dns_enabled": False}
 IPV4_LINK_LOCAL_PREFIX = "169.254."  # self-assigned when there is no IPv4 network
 IPV6_SYSCTLS = Path("/proc/sys/net/ipv6/conf")
 ACCEPT_RA_UNLESS_FORWARDING = "1"
@@ -46,14 +41,15 @@ class Ipv6Network(Struct, kw_only=True):
     """Whether the kernel or netavark turned out not to support the network."""
 
     def join(self, spec: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return the container spec, attached to this network if it is needed."""
+        """Return the container spec, attached to the IPv6 network if the device is IPv6-only."""
         if spec["netns"]["nsmode"] != "bridge" or self.is_unsupported:
             return spec
         machine = netlink.read_network_state()
         if not is_ipv6_only(machine) or forwarding_breaks_slaac(machine, IPV6_SYSCTLS):
             return spec
         if not self.api.exists(f"/networks/{NETWORK_NAME}"):
-            self.api.send_request(PodmanRequest("POST", "/networks/create", body=IPV6_NETWORK_SPEC))
+            body = {"name": NETWORK_NAME, **NETWORK_OPTIONS}
+            self.api.send_request(PodmanRequest("POST", "/networks/create", body=body))
         return {**spec, "Networks": {NETWORK_NAME: {}}}
 
     def caused_start_failure(self, container: str, problem: str) -> bool:

@@ -20,7 +20,7 @@ HOSTS_FILE, RESOLVER_FILE = ETC_FILES = ("hosts", "resolv.conf")
 
 
 class VethAttachment(Struct, frozen=True, kw_only=True):
-    """A container's veth endpoint, and the host folder with its `ETC_FILES`."""
+    """A container's veth address, and the host folder with its hosts and resolv.conf files."""
 
     endpoint: ContainerEndpoint
     folder: str
@@ -32,9 +32,7 @@ def host_name(replica: Replica) -> str:
     return replica.workload.hostname or name[:HOST_NAME_MAX].rstrip("-")
 
 
-def build_podman_network_fields(
-    replica: Replica, attachment: VethAttachment | None
-) -> dict[str, Any]:
+def build_network_fields(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any]:
     """Return the spec's network fields; with ``attachment`` they use a veth pair."""
     workload = replica.workload
     network: dict[str, Any] = {"netns": {"nsmode": workload.network}}
@@ -56,17 +54,15 @@ def build_podman_network_fields(
             network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
         return network
     fields, address = _managed_files(attachment, ETC_FILES), attachment.endpoint.address
-    fields["labels"] |= {
-        ADDRESS_LABEL: address,
-        PORTS_LABEL: veth.encode_ports_label(container_ports(workload)),
-    }
+    ports = veth.encode_ports_label(container_ports(workload))
+    fields["labels"] |= {ADDRESS_LABEL: address, PORTS_LABEL: ports}
     fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface
     fields["annotations"] = {ADDRESS_LABEL: address}
     return network | fields | {"use_image_resolve_conf": True}
 
 
 def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str, Any]:
-    """Return the spec fields that mount the daemon's files in /etc."""
+    """Return the spec fields that mount the daemon-managed hosts and resolv.conf files."""
     return {
         "labels": {NAME_LABEL: attachment.endpoint.host_name},
         "use_image_hosts": True,
@@ -76,18 +72,11 @@ def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str
 
 def _etc_file_mount(attachment: VethAttachment, name: str) -> dict[str, Any]:
     """Return the mount of a file in /etc, which is updated while the container runs."""
-    return {
-        "Type": "bind",
-        "Source": f"{attachment.folder}/{name}",
-        "Destination": f"/etc/{name}",
-        "Options": ["rbind", "rw", "nosuid", "nodev", "noexec", "z"],
-    }
+    source = f"{attachment.folder}/{name}"
+    options = ["rbind", "rw", "nosuid", "nodev", "noexec", "z"]
+    return {"Type": "bind", "Source": source, "Destination": f"/etc/{name}", "Options": options}
 
 
 def _port_mapping(port: Port) -> dict[str, Any]:
-    return {
-        "host_ip": port.address,
-        "host_port": port.host,
-        "container_port": port.container,
-        "protocol": port.protocol,
-    }
+    host = {"host_ip": port.address, "host_port": port.host}
+    return {**host, "container_port": port.container, "protocol": port.protocol}

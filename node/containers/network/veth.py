@@ -19,14 +19,14 @@ from edge.placement.ports import container_ports
 from node.containers.replica import Replica
 
 ADDRESS_LABEL = oci_hook.CONTAINER_IP_ANNOTATION
-"""Also the annotation that makes Podman run the hook for a container."""
+"""The label with a container's IP address. As an annotation, it triggers the veth OCI hook."""
 PORTS_LABEL, NAME_LABEL = "tutti.ports", "tutti.hostname"
 SUBNET, SUBNET_6 = "240.0.0.", "fd54:7574:7469::"
-"""LANs, VPNs and mobile networks do not use 240.0.0.0/4, so this never conflicts."""
+"""Prefixes of container addresses. LANs, VPNs and mobile networks do not use 240.0.0.0/4."""
 GATEWAY_ADDRESS = SUBNET + "1"
 FIRST_HOST_OCTET, LAST_HOST_OCTET = 2, 253
 SELFTEST_IP_LAST_OCTET = 254
-"""The host number that `edge-node install` uses to test the hook."""
+"""The last octet of the IP address of the test container that `edge-node install` runs."""
 
 
 class ContainerEndpoint(Struct, frozen=True, kw_only=True):
@@ -45,11 +45,11 @@ class ContainerEndpoint(Struct, frozen=True, kw_only=True):
 class AddressAllocator(Struct):
     """Allocates container addresses round-robin, to avoid reusing a recent one.
 
-    A client of a removed container must not reach a different container.
+    Otherwise a client that still uses a removed container's address could reach a new container.
     """
 
     taken: dict[str, ContainerEndpoint] = field(default_factory=dict)
-    """By the container's name."""
+    """Container name → its allocated address and ports."""
     _seen: frozenset[str] = frozenset()
     _last: int = 0
 
@@ -60,9 +60,7 @@ class AddressAllocator(Struct):
         self._seen = frozenset(current)
         self.taken = {k: v for k, v in self.taken.items() if k not in gone} | current
         if not self._last:
-            self._last = max(
-                (last_ipv4_octet(each.address) for each in current.values()), default=0
-            )
+            self._last = max((last_ipv4_octet(e.address) for e in current.values()), default=0)
         return gone
 
     def allocate(self, replica: Replica, name: str, host_name: str) -> ContainerEndpoint:
@@ -104,14 +102,12 @@ def ipv6_address(address: str) -> str:
 
 
 def encode_ports_label(ports: Iterable[Port]) -> str:
-    """Encode ports as a label; Podman lists ports only for its own networks."""
-    return " ".join(
-        f"{each.address}|{each.host}|{each.container}|{each.protocol}" for each in ports
-    )
+    """Encode published ports as a container label, as Podman does not list ports on a veth."""
+    return " ".join(f"{p.address}|{p.host}|{p.container}|{p.protocol}" for p in ports)
 
 
 def decode_ports_label(label: str) -> tuple[Port, ...]:
-    """Decode a label made by `encode_ports`."""
+    """Decode the published ports stored in a container's label."""
     entries = (word.split("|") for word in label.split())
     return tuple(
         Port(

@@ -19,7 +19,6 @@ class VethManager:
     """Tracks each container's veth address; new containers get a veth only if `is_ready`."""
 
     def __init__(self, folder: Path) -> None:
-        """Start empty; the first `sync` finds the existing containers."""
         self.folder = folder
         self.is_ready = False
         self.is_blocked = False
@@ -29,7 +28,7 @@ class VethManager:
 
     @property
     def endpoints(self) -> tuple[ContainerEndpoint, ...]:
-        """Return all endpoints, including those of containers being created."""
+        """Return the address and ports of every container, including those being created."""
         return tuple(self._addresses.taken.values())
 
     def sync_with_containers(self, containers: Iterable[Container]) -> None:
@@ -64,7 +63,7 @@ class VethManager:
         endpoint = self._addresses.allocate(replica, name, network_spec.host_name(replica))
         return VethAttachment(endpoint=endpoint, folder=str(folder))
 
-    def write_container_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
+    def write_etc_files(self, endpoint: ContainerEndpoint, files: dict[str, str]) -> None:
         """Update a container's changed network files in place; raises `OSError`.
 
         Each file is bind-mounted, so the container would not see a renamed replacement.

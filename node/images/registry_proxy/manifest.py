@@ -40,8 +40,7 @@ def parse_manifest(body: bytes, digest: str) -> ImageManifest:
     """Parse an image manifest; raise `WireError` unless its digest is ``digest``."""
     actual = f"sha256:{hashlib.sha256(body).hexdigest()}"
     if actual != digest:
-        problem = f"cannot use the registry's manifest: got digest {actual} instead of {digest}"
-        raise WireError(problem)
+        raise WireError(f"cannot use the image manifest: got digest {actual} instead of {digest}")
     try:
         return msgspec.json.decode(body, type=ImageManifest)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:

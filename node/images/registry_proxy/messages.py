@@ -21,14 +21,14 @@ class ServeImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     store: str = ""
     """Podman's storage folder, checked for existing layers and for free space."""
     reserve: int = 0
-    """Bytes to keep free on that disk."""
+    """Bytes to keep free on the disk that holds Podman's storage."""
     partial: str = ""
     """The folder for partial downloads of slow layers; "" to keep none."""
     is_confined: bool = False
-    """Whether all operators who deployed the image lack host access (``--host``)."""
+    """Whether no deployment with host access uses the image. If so, redirects are restricted."""
 
 
-class StopServingImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
+class StopServingRequest(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
     """Asks the proxy to stop serving an image."""
 
     id: str
@@ -39,7 +39,7 @@ class ImageReady(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
 
     id: str
     source: str
-    """The reference to pull, without a digest."""
+    """The image reference that Podman should pull from the proxy, without a digest."""
     needed: int
     """Bytes of disk needed to download and unpack the image."""
     image_id: str = ""
@@ -54,7 +54,7 @@ class PullError(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):
     retry_after: float = 0.0
     """The delay in seconds that the registry requested, if any."""
     is_locked_out: bool = False
-    """Whether access failed; Podman may have a login, CA or route that we lack."""
+    """Whether a direct pull might work, because Podman may have its own login, CA or route."""
 
 
 class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
@@ -64,7 +64,7 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
     words: str
 
 
-ProxyRequest = ServeImageRequest | StopServingImageRequest
+ProxyRequest = ServeImageRequest | StopServingRequest
 ProxyReply = ImageReady | PullError
 ProxyMessage = ProxyReply | PullProgress
 
@@ -88,14 +88,12 @@ def decode_message(line: bytes) -> ProxyMessage:
 
 def exception_to_pull_error(request_id: str, error: EdgeError, advice: str = "") -> PullError:
     """Convert an exception to the message that reports it to the daemon."""
-    problem, retry_after, is_locked_out = f"{error}{advice}", 0.0, True
+    text, delay, is_locked_out = f"{error}{advice}", 0.0, True
     match error:
         case RequestError():
             is_locked_out = error.status == HTTP_UNAUTHORISED
         case Unreachable():
             pass
         case TemporaryError():
-            retry_after, is_locked_out = error.retry_after, False
-    return PullError(
-        id=request_id, problem=problem, retry_after=retry_after, is_locked_out=is_locked_out
-    )
+            delay, is_locked_out = error.retry_after, False
+    return PullError(id=request_id, problem=text, retry_after=delay, is_locked_out=is_locked_out)

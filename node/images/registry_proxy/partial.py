@@ -21,7 +21,7 @@ SHA256_DIGEST_BYTES = 32  # bytes of a SHA-256
 DIGEST_PATTERN = re.compile("sha256:[0-9a-f]{64}")
 """Validates a layer digest, which is untrusted and becomes a file name."""
 ChunkIndex = dict[int, int]
-"""A chunk's offset in its layer → its length."""
+"""Maps the offset of each saved chunk of an image layer to the chunk's length."""
 
 
 class PartialDownload:

@@ -11,7 +11,7 @@ from node.images.registry_proxy.messages import (
     PullError,
     PullProgress,
     ServeImageRequest,
-    StopServingImageRequest,
+    StopServingRequest,
 )
 
 PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
@@ -111,9 +111,9 @@ class _Subprocess(asyncio.SubprocessProtocol):
         self._open.discard(request_id)
         self.errors.pop(request_id, None)
         self.progress.pop(request_id, None)
-        self._send(StopServingImageRequest(id=request_id))
+        self._send(StopServingRequest(id=request_id))
 
-    def _send(self, message: ServeImageRequest | StopServingImageRequest) -> None:
+    def _send(self, message: ServeImageRequest | StopServingRequest) -> None:
         self._input().write(messages.encode_message(message))
 
     def end(self) -> None:

@@ -17,6 +17,7 @@ from threading import Lock, Thread
 from edge.errors import EdgeError, TrustError
 from edge.registry import error_responses
 from edge.registry.client import RegistryClient
+from edge.registry.mirrors import PullSource
 from edge.services.zones import RegistryRedirectGuard
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
@@ -24,7 +25,7 @@ from node.images.registry_proxy.messages import (
     ProxyMessage,
     PullProgress,
     ServeImageRequest,
-    StopServingImageRequest,
+    StopServingRequest,
 )
 from node.images.registry_proxy.source import ImageSource
 
@@ -48,7 +49,7 @@ class RegistryProxyServer(ThreadingHTTPServer):
     def handle_line(self, line: bytes) -> None:
         """Handle one request from the daemon."""
         request = messages.decode_request(line)
-        if isinstance(request, StopServingImageRequest):
+        if isinstance(request, StopServingRequest):
             if source := self.sources.pop(request.id, None):
                 source.close()
         else:
@@ -61,19 +62,14 @@ class RegistryProxyServer(ThreadingHTTPServer):
             sys.stdout.buffer.flush()
 
     def _open(self, request: ServeImageRequest) -> None:
-        source = ImageSource(
-            request,
-            lambda origin: RegistryClient(
-                origin.registry,
-                origin.access,
-                check_peer=RegistryRedirectGuard().check_redirect_target
-                if request.is_confined
-                else None,
-            ),
-            time.monotonic,
-            time.sleep,
-            lambda text: self.send(PullProgress(id=request.id, words=text)),
-        )
+        def connect(origin: PullSource) -> RegistryClient:
+            check = RegistryRedirectGuard().check_redirect_target if request.is_confined else None
+            return RegistryClient(origin.registry, origin.access, check_peer=check)
+
+        def report(text: str) -> None:
+            self.send(PullProgress(id=request.id, words=text))
+
+        source = ImageSource(request, connect, time.monotonic, time.sleep, report)
         try:
             needed = source.open()
         except EdgeError as error:
@@ -127,9 +123,8 @@ class _Handler(BaseHTTPRequestHandler):
         if size is None or at > size:
             self.send_error(HTTP_NOT_FOUND)
             return
-        self._begin(
-            HTTP_PARTIAL_CONTENT if at else HTTP_OK, size - at, "application/octet-stream", at
-        )
+        status = HTTP_PARTIAL_CONTENT if at else HTTP_OK
+        self._begin(status, size - at, "application/octet-stream", at)
         if self.command != "GET":
             return
         self.close_connection = True  # unless all of it goes out
@@ -172,7 +167,7 @@ def _advice(request: ServeImageRequest, error: EdgeError) -> str:
 
 
 def main() -> None:
-    """Serve until the daemon closes our input."""
+    """Run the registry proxy until the daemon closes this process's standard input."""
     server = RegistryProxyServer()
     Thread(target=server.serve_forever, daemon=True).start()
     for line in sys.stdin.buffer:

@@ -22,7 +22,7 @@ from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
 
 READ_CHUNK_BYTES = 64 * 1024
-MIN_RETRY_DELAY_TO_REPORT = 15.0
+MIN_REPORTED_RETRY_DELAY = 15.0
 """Retry pauses of at least this many seconds are shown to users."""
 SAVE_PARTIAL_AFTER_SECONDS = 15.0
 """Seconds after which a layer's download is saved to disk; this limits flash wear."""
@@ -34,13 +34,13 @@ MIN_PROGRESS_FRACTION = 0.1
 STALL_TIMEOUT = 900.0
 """Seconds without data before a download is given up.
 
-A restarting router or small registry is back by then.
+It is long enough for a router or a small registry to restart.
 """
 MIRROR_STALL_TIMEOUT = 60.0
 """Seconds without data before a mirror is given up; short, as other sources exist."""
 MAX_RETRY_DELAY = 30.0
 BACKOFF_RESET_BYTES = 64 * 1024
-"""Bytes after which the backoff resets; less would retry a broken registry forever."""
+"""Bytes that a download attempt must receive before the retry backoff is reset."""
 
 
 class DownloadBackoff(Struct):
@@ -113,7 +113,7 @@ class ImageSource:
         origins = mirrors.pull_sources(request.registry, request.repository, request.access)
         self._origins = tuple((connect(each), each.repository) for each in origins)
         self._first = 0
-        """The index of the first origin that has the image."""
+        """The index of the first mirror or registry that has the image."""
         self._blobs: Mapping[str, ImageLayer] = {}
         self._unpacked: dict[str, int] = {}
         self._needed = 0
@@ -212,7 +212,7 @@ class ImageSource:
                 backoff = self._backoff(origin)
 
     def _backoff(self, origin: int) -> DownloadBackoff:
-        """Return the backoff for an origin; mirrors are given up sooner."""
+        """Return a new retry backoff for a download source. Mirrors get a shorter timeout."""
         is_last = origin + 1 == len(self._origins)
         return DownloadBackoff(self._clock(), STALL_TIMEOUT if is_last else MIRROR_STALL_TIMEOUT)
 
@@ -224,7 +224,7 @@ class ImageSource:
         pause = backoff.next_delay(self._clock(), retry_after)
         if pause is None:
             return False
-        if pause >= MIN_RETRY_DELAY_TO_REPORT:
+        if pause >= MIN_REPORTED_RETRY_DELAY:
             self._on_progress(f"waiting for the registry: {error}")
             self.progress.skip_rate_limit_once()
         self._sleep(pause)
@@ -238,13 +238,13 @@ class ImageSource:
                 self._check_room(blob, at)
                 part = answer.read(min(READ_CHUNK_BYTES, blob.size - at))
                 if not part:
-                    problem = f"cannot read an image layer: the download ends after {at} bytes"
+                    problem = f"cannot download an image layer: connection closed after {at} bytes"
                     raise Unreachable(problem)
                 at += len(part)
                 yield part
 
     def _check_room(self, blob: ImageLayer, at: int) -> None:
-        """Raise if the rest of the layer, once unpacked, would use the disk's reserve.
+        """Raise if the rest of a layer, once unpacked, would leave too little free disk space.
 
         Other programs write to the same disk, so this is checked repeatedly.
         """

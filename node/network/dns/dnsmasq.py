@@ -22,7 +22,7 @@ from node.network.nft_table import LOOPBACK
 from node.network.peers import LanDnsRecords
 
 ServiceNames = tuple[ServiceRecord, ...]
-"""The names that one container may call, sorted."""
+"""The DNS records of the services that one container may call, sorted."""
 DnsmasqArgs = tuple[str, ...]
 """The arguments of one dnsmasq process. They also identify the process."""
 DNSMASQ_COMMON_ARGS = (
@@ -34,7 +34,7 @@ DNSMASQ_COMMON_ARGS = (
 )
 CONTAINER_DNS_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
 LAN_DNS_ARGS = ("--bind-dynamic", "--local-service")
-"""Answer only clients on a network that this device is attached to."""
+"""dnsmasq options for the LAN's DNS server, which answers only directly attached networks."""
 EXIT_WITH_PARENT_WRAPPER = ("setpriv", "--pdeathsig", "TERM", "--")
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from node.network.dns.etc_files import is_ip_address
 
 CACHE_TTL = 50.0
-"""Seconds that a resolved address is cached. Callers ask at least once a minute."""
+"""Seconds that a resolved address is cached before it is looked up again."""
 
 
 class CachedDnsLookup:

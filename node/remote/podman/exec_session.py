@@ -19,20 +19,20 @@ from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 DETACH_KEYS = ",".join(["ctrl-_"] * 16)
-"""An unlikely sequence: Podman's default, Ctrl-P Ctrl-Q, is used in every shell."""
+"""Detach keys that nobody types. Podman's default, Ctrl-P Ctrl-Q, clashes with shell keys."""
 FRAME_HEADER_BYTES = 8
 POLL_INTERVAL = 0.02
 EXIT_CODE_TIMEOUT = 5.0
 """Seconds that Podman may take to record a command's exit code."""
 RESIZE_ATTEMPTS = 1000
-"""A busy Podman takes a while to record that a command is running."""
+"""How often to retry a terminal resize, which Podman rejects until the command has started."""
 
 
 class ExecSession:
     """A command that has been created in a container and can be started."""
 
     def __init__(self, podman: str, name: str, request: ExecRequest) -> None:
-        """``name`` is Podman's id of the session."""
+        """``name`` is the ID of the exec session in Podman."""
         self._api = PodmanApi(podman)
         self._podman = podman
         self._name = name
@@ -42,12 +42,8 @@ class ExecSession:
     async def start(self) -> asyncio.StreamReader:
         """Start the command and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
-        request = StreamingRequest(
-            verb="POST",
-            path=f"/exec/{self._name}/start",
-            headers={"Connection": "Upgrade", "Upgrade": "tcp"},
-            body=body,
-        )
+        path, upgrade = f"/exec/{self._name}/start", {"Connection": "Upgrade", "Upgrade": "tcp"}
+        request = StreamingRequest(verb="POST", path=path, headers=upgrade, body=body)
         self._stream = await podman_stream.send_request(self._podman, request)
         await self._stream.read_status("start a command")
         return self._stream.reader
@@ -92,7 +88,7 @@ class ExecSession:
         query = {"h": str(size.rows), "w": str(size.columns)}
         for _ in range(RESIZE_ATTEMPTS):
             with suppress(RuntimeFailure):
-                await self._call("POST", "resize", query)
+                await self._call("POST", "resize", **query)
                 return
             await asyncio.sleep(POLL_INTERVAL)
 
@@ -123,10 +119,8 @@ class ExecSession:
         state: Mapping[str, int] = answer.json()
         return state
 
-    async def _call(
-        self, verb: str, what: str, query: Mapping[str, str] | None = None
-    ) -> podman_api.PodmanReply:
-        request = PodmanRequest(verb, f"/exec/{self._name}/{what}", query or {})
+    async def _call(self, verb: str, action: str, **query: str) -> podman_api.PodmanReply:
+        request = PodmanRequest(verb, f"/exec/{self._name}/{action}", query)
         return await podman_api.run_in_thread(self._api.send_request, request)
 
 

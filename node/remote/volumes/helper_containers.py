@@ -14,21 +14,15 @@ import msgspec
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import VolumeRequest
 from node.containers import container_spec, podman_api
-from node.containers.podman_api import (
-    HELPER_CONTAINER_SUFFIX,
-    HTTP_NOT_FOUND,
-    PodmanApi,
-    PodmanReply,
-    PodmanRequest,
-)
+from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanReply, PodmanRequest
 from node.containers.stored_volumes import VolumeListing
 from node.containers.volume_store import EMPTY_IMAGE, VolumeStore
 from node.remote import call as calls
-from node.remote.call import RemoteHandlerContext
+from node.remote.call import HandlerContext
 
 HELPER_CONTAINER_LABEL = "tutti.carrier"
 STAGING_FOLDER = "/.tutti-cp"
-"""An anonymous volume of the helper container, removed together with it."""
+"""The helper container's folder for incomplete uploads, a temporary anonymous volume."""
 
 
 class HelperContainer(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,40 +30,38 @@ class HelperContainer(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     image: str = EMPTY_IMAGE
-    """An empty image by default, since that of a deleted deployment may be gone."""
+    """The helper's image. The default is empty, as the workload's image may have been removed."""
     user: str = ""
-    """The owner of files that are copied in."""
+    """The user who will own the files that are copied into the volume."""
     folder: str = "/volume"
     """The mount point of the volume."""
 
 
-def volume_store(context: RemoteHandlerContext) -> VolumeStore:
+def volume_store(context: HandlerContext) -> VolumeStore:
     """Return the volume store of this device."""
     return VolumeStore(PodmanApi(context.podman))
 
 
-async def list_podman_volumes(context: RemoteHandlerContext) -> VolumeListing:
+async def list_podman_volumes(context: HandlerContext) -> VolumeListing:
     """Return the volumes that Podman has now."""
     return await podman_api.run_in_thread(volume_store(context).list_volumes)
 
 
-async def podman_volume_name(context: RemoteHandlerContext, volume: VolumeRequest) -> str:
+async def podman_volume_name(context: HandlerContext, volume: VolumeRequest) -> str:
     return (await list_podman_volumes(context)).podman_volume_name(volume.deployment, volume.volume)
 
 
 async def call_podman(
-    context: RemoteHandlerContext, request: PodmanRequest, *, missing_is_fine: bool = False
+    context: HandlerContext, request: PodmanRequest, *, missing_is_fine: bool = False
 ) -> PodmanReply:
     """Send a request to Podman and return its response."""
-    api = PodmanApi(context.podman)
-    return await podman_api.run_in_thread(
-        api.send_request, request, missing_is_fine=missing_is_fine
-    )
+    send = PodmanApi(context.podman).send_request
+    return await podman_api.run_in_thread(send, request, missing_is_fine=missing_is_fine)
 
 
 @asynccontextmanager
 async def mount_volume(
-    context: RemoteHandlerContext, volume: VolumeRequest
+    context: HandlerContext, volume: VolumeRequest
 ) -> AsyncIterator[HelperContainer]:
     """Yield a helper container that mounts a volume, and remove it afterwards."""
     await remove_stale_helper_containers(context)
@@ -94,57 +86,52 @@ async def mount_volume(
         await _remove(context, helper.name)
 
 
-async def remove_stale_helper_containers(context: RemoteHandlerContext) -> None:
+async def remove_stale_helper_containers(context: HandlerContext) -> None:
     """Remove the helper containers that a power cut left behind."""
     if context.helper_containers:  # Podman would list one only when its copy is over
         return
-    filters = msgspec.json.encode(
-        {"label": [f"{HELPER_CONTAINER_LABEL}={context.host.fleet}"]}
-    ).decode()
+    label = f"{HELPER_CONTAINER_LABEL}={context.host.fleet}"
+    filters = msgspec.json.encode({"label": [label]}).decode()
     request = PodmanRequest("GET", "/containers/json", {"all": "true", "filters": filters})
     for container in (await call_podman(context, request)).json() or ():
         if context.helper_containers.isdisjoint(container["Names"]):
             await _remove(context, container["Id"])
 
 
-async def volume_path(context: RemoteHandlerContext, volume: VolumeRequest) -> Path | None:
+async def volume_path(context: HandlerContext, volume: VolumeRequest) -> Path | None:
     """Return a volume's path on the device, or None if it does not exist."""
     request = PodmanRequest("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
     response = await call_podman(context, request, missing_is_fine=True)
     return None if response.status == HTTP_NOT_FOUND else Path(response.json()["Mountpoint"])
 
 
-async def _choose_helper(context: RemoteHandlerContext, volume: VolumeRequest) -> HelperContainer:
+async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> HelperContainer:
     """Return the settings of a helper container that runs as the owner of a volume's files.
 
     Before the workload's first start the volume has no owner. The helper then copies the workload's
     settings, and the volume is filled from the workload's image.
     """
-    helper_name = (
-        f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{HELPER_CONTAINER_SUFFIX}"
-    )
+    name = f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{podman_api.HELPER_SUFFIX}"
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
-    for replica in (
-        () if owner and owner.st_uid else calls.replicas_mounting_volume(context, volume)
-    ):
+    for replica in () if owner and owner.st_uid else calls.replicas_mounting(context, volume):
         image = container_spec.image_id(replica, context.host.architecture)
         if await _has_image(context, image := image.removeprefix("sha256:")):
             work = replica.workload
             at = next(e.target for e in work.volumes if e.source == volume.volume)
-            return HelperContainer(name=helper_name, image=image, user=work.user, folder=at)
+            return HelperContainer(name=name, image=image, user=work.user, folder=at)
     if owner is None:
         raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
     await podman_api.run_in_thread(volume_store(context).import_empty_image)
-    return HelperContainer(name=helper_name, user=f"{owner.st_uid}:{owner.st_gid}")
+    return HelperContainer(name=name, user=f"{owner.st_uid}:{owner.st_gid}")
 
 
-async def _has_image(context: RemoteHandlerContext, image: str) -> bool:
+async def _has_image(context: HandlerContext, image: str) -> bool:
     request = PodmanRequest("GET", f"/images/{image}/exists")
     return (await call_podman(context, request, missing_is_fine=True)).status != HTTP_NOT_FOUND
 
 
-async def _remove(context: RemoteHandlerContext, helper: str) -> None:
+async def _remove(context: HandlerContext, helper: str) -> None:
     """Remove a helper container and its `STAGING_FOLDER` volume.
 
     Podman's option to remove anonymous volumes is not used: it would also remove an anonymous

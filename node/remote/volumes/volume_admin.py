@@ -12,23 +12,21 @@ from edge.trust import host_access
 from node.containers import podman_api, stored_volumes
 from node.containers.podman_api import PodmanRequest
 from node.remote import call as calls
-from node.remote.call import RemoteCall, RemoteHandlerContext
-from node.remote.stream import RemoteSessionStream
+from node.remote.call import HandlerContext, RemoteCall
+from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers
 
 DISK_USAGE_TIMEOUT = 40.0
-"""Seconds for Podman to count every file; the operator waits for 60."""
+"""Seconds to wait for Podman to measure the volumes. It is below the client's 60 s timeout."""
 
 
-async def list_volumes(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     """Send the volumes that the operator may access, including those not yet created."""
     request, context = call.decode_body(ListVolumesRequest), call.context
     await helper_containers.remove_stale_helper_containers(context)
     inventory = await helper_containers.list_podman_volumes(context)
-    existing = {
-        VolumeRequest(deployment=e.deployment, volume=e.volume)
-        for e in inventory.deployment_volumes()
-    }
+    stored = inventory.deployment_volumes()
+    existing = {VolumeRequest(deployment=e.deployment, volume=e.volume) for e in stored}
     can_count = bool(existing) and not context.helper_containers  # copies would block Podman
     sizes = await _sizes(context) if can_count and request.has_sizes else {}
     known = sorted(existing | _declared_volumes(context), key=lambda e: (e.deployment, e.volume))
@@ -47,22 +45,21 @@ async def list_volumes(call: RemoteCall, stream: RemoteSessionStream) -> None:
     await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
 
 
-async def remove_volume(call: RemoteCall, _stream: RemoteSessionStream) -> None:
+async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
     request, context = call.decode_body(VolumeRequest), call.context
     if slots := _slots(context, request, await helper_containers.list_podman_volumes(context)):
         raise ConfigError(f"cannot remove {request.title}: it is in use by {join_truncated(slots)}")
     await helper_containers.remove_stale_helper_containers(context)
     # Without force, so Podman also refuses while any container mounts it.
-    await podman_api.run_in_thread(
-        helper_containers.volume_store(context).remove, request.deployment, request.volume
-    )
+    store = helper_containers.volume_store(context)
+    await podman_api.run_in_thread(store.remove, request.deployment, request.volume)
 
 
 def _slots(
-    context: RemoteHandlerContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
+    context: HandlerContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
 ) -> tuple[str, ...]:
-    slots: set[str] = {each.slot for each in calls.replicas_mounting_volume(context, volume)}
+    slots: set[str] = {each.slot for each in calls.replicas_mounting(context, volume)}
     image_volume = inventory.find(volume.deployment, volume.volume)
     if image_volume and _is_in_use(context, image_volume, inventory):
         slots.add(image_volume.slot)
@@ -70,7 +67,7 @@ def _slots(
 
 
 def _is_in_use(
-    context: RemoteHandlerContext,
+    context: HandlerContext,
     volume: stored_volumes.ImageVolume,
     inventory: stored_volumes.VolumeListing,
 ) -> bool:
@@ -86,7 +83,7 @@ def _is_in_use(
     )
 
 
-def _declared_volumes(context: RemoteHandlerContext) -> set[VolumeRequest]:
+def _declared_volumes(context: HandlerContext) -> set[VolumeRequest]:
     """Return the volumes that this device's replicas declare, even if not yet created.
 
     A job's volumes are created by its first run.
@@ -99,12 +96,11 @@ def _declared_volumes(context: RemoteHandlerContext) -> set[VolumeRequest]:
     }
 
 
-async def _sizes(context: RemoteHandlerContext) -> Mapping[str, int]:
+async def _sizes(context: HandlerContext) -> Mapping[str, int]:
     """Return Podman's volume name → bytes; empty if Podman cannot count them."""
+    request = PodmanRequest("GET", "/system/df", within=DISK_USAGE_TIMEOUT)
     try:
-        response = await helper_containers.call_podman(
-            context, PodmanRequest("GET", "/system/df", within=DISK_USAGE_TIMEOUT)
-        )
+        response = await helper_containers.call_podman(context, request)
     except EdgeError:  # too many files, or one was deleted meanwhile
         return {}
     return {e["VolumeName"]: e["Size"] for e in response.json().get("Volumes") or ()}

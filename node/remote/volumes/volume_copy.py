@@ -17,12 +17,12 @@ from node.containers import podman_api
 from node.remote import copy_handler
 from node.remote.call import RemoteCall
 from node.remote.podman.archives import ContainerFiles
-from node.remote.stream import RemoteSessionStream
+from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers
 from node.remote.volumes.helper_containers import STAGING_FOLDER
 
 
-async def copy_from_volume(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the volume to the operator."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with helper_containers.mount_volume(context, request) as helper:
@@ -30,7 +30,7 @@ async def copy_from_volume(call: RemoteCall, stream: RemoteSessionStream) -> Non
         await copy_handler.send_archive(files, request.path, stream)
 
 
-async def copy_into_volume(call: RemoteCall, stream: RemoteSessionStream) -> None:
+async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the volume."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
     async with (
@@ -44,9 +44,7 @@ async def copy_into_volume(call: RemoteCall, stream: RemoteSessionStream) -> Non
         size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
         path = await helper_containers.volume_path(context, request)
         if path and shutil.disk_usage(path).free < size:
-            problem = (
-                f"cannot copy to {request.title}: the copy needs twice its size in free disk space"
-            )
+            problem = f"cannot copy to {request.title}: the copy needs twice its size in disk space"
             raise RuntimeFailure(f"{problem}; copy it in parts")
         async with aclosing(staging.read(f"{STAGING_FOLDER}/.")) as whole:
             await files.write(folder, whole)

@@ -44,7 +44,7 @@ def test_cpu_and_memory_limits_use_the_fields_that_podman_enforces():
     assert limits["cpu"] == {"quota": 25_000, "period": 100_000}
     assert limits["memory"] == {"limit": 1024, "swap": 1024}
     tiny = rendered(resources=Resources(cpus=0.001))["resource_limits"]
-    assert tiny["cpu"]["quota"] == container_spec.CPU_QUOTA_MIN
+    assert tiny["cpu"]["quota"] == container_spec.MIN_CPU_QUOTA
 
 
 def test_default_pids_limit_is_dropped_without_the_cgroup_controller():
@@ -150,7 +150,7 @@ def test_tmpfs_mount_options():
 def test_tmpfs_archive_sets_the_mode_of_the_mount_point():
     """Otherwise only root could write to the tmpfs."""
     for mode, result in ((0, 0o1777), (0o750, 0o750)):
-        content = container_spec.tar_setting_tmpfs_mode(Tmpfs(target="/run", mode=mode))
+        content = container_spec.build_tmpfs_mode_tar(Tmpfs(target="/run", mode=mode))
         with tarfile.open(fileobj=io.BytesIO(content)) as archive:
             (entry,) = archive.getmembers()
         assert (entry.name, entry.isdir(), entry.mode) == (".", True, result)
@@ -158,7 +158,7 @@ def test_tmpfs_archive_sets_the_mode_of_the_mount_point():
 
 def test_tmpfs_archive_has_no_padding():
     """Podman stops reading at the end marker, so padding causes a broken pipe."""
-    content = container_spec.tar_setting_tmpfs_mode(Tmpfs(target="/run"))
+    content = container_spec.build_tmpfs_mode_tar(Tmpfs(target="/run"))
     header, end = tarfile.BLOCKSIZE, 2 * tarfile.BLOCKSIZE
     assert len(content) == header + end
     assert not any(content[header:])

@@ -9,7 +9,7 @@ from node.containers import stored_volumes
 from node.containers.stored_volumes import (
     ImageVolume,
     PodmanVolume,
-    SameReplicaContainer,
+    SiblingContainer,
     StoredVolume,
     VolumeListing,
 )
@@ -31,9 +31,9 @@ def volume(revision: int, generation: int = 0) -> ImageVolume:
     )
 
 
-def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SameReplicaContainer:
+def sibling(version: int, mounted: ImageVolume, *, is_replaced: bool) -> SiblingContainer:
     volumes = frozenset({mounted.data})
-    return SameReplicaContainer(
+    return SiblingContainer(
         version=version, volumes=volumes, is_running=True, is_replaced=is_replaced
     )
 
@@ -54,7 +54,7 @@ def test_lists_only_named_image_and_adopted_volumes():
         PodmanVolume(ANONYMOUS),
         PodmanVolume(adopted.metadata_volume_name, adopted.labels),
         PodmanVolume("e" * 64),
-        PodmanVolume("theirs", {stored_volumes.DATA_VOLUME_LABEL: "theirs"}),
+        PodmanVolume("theirs", {stored_volumes.DATA_LABEL: "theirs"}),
     ]
     assert VolumeListing(listed).deployment_volumes() == (
         StoredVolume("web", "files"),

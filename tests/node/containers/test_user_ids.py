@@ -52,8 +52,8 @@ def test_arbitrary_account_files_give_valid_ids_or_an_error(user, passwd, group)
         result = user_ids.resolve_user_ids(user, passwd, group)
     except ConfigError:
         return
-    assert 0 <= result.uid <= user_ids.ID_MAX
-    assert 0 <= result.gid <= user_ids.ID_MAX
+    assert 0 <= result.uid <= user_ids.MAX_UID
+    assert 0 <= result.gid <= user_ids.MAX_UID
 
 
 def test_extracts_the_file_from_an_archive():

@@ -69,7 +69,5 @@ def test_both_images_are_pulled_also_for_a_standby(is_ours):
 
 def test_both_images_are_retained():
     """Podman only knows that the QEMU image is in use."""
-    usage = retention.ImageRetentionInput(
-        replicas=[REPLICA], deployments={}, revisions={}, proved={}
-    )
+    usage = retention.RetentionInput(replicas=[REPLICA], deployments={}, revisions={}, proved={})
     assert retention.retained_images(usage, "amd64").needed == BOTH

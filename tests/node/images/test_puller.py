@@ -9,7 +9,7 @@ from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import MIB
 from edge.registry.access import RegistryAccess
 from node.containers.actions import Pull
-from node.containers.runtime import RegistryProxyPull
+from node.containers.runtime import ProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
 from node.images.puller import ImagePuller, load_signature_policy
@@ -75,7 +75,7 @@ def test_podman_pulls_through_the_proxy() -> None:
     puller = new_puller(proxy)
     asyncio.run(puller.pull_image(PULL))
     own = retention.local_image_name(PULL.image, PULL.platform)
-    assert pulls(puller) == [RegistryProxyPull("127.0.0.1:1/tutti/x", own)]
+    assert pulls(puller) == [ProxyPull("127.0.0.1:1/tutti/x", own)]
     assert not proxy.open
     assert proxy.partial == f"/state/layers/{PULL.platform.image_id[7:]}"
 

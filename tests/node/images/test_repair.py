@@ -70,11 +70,11 @@ def test_corrupt_image_is_removed_at_most_once_a_day(tmp_path: Path) -> None:
 
 def test_intact_image_is_kept_and_checked_once_a_day(tmp_path: Path) -> None:
     repairer = new_repairer(tmp_path)
-    assert not repairer.is_integrity_check_due(IMAGE, repair.FAILURES_BEFORE_IMAGE_CHECK - 1, 0.0)
-    assert repairer.is_integrity_check_due(IMAGE, repair.FAILURES_BEFORE_IMAGE_CHECK, 0.0)
+    assert not repairer.is_check_due(IMAGE, repair.FAILURES_BEFORE_CHECK - 1, 0.0)
+    assert repairer.is_check_due(IMAGE, repair.FAILURES_BEFORE_CHECK, 0.0)
     assert not asyncio.run(repairer.repair(PULL, 0.0))
-    assert not repairer.is_integrity_check_due(IMAGE, 99, DAY - 1)
-    assert repairer.is_integrity_check_due(IMAGE, repair.FAILURES_BEFORE_IMAGE_CHECK, DAY)
+    assert not repairer.is_check_due(IMAGE, 99, DAY - 1)
+    assert repairer.is_check_due(IMAGE, repair.FAILURES_BEFORE_CHECK, DAY)
     assert discarded(repairer) == []
 
 
@@ -83,9 +83,7 @@ def test_nothing_is_removed_while_the_registry_is_unreachable(tmp_path: Path) ->
     repairer = new_repairer(tmp_path, IMAGE, answer=PullError(id="", problem="away"))
     assert not asyncio.run(repairer.repair(PULL, 0.0))
     assert discarded(repairer) == []
-    assert repairer.is_integrity_check_due(
-        IMAGE, repair.FAILURES_BEFORE_IMAGE_CHECK, REGISTRY_RETRY_INTERVAL
-    )
+    assert repairer.is_check_due(IMAGE, repair.FAILURES_BEFORE_CHECK, REGISTRY_RETRY_INTERVAL)
 
 
 def test_layer_shared_with_a_foreign_image_is_kept(tmp_path: Path) -> None:

@@ -17,8 +17,8 @@ from node.images.retention import (
     LOW_DISK_IMAGE_TTL,
     ROLLBACK_IMAGE_TTL,
     UNUSED_IMAGE_TTL,
-    ImageRetentionInput,
     RetainedImages,
+    RetentionInput,
 )
 from tests.support import builders as a
 from tests.support.replicas import a_replica, image, image_id
@@ -35,7 +35,7 @@ def revision(version: int, **changes: Any) -> a.Deployment:
     return a.deployment(version=version, workloads=(workload,), **changes)
 
 
-def usage(*places: Any, newest: a.Deployment, **changes: Any) -> ImageRetentionInput:
+def usage(*places: Any, newest: a.Deployment, **changes: Any) -> RetentionInput:
     """Return the input for these slots, with all earlier revisions stored."""
     known = [*(revision(each) for each in range(1, newest.version)), newest]
     fields = {
@@ -44,10 +44,10 @@ def usage(*places: Any, newest: a.Deployment, **changes: Any) -> ImageRetentionI
         "revisions": {(each.name, each.version): each for each in known},
         "proved": {},
     }
-    return ImageRetentionInput(**{**fields, **changes})
+    return RetentionInput(**{**fields, **changes})
 
 
-def retained_for(inputs: ImageRetentionInput, *used: str) -> RetainedImages:
+def retained_for(inputs: RetentionInput, *used: str) -> RetainedImages:
     return retention.retained_images(inputs, "amd64", used)
 
 
@@ -99,11 +99,9 @@ def test_rollback_target_that_is_not_stored_needs_no_image() -> None:
 
 
 def test_unused_image_is_removed_after_an_hour() -> None:
-    first = retention.choose_image_to_remove([FIRST], NOTHING, {}, AMPLE, 100.0)
+    first = retention.choose_removal([FIRST], NOTHING, {}, AMPLE, 100.0)
     assert (first.image, first.wake_at) == ("", 100.0 + UNUSED_IMAGE_TTL)
-    later = retention.choose_image_to_remove(
-        [FIRST], NOTHING, first.idle, AMPLE, 100.0 + UNUSED_IMAGE_TTL
-    )
+    later = retention.choose_removal([FIRST], NOTHING, first.idle, AMPLE, 100.0 + UNUSED_IMAGE_TTL)
     assert later.image == FIRST
     assert later.reason == "not needed for 60 min"
 
@@ -111,40 +109,31 @@ def test_unused_image_is_removed_after_an_hour() -> None:
 def test_spare_image_is_kept_for_a_day() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}))
     idle = {FIRST: 0.0}
-    assert not retention.choose_image_to_remove(
-        [FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL - 1
-    ).image
-    assert (
-        retention.choose_image_to_remove([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL).image
-        == FIRST
-    )
+    assert not retention.choose_removal([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL - 1).image
+    assert retention.choose_removal([FIRST], spare, idle, AMPLE, ROLLBACK_IMAGE_TTL).image == FIRST
 
 
 def test_pull_that_does_not_fit_shortens_the_ttl() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}), disk=AMPLE.disk_free)
-    result = retention.choose_image_to_remove(
-        [FIRST], spare, {FIRST: 0.0}, AMPLE, LOW_DISK_IMAGE_TTL
-    )
+    result = retention.choose_removal([FIRST], spare, {FIRST: 0.0}, AMPLE, LOW_DISK_IMAGE_TTL)
     assert result.image == FIRST
 
 
 def test_nearly_full_disk_shortens_the_ttl() -> None:
     spare = RetainedImages(spare=frozenset({FIRST}))
-    assert not retention.choose_image_to_remove(
+    assert not retention.choose_removal(
         [FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_IMAGE_TTL - 1
     ).image
-    result = retention.choose_image_to_remove(
-        [FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_IMAGE_TTL
-    )
+    result = retention.choose_removal([FIRST], spare, {FIRST: 0.0}, FULL, LOW_DISK_IMAGE_TTL)
     assert result.image == FIRST
     assert result.reason.endswith("the disk is nearly full")
 
 
 def test_timer_restarts_if_the_image_was_needed_again() -> None:
-    first = retention.choose_image_to_remove([FIRST], NOTHING, {}, AMPLE, 0.0)
+    first = retention.choose_removal([FIRST], NOTHING, {}, AMPLE, 0.0)
     used = RetainedImages(needed=frozenset({FIRST}))
-    second = retention.choose_image_to_remove([FIRST], used, first.idle, AMPLE, 3000.0)
-    third = retention.choose_image_to_remove([FIRST], NOTHING, second.idle, AMPLE, 4000.0)
+    second = retention.choose_removal([FIRST], used, first.idle, AMPLE, 3000.0)
+    third = retention.choose_removal([FIRST], NOTHING, second.idle, AMPLE, 4000.0)
     assert third.image == ""
     assert third.wake_at == 4000.0 + UNUSED_IMAGE_TTL
 
@@ -162,9 +151,7 @@ SETS = st.frozensets(st.sampled_from("abcdef"), max_size=6)
 def test_removes_only_unneeded_pulled_images_after_their_ttl(
     pulled: frozenset[str], need: RetainedImages, idle: Mapping[str, float], free: int, now: float
 ) -> None:
-    result = retention.choose_image_to_remove(
-        pulled, need, idle, replace(AMPLE, disk_free=free), now
-    )
+    result = retention.choose_removal(pulled, need, idle, replace(AMPLE, disk_free=free), now)
     unused = pulled - need.needed
     assert result.idle.keys() == unused
     if result.image:
@@ -184,7 +171,7 @@ def test_all_unused_images_and_no_used_ones_are_eventually_removed(
     for in_use, is_full in steps:
         inputs, space = RetainedImages(needed=in_use), FULL if is_full else AMPLE
         for _ in range(20):
-            result = retention.choose_image_to_remove(pulled, inputs, idle, space, now)
+            result = retention.choose_removal(pulled, inputs, idle, space, now)
             idle = dict(result.idle)
             assert result.image not in in_use
             pulled.discard(result.image)

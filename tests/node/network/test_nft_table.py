@@ -10,7 +10,7 @@ from edge.model import Port, Serve
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network.veth import ContainerEndpoint
 from node.network import nft_table
-from node.network.nft_table import NetworkState, ServerlessFunctionPort
+from node.network.nft_table import FunctionPort, NetworkState
 from node.network.peers import RemoteReplica
 
 ELEMENTS = st.dictionaries(st.sampled_from("abc"), st.sampled_from(["", "1 . 2"]))
@@ -192,7 +192,7 @@ def test_routes_a_function_to_a_local_then_a_remote_listener():
     name = ServiceRecord(name="hook", address=service.address, service=service)
     running = endpoint(2, "hook")
     remote = RemoteReplica(deployment="shop", workload="hook", function_endpoint="240.0.7.1 . 4712")
-    listeners = [ServerlessFunctionPort(slot="shop/hook.1", workload_key=own, port=4711)]
+    listeners = [FunctionPort(slot="shop/hook.1", workload_key=own, port=4711)]
 
     def backends(**more):
         state = NetworkState(

@@ -162,9 +162,7 @@ def test_known_large_image_waits_for_disk_space():
 def test_slow_pull_reports_progress():
     device, replica = Device(PodmanModel()), a_replica()
     image_id = replica.workload.image.platforms[0].image_id
-    plan = device.plan(
-        [replica], pull_progress={planner.PULL_ACTION_KEY_PREFIX + image_id: "5 of 50 MiB"}
-    )
+    plan = device.plan([replica], pull_progress={planner.PULL_KEY_PREFIX + image_id: "5 of 50 MiB"})
     assert plan.statuses[0].state == "pulling"
     assert plan.statuses[0].reason == "5 of 50 MiB"
 

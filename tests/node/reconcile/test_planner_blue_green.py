@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from node.containers.actions import Create, Pull, Remove, Start, Stop
-from node.containers.replica import BLUE_GREEN_OLD_KEY_SUFFIX
+from node.containers.replica import BLUE_KEY_SUFFIX
 from node.reconcile import planner
 from tests.support.planning import ROUNDS, Device, interleaved, kinds, ready
 from tests.support.replicas import (
@@ -147,7 +147,7 @@ def test_chain_in_flight_blocks_both_sides():
     device.model.crash(container_of(device, 1))
     plan = device.plan(BOTH, busy=frozenset({SLOT}))
     assert SLOT not in {each.key for each in plan.chains}
-    assert f"{SLOT}{BLUE_GREEN_OLD_KEY_SUFFIX}" not in {each.key for each in plan.chains}
+    assert f"{SLOT}{BLUE_KEY_SUFFIX}" not in {each.key for each in plan.chains}
 
 
 def test_unhealthy_blue_is_restarted_by_its_own_probes():
@@ -190,4 +190,4 @@ def test_both_images_are_pulled():
     newer = replace(NEW, workload=a_workload(image=image(2)))
     plan = device.plan((newer, BLUE))
     assert kinds(plan) == [Pull, Pull]
-    assert planner.PULL_ACTION_KEY_PREFIX + image_id(2) in {each.key for each in plan.chains}
+    assert planner.PULL_KEY_PREFIX + image_id(2) in {each.key for each in plan.chains}

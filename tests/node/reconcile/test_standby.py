@@ -32,8 +32,8 @@ def test_own_slots_get_no_standby_container():
 def test_standby_must_be_unstarted_and_up_to_date():
     standbys = standby.replicas_to_precreate([MOVABLE], set())
     built = a_container(MOVABLE, state="created", is_alive=False)
-    assert standby.is_standby(built, standbys, HOST)
-    assert not standby.is_standby(a_container(MOVABLE), standbys, HOST)
-    assert not standby.is_standby(built, {}, HOST)
+    assert standby.is_standby_container(built, standbys, HOST)
+    assert not standby.is_standby_container(a_container(MOVABLE), standbys, HOST)
+    assert not standby.is_standby_container(built, {}, HOST)
     later = standby.replicas_to_precreate([replace(MOVABLE, term=MOVABLE.term + 1)], set())
-    assert not standby.is_standby(built, later, HOST)  # its environment says the term
+    assert not standby.is_standby_container(built, later, HOST)  # its environment says the term

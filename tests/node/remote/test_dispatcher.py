@@ -19,8 +19,8 @@ from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.device import identity, journal
 from node.device.device import open_device_state
-from node.remote.call import RemoteHandlerContext
-from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, RemoteSessionDispatcher
+from node.remote.call import HandlerContext
+from node.remote.dispatcher import COMMAND_TIMEOUT, MAX_PENDING_HANDSHAKES, CallDispatcher
 from node.settings import Settings
 from tests.support import builders as a
 from tests.support import replicas
@@ -67,7 +67,7 @@ class FakeDevice:
         self.answers = asyncio.Queue()
 
     def dispatcher(self, tasks):
-        call_context = RemoteHandlerContext(
+        call_context = HandlerContext(
             agent=self.agent,
             runtime=self.runtime,
             host=replicas.HOST,
@@ -76,7 +76,7 @@ class FakeDevice:
             traffic=SimpleNamespace(drain=_drain, cancel_drain=_cancel_drain),
             runs=SimpleNamespace,  # used only by job calls
         )
-        return RemoteSessionDispatcher(
+        return CallDispatcher(
             context=call_context, tasks=tasks, publish=self.publish, clock=lambda: self.now
         )
 

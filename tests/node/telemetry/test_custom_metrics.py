@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import MetricsErrorResponse
+from node.telemetry.custom_metrics import ErrorResponse
 
 CURL = (
     b"POST / HTTP/1.1\r\nHost: tutti\r\nUser-Agent: curl/7.88.1\r\nAccept: */*\r\n"
@@ -57,7 +57,7 @@ def test_custom_metric_names_get_a_prefix():
 )
 def test_explains_invalid_metrics(text, problem):
     refused = custom_metrics.parse_metrics(text)
-    assert isinstance(refused, MetricsErrorResponse)
+    assert isinstance(refused, ErrorResponse)
     assert problem in refused.problem
 
 

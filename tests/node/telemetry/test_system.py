@@ -50,11 +50,11 @@ NET = """Inter-|   Receive                     |  Transmit
 def test_traffic_counts_only_physical_interfaces():
     """A bridge would count every byte twice."""
     counts = system.parse_network(NET)
-    assert system.sum_network_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
+    assert system.sum_traffic(counts, ["eth0"]) == {"net_rx_bytes": 100, "net_tx_bytes": 20}
 
 
 def test_without_physical_interfaces_all_but_loopback_count():
-    assert system.sum_network_traffic(system.parse_network(NET), []) == {
+    assert system.sum_traffic(system.parse_network(NET), []) == {
         "net_rx_bytes": 5100,
         "net_tx_bytes": 4020,
     }

@@ -31,8 +31,8 @@ def test_function_port_is_not_published_by_its_container():
     replica = a_replica(workload=a_workload(run=POSTED, ports=ports))
     endpoint = AddressAllocator().allocate(replica, "web", "web-1")
     assert endpoint.ports == ports[1:]
-    assert len(network_spec.build_podman_network_fields(replica, None)["portmappings"]) == 1
-    labels = network_spec.build_podman_network_fields(
+    assert len(network_spec.build_network_fields(replica, None)["portmappings"]) == 1
+    labels = network_spec.build_network_fields(
         replica, VethAttachment(endpoint=endpoint, folder="/var/x")
     )["labels"]
     assert veth.decode_ports_label(labels[veth.PORTS_LABEL]) == ports[1:]

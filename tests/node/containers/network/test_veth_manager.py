@@ -23,8 +23,8 @@ def test_network_file_is_updated_in_place(veths):
     attachment = veths.attach(WEB, "web")
     path = veths.folder / "web" / "hosts"
     inode = path.stat().st_ino
-    veths.write_container_etc_files(attachment.endpoint, {"hosts": "a long first text\n"})
-    veths.write_container_etc_files(attachment.endpoint, {"hosts": "short\n"})
+    veths.write_etc_files(attachment.endpoint, {"hosts": "a long first text\n"})
+    veths.write_etc_files(attachment.endpoint, {"hosts": "short\n"})
     assert path.read_text() == "short\n"
     assert path.stat().st_ino == inode
     assert path.stat().st_mode & 0o777 == 0o644

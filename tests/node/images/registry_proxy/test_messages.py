@@ -15,13 +15,13 @@ from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
     ImageReady,
     ServeImageRequest,
-    StopServingImageRequest,
+    StopServingRequest,
 )
 
 
 def test_messages_round_trip_as_one_line() -> None:
     request = ServeImageRequest(id="a", registry="r", repository="web", manifest="sha256:b")
-    for message in (request, StopServingImageRequest(id="a")):
+    for message in (request, StopServingRequest(id="a")):
         assert messages.decode_request(messages.encode_message(message)) == message
     ready = ImageReady(id="a", source="127.0.0.1:1/tutti/a", needed=1)
     assert messages.decode_message(messages.encode_message(ready)) == ready
