@@ -88,7 +88,7 @@ class UnattendedEnrolment:
             return device
         join, problem = self._read_join_file()
         if join is None:
-            missing = "cannot join a fleet: no join file on the TUTTI partition or the boot disk"
+            missing = "cannot join a fleet: no join file on the card (TUTTI) or the boot disk"
             raise problem or ConfigError(missing)
         device = open_device_state(self.settings, join, os.urandom, self.deps.clock)
         device.store.remove_temp_files()

@@ -53,13 +53,13 @@ def leave(tmp_path):
 
 def test_leave_succeeds_once_all_replicas_are_handed_over(leave, capsys):
     assert leave('{"handed_over": true}') == 0
-    assert "no movable replicas are left" in capsys.readouterr().err
+    assert "all replicas that can fail over" in capsys.readouterr().err
 
 
 def test_leave_names_the_replicas_that_were_not_handed_over(leave, capsys):
     slots = '[{"slot": "web/web.1", "mine": true}, {"slot": "a/a.1", "mine": false}]'
     assert leave(f'{{"handed_over": false, "slots": {slots}}}') == 1
-    assert "cannot hand over web/web.1 in time" in capsys.readouterr().err
+    assert "cannot hand over web/web.1 to other devices in time" in capsys.readouterr().err
 
 
 def test_leave_fails_if_the_pid_is_not_a_daemon(tmp_path, capsys):
@@ -68,7 +68,7 @@ def test_leave_fails_if_the_pid_is_not_a_daemon(tmp_path, capsys):
     with pytest.raises(SystemExit) as exited:
         cli.main(["leave", "--run", str(tmp_path)])
     assert exited.value.code == 1
-    assert "no daemon is running" in capsys.readouterr().err
+    assert "edge-node is not running" in capsys.readouterr().err
 
 
 def run(*words):

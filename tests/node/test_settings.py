@@ -40,7 +40,7 @@ def test_file_may_start_with_a_byte_order_mark(tmp_path):
 
 
 def test_missing_explicit_file_is_an_error(tmp_path):
-    with pytest.raises(ConfigError, match="cannot use"):
+    with pytest.raises(ConfigError, match="no such file"):
         settings.load(tmp_path / "none.toml", {}, {})
 
 

@@ -111,7 +111,7 @@ def test_shows_movable_slots_with_owner_term_and_lease():
     mine = {"holder": "n1", "lease_left": 6.2}
     lost = {"slot": "web/web.2", "holder": "", "homeless": "n2: no room"}
     lines = text(slots=[mine, lost], leaving=True)
-    assert "leaving moving replicas to neighbours" in lines
+    assert "leaving (moving replicas to other devices)" in lines
     assert "owner   web/web.1 on n1, term 2, lease for 6.2 s" in lines
     assert "owner   web/web.2 unassigned, term 2: n2: no room" in lines
 

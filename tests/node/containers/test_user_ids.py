@@ -36,7 +36,7 @@ def test_resolves_users_as_podman_does(user, expected):
 @pytest.mark.parametrize("user", ["nobody", "web:nogroup", "4294967295", "1:4294967295"])
 def test_rejects_an_unknown_user(user):
     """A secret must not be given to the wrong user."""
-    with pytest.raises(ConfigError, match="cannot give secrets"):
+    with pytest.raises(ConfigError, match="the owner of the secrets"):
         user_ids.resolve_user_ids(user, PASSWD, GROUP)
 
 

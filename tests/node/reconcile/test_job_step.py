@@ -142,7 +142,7 @@ def test_job_waits_for_its_secret_port_and_image(device):
     other = image()
     platform = replace(other.platforms[0], architecture="riscv64")
     foreign = job(image=replace(other, platforms=(platform,)))
-    assert "not signed for amd64" in device.look(foreign).statuses[0].reason
+    assert "no image was signed for amd64" in device.look(foreign).statuses[0].reason
 
 
 def test_service_that_becomes_a_job_is_stopped_first(device):

@@ -42,16 +42,16 @@ def test_custom_metric_names_get_a_prefix():
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (b"21.5", "send numbers"),
-        (b'{"a": "x"}', "send numbers"),
-        (b'{"a": NaN}', "send numbers"),
-        (b'{"a": {"b": 1}}', "send numbers"),
-        (b"[" * 5000, "send numbers"),
+        (b"21.5", "object of numbers"),
+        (b'{"a": "x"}', "object of numbers"),
+        (b'{"a": NaN}', "object of numbers"),
+        (b'{"a": {"b": 1}}', "object of numbers"),
+        (b"[" * 5000, "object of numbers"),
         (b'{"a": 1e300}', "larger than 2^53"),
         (b'{"Temp C": 1}', "begin with a letter"),
         (b'{"<script>": 1}', "begin with a letter"),
         (b'{"\\u001b[31m": 1}', r"'\x1b[31m'"),
-        (b'{"queue_max": 1}', "reserved for min and max"),
+        (b'{"queue_max": 1}', "are reserved"),
         (str({f"a{n}": 1 for n in range(33)}).replace("'", '"').encode(), "too many"),
     ],
 )
