@@ -115,7 +115,7 @@ class ImageStore:
 
 
 def with_sha256_prefix(image_id: str) -> str:
-    """Return an image ID with its ``sha256:`` prefix, as in signed documents."""
+    """Return an image ID with its ``sha256:`` prefix, as in signed deployments."""
     return image_id if image_id.startswith(SHA256_PREFIX) else f"{SHA256_PREFIX}{image_id}"
 
 

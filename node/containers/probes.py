@@ -33,7 +33,6 @@ class Prober:
     """Runs health checks, and caches the address of each container process."""
 
     def __init__(self, runtime: Runtime) -> None:
-        """Use ``runtime`` to look up addresses and to run commands."""
         self._runtime = runtime
         self.latencies: dict[str, float] = {}
         """Replica ID → seconds that its last health check took."""

@@ -60,7 +60,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()
-    """For a workflow step: the earlier steps whose output it can read."""
+    """For a workflow step: the names of the earlier steps whose output it can read."""
     message: TriggerMessage | None = None
     """For a function: the message that triggered this run."""
     ended: int = 0

@@ -28,7 +28,7 @@ class ProxyPull(NamedTuple):
 
 
 def has_proxy_name(name: str) -> bool:
-    """Return whether an image still has its temporary registry proxy name, as after a power cut."""
+    """Return whether an image name is the temporary one given by the local registry proxy."""
     host, _, path = name.partition("/")
     return host.partition(":")[0] == PROXY_HOST and path.startswith(f"{PROXY_NAMESPACE}/")
 

@@ -49,8 +49,8 @@ class HttpTrigger:
     ) -> None:
         """Start listening; raises `OSError` if the port is in use.
 
-        With ``mark``, only packets that the firewall marked are accepted, so the port
-        is closed while the rules are missing.
+        With ``mark``, only packets with that firewall mark are accepted, so the port is unreachable
+        while Tutti's nftables rules are missing.
         """
         self._server = _Server(address, port, mark)
         self._server.serve = serve

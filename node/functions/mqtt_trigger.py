@@ -40,7 +40,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
     """Called with an error message, or with "" once it is resolved."""
 
     async def run(self) -> None:
-        """Listen until cancelled."""
+        """Receive the function's MQTT messages, reconnecting as needed, until cancelled."""
         while True:
             broker = self.locate_broker()
             if isinstance(broker, str):

@@ -133,8 +133,8 @@ class ImageCollector(Struct, kw_only=True):
     ) -> ImageRemoval:
         """Return the next image to garbage-collect.
 
-        ``replicas`` includes those for which this device is a failover standby. Partial downloads
-        that are no longer needed are deleted immediately.
+        ``replicas`` includes the replicas that may fail over to this device. Partial downloads that
+        are no longer needed are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
         usage = RetentionInput(

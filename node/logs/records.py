@@ -21,10 +21,10 @@ class ContainerLogRecord(NamedTuple):
     """A line that a container wrote, or a part of one."""
 
     at: int
-    """Nanoseconds since the epoch."""
+    """When the line was written, in nanoseconds since the epoch."""
     text: bytes
     is_error: bool = False
-    """Whether it was written to stderr."""
+    """Whether the container wrote this line to stderr."""
     is_end: bool = True
 
 

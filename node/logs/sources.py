@@ -28,7 +28,6 @@ class EventLogReader:
     """Reads the device's event journal as if it were a container log."""
 
     def __init__(self, journal: Journal) -> None:
-        """Start at the oldest stored event."""
         self.has_gap = False
         self._journal = journal
         self._position = 0

@@ -157,7 +157,7 @@ class OverlayNetwork:
         )
 
     def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
-        """Recompute the local workloads' ports and routes from the signed documents."""
+        """Recompute the local workloads' ports and routes from the current deployments."""
         deployments = self._agent.ledger.deployments
         served = {
             (each.deployment, each.workload): each.serves

@@ -60,7 +60,7 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
     draining: tuple[str, ...] = ()
     """Addresses of containers that only finish existing connections."""
     function_endpoint: str = ""
-    """For a serverless function: its device's listener, such as ``240.0.5.1 . 4711``."""
+    """A serverless function's address and port in nftables syntax: ``240.0.5.1 . 4711``."""
 
 
 def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:

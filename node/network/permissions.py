@@ -35,9 +35,9 @@ def is_image_unprivileged(agent: Agent, image: str) -> bool:
 
 
 def registry_login_for_image(agent: Agent, image: str) -> RegistryAccess | None:
-    """Return the registry login that the deployments using an image may pull it with.
+    """Return the registry credentials to pull an image with, or None.
 
-    The login depends on the permission scopes of those deployments.
+    Which credentials apply depends on the permissions of the operators who deployed the image.
     """
     scopes = {each.scope for each in _revisions_using(agent, image)}
     return agent.device.registry_credentials(image, scopes)

@@ -34,7 +34,7 @@ class ProbeState(Struct, frozen=True, kw_only=True):
     has_passed: bool = False
     """Whether any probe of this process has succeeded."""
     reason: str = ""
-    """The last failure's message."""
+    """The error message of the last failed probe."""
 
 
 def initial_state(now: float, health: Health) -> ProbeState:

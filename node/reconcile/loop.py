@@ -81,14 +81,14 @@ class Reconciler(Struct, kw_only=True):
     resync_every: float
     wakeup: Wakeup
     report_due: asyncio.Event
-    """Set when there is something new to report."""
+    """The event that is set when a new status report should be sent to the hub."""
     before_start: PreStartHook
     """Awaited before each container start, e.g. to check an at-most-once replica's lease."""
     before_stop: PreStopHook | None = None
     """Awaited before each graceful stop, to route traffic elsewhere."""
     statuses: tuple[ReplicaStatus, ...] = ()
     observation_failed: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when Podman could not be queried."""
+    """The event that is set when listing Podman's containers fails."""
     _history: RestartHistory = field(default_factory=dict)
     _flight: InFlightActions = field(default_factory=InFlightActions)
     _pulls: dict[str, asyncio.Task[None]] = field(default_factory=dict)

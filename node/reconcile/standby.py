@@ -52,7 +52,7 @@ def replicas_to_precreate(
 def has_image_volumes(
     replica: Replica, snapshot: RuntimeSnapshot, host: ContainerHostSettings
 ) -> bool:
-    """Return whether a replica's image has `VOLUME` paths, which rules out a standby container."""
+    """Return whether a replica's image has `VOLUME` paths that its manifest does not mount."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
     return bool(image_volumes.unmounted_volume_paths(replica.workload, declared))

@@ -121,8 +121,8 @@ def assigned_replicas(context: HandlerContext) -> tuple[Replica, ...]:
     return (*filter(None, map(agent.replica, agent.assigned)), *agent.blue_replicas())
 
 
-def replicas_mounting(context: HandlerContext, volume: VolumeRequest) -> tuple[Replica, ...]:
-    """Return the replicas here that mount a volume, whether or not they run."""
+def replicas_using_volume(context: HandlerContext, volume: VolumeRequest) -> tuple[Replica, ...]:
+    """Return this device's replicas that mount a volume, whether or not they are running."""
     replicas = (each for each in assigned_replicas(context) if each.deployment == volume.deployment)
     return tuple(e for e in replicas if any(v.source == volume.volume for v in e.workload.volumes))
 
@@ -131,7 +131,7 @@ def workload_to_authorize_volume(
     context: HandlerContext, volume: VolumeRequest
 ) -> RemoteCallTarget:
     """Return the most privileged workload that uses a volume, for checking permissions."""
-    workloads = [each.workload for each in replicas_mounting(context, volume)]
+    workloads = [each.workload for each in replicas_using_volume(context, volume)]
     deployment, name = volume.deployment, volume.volume
     replicas = (each for each in assigned_replicas(context) if each.deployment == deployment)
     workloads += [

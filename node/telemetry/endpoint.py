@@ -58,7 +58,7 @@ class CustomMetricsServer(Struct):
                 shutil.rmtree(folder.parent, ignore_errors=True)
 
     async def run(self) -> None:
-        """Serve until cancelled."""
+        """Accept custom metrics on every workload's socket until cancelled."""
         try:
             async with asyncio.TaskGroup() as group:
                 while True:

@@ -43,7 +43,7 @@ class ImageReady(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
     needed: int
     """Bytes of disk needed to download and unpack the image."""
     image_id: str = ""
-    """The image ID from its manifest."""
+    """The image's ID, read from the image manifest."""
 
 
 class PullError(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):

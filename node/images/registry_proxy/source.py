@@ -105,7 +105,7 @@ class ImageSource:
         """Prepare the download without connecting yet; ``clock`` must be monotonic."""
         self.request = request
         self.body = b""
-        """The raw manifest."""
+        """The image manifest's raw bytes, as served to Podman."""
         self.media_type = ""
         self.image_id = ""
         self.progress = ProgressReporter(0, clock())

@@ -28,7 +28,7 @@ class ContainerFiles(msgspec.Struct, frozen=True):
     podman: str
     container: str
     title: str
-    """The name used in error messages."""
+    """The name of the container or volume, for error messages."""
     root: str = ""
     """The folder that paths are relative to."""
 

@@ -45,7 +45,6 @@ class PodmanStream:
     """A connection to Podman whose response is read incrementally."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Wrap an open connection."""
         self.reader = reader
         self.writer = writer
         self.headers: Mapping[str, str] = {}

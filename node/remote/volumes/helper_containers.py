@@ -114,7 +114,7 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
     name = f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{podman_api.HELPER_SUFFIX}"
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
-    for replica in () if owner and owner.st_uid else calls.replicas_mounting(context, volume):
+    for replica in () if owner and owner.st_uid else calls.replicas_using_volume(context, volume):
         image = container_spec.image_id(replica, context.host.architecture)
         if await _has_image(context, image := image.removeprefix("sha256:")):
             work = replica.workload

@@ -59,7 +59,7 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
 def _slots(
     context: HandlerContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
 ) -> tuple[str, ...]:
-    slots: set[str] = {each.slot for each in calls.replicas_mounting(context, volume)}
+    slots: set[str] = {each.slot for each in calls.replicas_using_volume(context, volume)}
     image_volume = inventory.find(volume.deployment, volume.volume)
     if image_volume and _is_in_use(context, image_volume, inventory):
         slots.add(image_volume.slot)
