@@ -20,7 +20,7 @@ from node.logs.messages import DEVICE_LOG_SOURCE_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 PODMAN_LOG_PATH = "userdata/ctr.log"
-"""A container's log within Podman's own folder for that container."""
+"""The default path of a container's log, relative to Podman's folder for that container."""
 SHORT_CONTAINER_ID_LENGTH = 12
 
 
@@ -28,7 +28,6 @@ class EventLogReader:
     """Reads the device's event journal as if it were a container log."""
 
     def __init__(self, journal: Journal) -> None:
-        """Start at the oldest stored event."""
         self.has_gap = False
         self._journal = journal
         self._position = 0

@@ -35,9 +35,9 @@ def is_image_unprivileged(agent: Agent, image: str) -> bool:
 
 
 def registry_login_for_image(agent: Agent, image: str) -> RegistryAccess | None:
-    """Return the registry login that the deployments using an image may pull it with.
+    """Return the registry credentials to pull an image with, or None.
 
-    The login depends on the permission scopes of those deployments.
+    Which credentials apply depends on the permissions of the operators who deployed the image.
     """
     scopes = {each.scope for each in _revisions_using(agent, image)}
     return agent.device.registry_credentials(image, scopes)
@@ -47,9 +47,7 @@ def _revisions_using(agent: Agent, image: str) -> list[Deployment]:
     return [
         revision
         for revision in agent.revisions.values()
-        if any(
-            each.reference == image for workload in revision.workloads for each in workload.images
-        )
+        if any(each.reference == image for w in revision.workloads for each in w.images)
     ]
 
 
@@ -73,6 +71,5 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.deployment_signing_keys(revision.name, revision.version)
-    return authority.signers_still_authorised(
-        ledger, revision.scope, signers, host_access.has_host_access
-    )
+    is_allowed = host_access.has_host_access
+    return authority.signers_still_authorised(ledger, revision.scope, signers, is_allowed)

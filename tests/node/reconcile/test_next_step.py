@@ -9,16 +9,16 @@ from node.containers.actions import Create, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Container
 from node.reconcile import backoff, next_step
 from node.reconcile.backoff import RestartRecord
-from node.reconcile.next_step import ReplicaPlanningInput
+from node.reconcile.next_step import ReplicaStepInput
 from tests.support.replicas import HOST, a_container, a_replica, a_workload, exited
 
 WEB = a_replica()
 
 
-def make_input(current: Container | None, **changes) -> ReplicaPlanningInput:
+def make_input(current: Container | None, **changes) -> ReplicaStepInput:
     """Return the input for one replica whose container has run long enough."""
     record = RestartRecord(process_key=current.process_key if current else "")
-    built = ReplicaPlanningInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
+    built = ReplicaStepInput(replica=WEB, host=HOST, current=current, record=record, now=100.0)
     return replace(built, **changes)
 
 
@@ -139,7 +139,7 @@ def test_old_container_is_removed_once_the_new_one_is_healthy():
     fresh = RestartRecord(process_key=current.process_key, since=99.9)
     step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,), record=fresh))
     assert (step.actions, step.is_healthy) == ((), False)
-    assert step.reason == "revision 1 serves until this one is healthy"
+    assert step.reason == "revision 1 serves until the new one is healthy"
     step = next_step.plan_replica(make_input(current, replica=NEXT, others=(OLD,)))
     assert [each.container for each in step.actions] == [OLD.id, OLD.id]
 

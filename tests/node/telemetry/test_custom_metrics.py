@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.telemetry import custom_metrics
-from node.telemetry.custom_metrics import MetricsErrorResponse
+from node.telemetry.custom_metrics import ErrorResponse
 
 CURL = (
     b"POST / HTTP/1.1\r\nHost: tutti\r\nUser-Agent: curl/7.88.1\r\nAccept: */*\r\n"
@@ -42,22 +42,22 @@ def test_custom_metric_names_get_a_prefix():
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (b"21.5", "send numbers"),
-        (b'{"a": "x"}', "send numbers"),
-        (b'{"a": NaN}', "send numbers"),
-        (b'{"a": {"b": 1}}', "send numbers"),
-        (b"[" * 5000, "send numbers"),
+        (b"21.5", "object of numbers"),
+        (b'{"a": "x"}', "object of numbers"),
+        (b'{"a": NaN}', "object of numbers"),
+        (b'{"a": {"b": 1}}', "object of numbers"),
+        (b"[" * 5000, "object of numbers"),
         (b'{"a": 1e300}', "larger than 2^53"),
         (b'{"Temp C": 1}', "begin with a letter"),
         (b'{"<script>": 1}', "begin with a letter"),
         (b'{"\\u001b[31m": 1}', r"'\x1b[31m'"),
-        (b'{"queue_max": 1}', "reserved for min and max"),
+        (b'{"queue_max": 1}', "are reserved"),
         (str({f"a{n}": 1 for n in range(33)}).replace("'", '"').encode(), "too many"),
     ],
 )
 def test_explains_invalid_metrics(text, problem):
     refused = custom_metrics.parse_metrics(text)
-    assert isinstance(refused, MetricsErrorResponse)
+    assert isinstance(refused, ErrorResponse)
     assert problem in refused.problem
 
 
