@@ -120,9 +120,8 @@ class PeerFailureCheck(Struct, kw_only=True):
 
 def is_suspect(check: PeerFailureCheck) -> bool:
     """Return whether the device should be reported to others as suspect."""
-    return (
-        check.suspicion_score >= SUSPECT_SCORE_THRESHOLD and check.unanswered.get("direct", 0) > 1
-    )
+    direct_misses = check.unanswered.get("direct", 0)
+    return check.suspicion_score >= SUSPECT_SCORE_THRESHOLD and direct_misses > 1
 
 
 def is_dead(check: PeerFailureCheck, silent_for: float, now: float, extra: float) -> bool:

@@ -146,11 +146,8 @@ class GossipStore(Struct, kw_only=True):
     def values_of_device(self, device: str) -> Mapping[str, bytes]:
         """Return a device's current gossip values, by key."""
         entries = self.get_or_create_entries(device).entries.values()
-        return {
-            each.key: each.body
-            for each in entries
-            if each.body and each.key not in {HEARTBEAT_KEY, LEAVING_KEY}
-        }
+        internal = {HEARTBEAT_KEY, LEAVING_KEY}
+        return {each.key: each.body for each in entries if each.body and each.key not in internal}
 
     def current_entry(self, device: str, key: str) -> GossipEntry | None:
         """Return a device's entry for a key, unless it is withdrawn."""
@@ -215,8 +212,7 @@ def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
         return None
     message = _message(entry.about, entry.key, entry.sequence, entry.body)
     signature = sealing.to_text(entry.signature)
-    is_genuine = sealing.is_signed(sign_key, message, signature)
-    return entry.sequence if is_genuine else None
+    return entry.sequence if sealing.is_signed(sign_key, message, signature) else None
 
 
 def _message(about: bytes, key: str, sequence: int, body: bytes) -> bytes:

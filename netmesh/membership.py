@@ -24,13 +24,7 @@ from netmesh import failure_detector, wire
 from netmesh.cipher import Cipher
 from netmesh.gossip import HEARTBEAT_KEY, LEAVING_KEY, GossipStore
 from netmesh.handshake import HandshakeSender
-from netmesh.neighbour import (
-    BROKER_ROUTE,
-    FIRST_HANDSHAKE_INTERVAL,
-    REACHABLE_STATES,
-    Neighbour,
-    Route,
-)
+from netmesh.neighbour import BROKER_ROUTE, FIRST_HANDSHAKE_INTERVAL, Neighbour, Route
 from netmesh.probing import PROBE_INTERVAL, Prober
 from netmesh.transport import MeshTransport, ReceivedDatagram, SendInstruction
 from netmesh.view import Address, MeshView, SiteMemberEntry, SiteMemberList
@@ -97,13 +91,10 @@ class Membership:
 
     def __post_init__(self) -> None:
         """Create the gossip, transport and probing components, with no peers yet."""
-        self.gossip = GossipStore(me=self.me.device, cipher=self.cipher, sequence=self.me.sequence)
+        me, rng, neighbours = self.me.device, self.rng, self.neighbours
+        self.gossip = GossipStore(me=me, cipher=self.cipher, sequence=self.me.sequence)
         self.transport = MeshTransport(
-            me=self.me.device,
-            rng=self.rng,
-            cipher=self.cipher,
-            gossip=self.gossip,
-            neighbours=self.neighbours,
+            me=me, rng=rng, cipher=self.cipher, gossip=self.gossip, neighbours=neighbours
         )
         self.prober = Prober(
             rng=self.rng,
@@ -113,9 +104,7 @@ class Membership:
             answered_at=self.started_at,
         )
 
-        self.handshakes = HandshakeSender(
-            rng=self.rng, transport=self.transport, neighbours=self.neighbours
-        )
+        self.handshakes = HandshakeSender(rng=rng, transport=self.transport, neighbours=neighbours)
 
     @property
     def deadline(self) -> float:
@@ -124,7 +113,7 @@ class Membership:
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
                 due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
-            elif sends_handshakes and neighbour.state not in REACHABLE_STATES:
+            elif sends_handshakes and not neighbour.is_reachable:
                 due_at = neighbour.handshake_at
             else:
                 continue
@@ -174,8 +163,7 @@ class Membership:
 
     def announce(self, key: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Publish a gossip entry, and send it to all members at once."""
-        entry = self.gossip.announce(key, body)
-        return self._broadcast((entry,), now)
+        return self._broadcast((self.gossip.announce(key, body),), now)
 
     def withdraw(self, key: str, now: float) -> list[MeshIoAction]:
         """Withdraw the gossip entry with this key."""
@@ -247,7 +235,7 @@ class Membership:
         effects = self._record_contact(opened, now)
         effects += self._handle_body(opened, now)
         for gossip in opened.payload.gossip:
-            effects += self._handle_gossip(opened.sender, gossip, now)
+            effects += self._on_gossip(opened.sender, gossip, now)
         return effects
 
     def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
@@ -305,10 +293,8 @@ class Membership:
             case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case wire.SyncRequest():
-                entries = list(self.gossip.entries_differing_from_peer(body.feeds))[
-                    :SYNC_ENTRIES_MAX
-                ]
-                effects += self.transport.send_gossip(sender, entries, now)
+                entries = list(self.gossip.entries_differing_from_peer(body.feeds))
+                effects += self.transport.send_gossip(sender, entries[:SYNC_ENTRIES_MAX], now)
             case _:
                 pass  # `Hello` and `GossipOnly`: the contact has been recorded already
         return effects
@@ -324,19 +310,17 @@ class Membership:
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
     def _forward(
-        self, sender: Neighbour, request: wire.Forward, route: Route
+        self, sender: Neighbour, body: wire.Forward, route: Route
     ) -> list[SendInstruction]:
         """Forward a datagram, but only to a member that is reachable from here."""
-        target = self.transport.by_id_hash.get(request.to)
+        target = self.transport.by_id_hash.get(body.to)
         if route.via == "peer" or target is None or target is sender:
             return []
         if not target.has_session or not target.is_reachable:
             return []
-        return self.transport.send(target, wire.Forwarded(request.datagram), target.direct_route, 0)
+        return self.transport.send(target, wire.Forwarded(body.datagram), target.direct_route, 0)
 
-    def _handle_gossip(
-        self, sender: Neighbour, gossip: wire.Gossip, now: float
-    ) -> list[MeshIoAction]:
+    def _on_gossip(self, sender: Neighbour, gossip: wire.Gossip, now: float) -> list[MeshIoAction]:
         if isinstance(gossip, GossipEntry):
             is_new = self.gossip.receive(gossip, now)
             if is_new and gossip.key == LEAVING_KEY:
@@ -384,10 +368,10 @@ class Membership:
             check = neighbour.failure_check
             if check is None or not neighbour.is_reachable:
                 continue
-            silent_for = min(now - neighbour.heard_at, now - self.started_at)
+            silence = min(now - neighbour.heard_at, now - self.started_at)
             if self.prober.is_dead(neighbour, now):
                 neighbour.set_state(
-                    "dead", failure_detector.describe_failure_evidence(check, silent_for), now
+                    "dead", failure_detector.describe_failure_evidence(check, silence), now
                 )
                 neighbour.lost_at = neighbour.handshake_at = now
                 neighbour.failure_check = None
@@ -395,7 +379,7 @@ class Membership:
             elif not check.is_suspect and failure_detector.is_suspect(check):
                 check.is_suspect = True
                 neighbour.set_state(
-                    "suspect", failure_detector.describe_failure_evidence(check, silent_for), now
+                    "suspect", failure_detector.describe_failure_evidence(check, silence), now
                 )
                 effects += [*self._spread_suspicion(neighbour, now), VIEW_CHANGED]
         return effects
@@ -442,9 +426,8 @@ class Membership:
         if now < self._heartbeat_at:
             return []
         self._heartbeat_at = now + HEARTBEAT_INTERVAL
-        forwarders = [
-            n for n in self.neighbours.values() if n.is_connected_to_hub and n.is_reachable
-        ]
+        peers = self.neighbours.values()
+        forwarders = [each for each in peers if each.is_connected_to_hub and each.is_reachable]
         if not forwarders:
             return []
         heartbeat = self.gossip.announce(HEARTBEAT_KEY, b"1")

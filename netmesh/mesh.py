@@ -18,16 +18,9 @@ from random import Random, SystemRandom
 
 from msgspec import Struct, field
 
-from netmesh import wire
+from netmesh import membership, wire
 from netmesh.cipher import Cipher
-from netmesh.membership import (
-    DeliverMessage,
-    LocalMember,
-    Membership,
-    MembershipSettings,
-    MeshIoAction,
-    ViewChanged,
-)
+from netmesh.membership import DeliverMessage, LocalMember, Membership, MeshIoAction, ViewChanged
 from netmesh.transport import SendDatagram, SendViaMqttBroker
 from netmesh.view import Address, MeshView, SiteMemberList
 
@@ -181,7 +174,8 @@ class Mesh(Struct, kw_only=True):
         """Create a state machine, and replay the persistent requests into it."""
         # Wall-clock milliseconds, so that gossip after a restart is newer than before.
         me = LocalMember(device=self.device, sequence=int(time.time() * 1000))
-        machine = Membership(me, MembershipSettings(), self.cipher, self.rng, seconds_since_boot())
+        settings = membership.MembershipSettings()
+        machine = Membership(me, settings, self.cipher, self.rng, seconds_since_boot())
         self._requests.clear()
         self._requests.extend(request for _, request in sorted(self._persistent.items()))
         return machine
@@ -193,10 +187,9 @@ class Mesh(Struct, kw_only=True):
             item.register(self._open_socket, select.POLLIN)
         while not self._is_stopping:
             # A tick usually comes in time to refresh the view, saving a wake-up.
-            until = (
-                min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL) - seconds_since_boot()
-            )
-            ready = {item for item, _ in waiting.poll(max(0.0, until) * 1000)}
+            wake_at = min(machine.deadline, viewed_at + 2 * VIEW_REFRESH_INTERVAL)
+            timeout = max(0.0, wake_at - seconds_since_boot())
+            ready = {item for item, _ in waiting.poll(timeout * 1000)}
             if self._wakeup_pipe[0] in ready:  # drain first, so no later wake-up is lost
                 os.read(self._wakeup_pipe[0], 4096)
             effects = self._run_requests(machine)

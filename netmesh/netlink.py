@@ -37,11 +37,8 @@ ADDRESS_FAMILIES = (socket.AF_INET, socket.AF_INET6)
 def read_network_state() -> NetworkState:
     """Return the current network state, or an empty one if netlink fails."""
     try:
-        return NetworkState(
-            interfaces=tuple(_interfaces()),
-            addresses=tuple(_addresses()),
-            gateways=frozenset(_gateways()),
-        )
+        links, addresses = tuple(_interfaces()), tuple(_addresses())
+        return NetworkState(interfaces=links, addresses=addresses, gateways=frozenset(_gateways()))
     except OSError:  # a sandbox without netlink
         return NetworkState()
 

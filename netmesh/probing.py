@@ -134,9 +134,8 @@ class Prober(Struct, kw_only=True):
         sent = self.transport.send(target, ping, route)
         if sent:
             due_at = now + target.estimate.timeout(route.via)
-            self.pending[self._number] = PendingProbe(
-                device=target.device, route=route, sent_at=now, due_at=due_at
-            )
+            probe = PendingProbe(device=target.device, route=route, sent_at=now, due_at=due_at)
+            self.pending[self._number] = probe
         if route.via == "direct":
             target.probed_directly_at = now
         return sent
@@ -165,10 +164,9 @@ class Prober(Struct, kw_only=True):
         if target.failure_check is None and target.is_reachable and target.has_session:
             loss = max(target.estimate.loss, self.network.loss)
             gap = max(failure_detector.PROBE_ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
-            target.failure_check = PeerFailureCheck(
-                began_at=now, probing_since=now, loss=loss, gap=gap
-            )
-            return self._probe_round(target, target.failure_check, now)
+            check = PeerFailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
+            target.failure_check = check
+            return self._probe_round(target, check, now)
         return []
 
     def process_probe_timeouts(self, now: float) -> list[SendInstruction]:
@@ -196,10 +194,8 @@ class Prober(Struct, kw_only=True):
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether an unresponsive device has missed enough probes to be declared dead."""
         check, silent_for = target.failure_check, now - target.heard_at
-        is_restarting = (
-            target.flags & wire.FLAG_RESTARTING and silent_for < PEER_RESTART_GRACE_PERIOD
-        )
-        if check is None or is_restarting:
+        is_restarting = target.flags & wire.FLAG_RESTARTING
+        if check is None or (is_restarting and silent_for < PEER_RESTART_GRACE_PERIOD):
             return False
         extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_LOCAL_HEALTH_SCORE
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
@@ -256,14 +252,8 @@ class Prober(Struct, kw_only=True):
         return sent
 
     def _forwarders(self, target: Neighbour) -> list[str]:
-        return [
-            each.device
-            for each in self.neighbours.values()
-            if each is not target
-            and each.state == "alive"
-            and each.failure_check is None
-            and each.indirect_route is None
-        ]
+        alive = (e for e in self.neighbours.values() if e is not target and e.state == "alive")
+        return [e.device for e in alive if e.failure_check is None and e.indirect_route is None]
 
     def _paths(self, target: Neighbour) -> frozenset[NetworkPathKind]:
         paths: set[NetworkPathKind] = {"direct"} if target.direct_route else set()

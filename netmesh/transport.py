@@ -152,9 +152,7 @@ class MeshTransport:
         self, to: Neighbour, body: MessageBody, gossip: tuple[Gossip, ...], session: bytes
     ) -> bytes:
         payload = Payload(session, self.flags, self.incarnation, body, gossip)
-        header = DatagramHeader(
-            hint=wire.hash_device_id(self.me), session=self.session, count=self.count
-        )
+        header = DatagramHeader(wire.hash_device_id(self.me), self.session, self.count)
         self.count += 1
         if self.count == 2**32:
             self.session, self.count = self.rng.randbytes(wire.SESSION_BYTES), 0

@@ -145,11 +145,8 @@ def decode_header(datagram: bytes) -> DatagramHeader | None:
     if not shortest < len(datagram) <= DATAGRAM_BYTES_MAX or datagram[0] != PROTOCOL_VERSION:
         return None
     middle, end = 1 + ID_HASH_BYTES, HEADER_BYTES - 4
-    return DatagramHeader(
-        hint=datagram[1:middle],
-        session=datagram[middle:end],
-        count=int.from_bytes(datagram[end:HEADER_BYTES], "big"),
-    )
+    count = int.from_bytes(datagram[end:HEADER_BYTES], "big")
+    return DatagramHeader(hint=datagram[1:middle], session=datagram[middle:end], count=count)
 
 
 def encode(payload: Payload) -> bytes:

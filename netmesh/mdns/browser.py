@@ -124,18 +124,13 @@ class _Browser(Struct, kw_only=True):
         with suppress(Error, OSError):
             if not await info.async_request(zeroconf.zeroconf, RESOLVE_TIMEOUT_MS):
                 return
-            expected = self._properties(device)
-            for address, port in candidate_addresses(
-                info.properties, expected, info.parsed_addresses(), info.port
-            ):
+            expected, listed = self._properties(device), info.parsed_addresses()
+            for address, port in candidate_addresses(info.properties, expected, listed, info.port):
                 print(device, address, port, flush=True)  # noqa: T201
 
     def _properties(self, device: str) -> dict[bytes, bytes]:
-        return {
-            b"fleet": self.fleet.encode(),
-            b"device": device.encode(),
-            b"v": DISCOVERY_VERSION.encode(),
-        }
+        properties = {b"fleet": self.fleet, b"device": device, b"v": DISCOVERY_VERSION}
+        return {key: value.encode() for key, value in properties.items()}
 
 
 def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:

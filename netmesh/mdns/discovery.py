@@ -172,9 +172,8 @@ class _Search(Struct, kw_only=True):
         info = AsyncServiceInfo(SERVICE_TYPE, name)
         with suppress(Error, OSError):
             if await info.async_request(zeroconf, RESOLVE_TIMEOUT_MS):
-                urls = candidate_urls(
-                    self.fleet, info.properties, info.parsed_addresses(), info.port
-                )
+                listed = info.parsed_addresses()
+                urls = candidate_urls(self.fleet, info.properties, listed, info.port)
                 self.urls.update(dict.fromkeys(urls))
         if self.urls:
             self.has_found.set()

@@ -58,11 +58,8 @@ class MdnsSearchSchedule(Struct, kw_only=True):
 
 def undiscovered_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozenset[str]:
     """Return the devices not found at known addresses, except those that left."""
-    return frozenset(
-        each.device
-        for each in view.peers.values()
-        if each.state in {"unknown", "dead"} and view.at - each.since >= after
-    )
+    missing = (each for each in view.peers.values() if each.state in {"unknown", "dead"})
+    return frozenset(each.device for each in missing if view.at - each.since >= after)
 
 
 def parse_discovered_peer_line(line: bytes) -> tuple[str, Address] | None:

@@ -34,14 +34,9 @@ def pause_outside_active_hours(
 
 def next_start_or_stop_time(replicas: Iterable[Replica], wall: float) -> float | None:
     """Return when the next of these replicas is due to start or stop."""
-    times = [
-        at
-        for each in replicas
-        if each.workload.hours is not None
-        for at in _edges(_window(each.workload.hours), wall)
-        if at is not None and at > wall
-    ]
-    return min(times, default=None)
+    active = (_window(each.workload.hours) for each in replicas if each.workload.hours is not None)
+    times = (at for window in active for at in _edges(window, wall))
+    return min((at for at in times if at is not None and at > wall), default=None)
 
 
 def _edges(window: Window, wall: float) -> tuple[float | None, float | None]:

@@ -21,13 +21,8 @@ from edge.names import Slot
 from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.desired import assigned, desired_replicas
-from node.desired.decide import (
-    DesiredState,
-    DesiredStateInput,
-    SiteCoordinationResult,
-    compute_desired_state,
-)
+from node.desired import assigned, decide, desired_replicas
+from node.desired.decide import DesiredState, DesiredStateInput, SiteCoordinationResult
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
@@ -75,20 +70,16 @@ class Agent:
     def __post_init__(self) -> None:
         """Restore the state from disk."""
         self.intake = DocumentVerifier(ledger=self.device.ledger)
-        self.receiver = DocumentReceiver(
-            device=self.device, intake=self.intake, emit=self.emit_event
-        )
-        self.image_ids = ImageIdCache(self.device.store.folder)
-        stored = self.device.store.read_assigned_replicas()
-        self.assigned = {place.slot: place for place in stored}
-        self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
+        store, emit = self.device.store, self.emit_event
+        self.receiver = DocumentReceiver(device=self.device, intake=self.intake, emit=emit)
+        self.image_ids = ImageIdCache(store.folder)
+        self.assigned = {place.slot: place for place in store.read_assigned_replicas()}
+        self.rollouts = RolloutManager(device=self.device, emit_event=emit)
         self.rollouts.load()
-        for name in self.device.store.damaged:
-            self.emit_event(
-                "damaged", name, "corrupt file moved to damaged/; the hub will resend it"
-            )
-        for name in self.device.store.repaired:
-            self.emit_event("damaged", name, "restored from its copy")
+        for name in store.damaged:
+            emit("damaged", name, "corrupt file moved to damaged/; the hub will resend it")
+        for name in store.repaired:
+            emit("damaged", name, "the file was corrupt and was restored from its copy")
         self._load_revisions()
         self.recompute_desired_state()
 
@@ -114,12 +105,10 @@ class Agent:
             self._clear_cache()
             return False
         received, has_new = result
-        has_new_evidence = self.rollouts.proofs.add_reports(
-            received.evidence, self.ledger.deployments
-        )
-        if has_new or received.known or has_new_evidence:
+        has_reports = self.rollouts.proofs.add_reports(received.evidence, self.ledger.deployments)
+        if has_new or received.known or has_reports:
             self.recompute_desired_state()
-        return has_new or has_new_evidence
+        return has_new or has_reports
 
     def recompute_desired_state(self) -> None:
         """Recompute the desired state and save it before anything acts on it.
@@ -139,16 +128,15 @@ class Agent:
             rollback_policy=policy,
             site=self.site_decision,
         )
-        decision = compute_desired_state(inputs)
+        decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
         try:
             self.rollouts.start_bake_time(decision.places, self.assigned, policy)
             self.device.store.write_assigned_replicas(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            self._set_assigned(
-                apply_rollback_changes_only(decision.places, self.assigned, self.rollouts.bake)
-            )
+            places = apply_rollback_changes_only(decision.places, self.assigned, self.rollouts.bake)
+            self._set_assigned(places)
             return
         self.deferred = decision.deferred
         self._set_assigned(decision.places)
@@ -204,8 +192,7 @@ class Agent:
     def handle_clock_jump(self) -> None:
         """Log a wall clock jump, and re-request documents that the wrong time may have rejected."""
         if seconds := self.detect_clock_jump():
-            text = f"the clock jumped by {seconds:.0f} s"
-            self.emit_event("clock", self.device.name, text)
+            self.emit_event("clock", self.device.name, f"the clock jumped by {seconds:.0f} s")
             self.receiver.needs_resend = True
 
     def device_status(self) -> DeviceStatus:
@@ -217,8 +204,7 @@ class Agent:
         if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
             me, name = self.device.identity.device, self.device.name
             status = assigned.device_status(ledger, me, name, self.facts)
-            cached = (ledger.revision, self.facts, status)
-            self._status_cache = cached
+            cached = self._status_cache = (ledger.revision, self.facts, status)
         return cached[2]
 
     def _rollback_policy(self) -> RollbackPolicy:
@@ -245,10 +231,8 @@ class Agent:
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
-        site, places = (
-            self.site_decision,
-            self._rollback_policy().allowed_old_replica_ids(self.assigned),
-        )
+        site = self.site_decision
+        places = self._rollback_policy().allowed_old_replica_ids(self.assigned)
         replicas = desired_replicas.mark_as_blue_green_old(self._replicas(places))
         return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
 
@@ -276,21 +260,16 @@ class Agent:
 
     def is_update_ready(self, slot: str, version: int) -> bool:
         """Return whether the image and secrets of a replica's next revision are on this device."""
-        return all(
-            self._has_image(each) and not each.waits_for
-            for each in self.standby_replicas()
-            if (each.slot, each.version) == (slot, version)
-        )
+        updates = (e for e in self.standby_replicas() if (e.slot, e.version) == (slot, version))
+        return all(self._has_image(each) and not each.waits_for for each in updates)
 
     def _has_image(self, replica: Replica) -> bool:
         images = container_spec.image_ids(replica, self.facts.architecture)
         return bool(images) and self.observed.images.issuperset(images)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
-        proved = self.rollouts.bake.state.proved
-        replicas = desired_replicas.build_replicas(
-            places, self.revisions, self.device.secret_versions(), proved
-        )
+        secrets, proved = self.device.secret_versions(), self.rollouts.bake.state.proved
+        replicas = desired_replicas.build_replicas(places, self.revisions, secrets, proved)
         replicas = desired_replicas.substitute_labels(replicas, self.device_status())
         return self.image_ids.fill_in_image_ids(replicas)
 
@@ -324,9 +303,8 @@ class Agent:
 
     def apply_due_updates(self) -> bool:
         """Apply updates whose maintenance window has opened; return whether there were any."""
-        if not self.deferred or not self.rollouts.has_update_in_open_window(
-            self.deferred, self.device.name
-        ):
+        deferred = self.deferred
+        if not deferred or not self.rollouts.has_update_in_open_window(deferred, self.device.name):
             return False
         self.recompute_desired_state()
         return True
@@ -341,16 +319,13 @@ class Agent:
 
     def replicas_missing_revision(self) -> frozenset[str]:
         """Return the replicas whose revision is missing on disk; their containers stay as is."""
-        return frozenset(
-            slot
-            for slot, place in self.assigned.items()
-            if (place.deployment, place.version) not in self.revisions
-        )
+        needed = {slot: (each.deployment, each.version) for slot, each in self.assigned.items()}
+        return frozenset(slot for slot, key in needed.items() if key not in self.revisions)
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
         """Return the replicas of deployments whose newest revision is damaged on disk.
 
-        They stay in `frozen_slots` until the hub has resent the document.
+        They stay in `replicas_missing_revision` until the hub has resent the document.
         """
         ledger, missing = self.ledger, self.device.store.missing
         if ledger.is_revoked(self.device.identity.device):

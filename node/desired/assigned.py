@@ -18,8 +18,8 @@ Rules:
 
 from collections.abc import Container, Mapping
 
-import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
 from edge.model import Facts, ReplicaPlace
@@ -54,28 +54,18 @@ def apply_replica_assignment(
         return ValidatedAssignment(places=valid)
     offered = {place.slot: place for place in assignment.replicas}
     accepted = _accept_offered(valid, offered, rules)
-    retained = {
-        slot: place
-        for slot, place in valid.items()
-        if slot not in offered and not _may_remove(place, rules)
-    }
-    slots = {*retained, *offered, *status.ownership.ours} - status.ownership.others
+    omitted = {slot: place for slot, place in valid.items() if slot not in offered}
+    kept = {slot: place for slot, place in omitted.items() if not _may_remove(place, rules)}
+    slots = {*kept, *offered, *status.ownership.ours} - status.ownership.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
-    retained = {
-        slot: place
-        for slot, place in retained.items()
-        if not _has_lost_service(place, present, rules)
-    }
+    kept = {slot: e for slot, e in kept.items() if not _has_lost_service(e, present, rules)}
     refused = tuple(
         _refuse_removal(place)
-        for slot, place in retained.items()
+        for slot, place in kept.items()
         if slot not in status.ownership.failover_replica_ids and not _is_autoscaled(place, rules)
     )
-    return ValidatedAssignment(
-        places={**retained, **accepted.places},
-        refused=(*accepted.refused, *refused),
-        deferred=accepted.deferred,
-    )
+    places = {**kept, **accepted.places}
+    return replace(accepted, places=places, refused=(*accepted.refused, *refused))
 
 
 def apply_failover(
@@ -91,11 +81,10 @@ def apply_failover(
     refused = list(validated.refused)
     for slot, term in sorted(ownership.ours.items()):
         if slot in places:
-            places[slot] = msgspec.structs.replace(places[slot], term=term)
+            places[slot] = replace(places[slot], term=term)
         elif slot not in before:
             place = _taken_over(slot, term, rules)
-            problem = limits.check_placement_rules(place, rules)
-            if problem is None:
+            if (problem := limits.check_placement_rules(place, rules)) is None:
                 places[slot] = place
             else:
                 refused.append(problem)
@@ -111,7 +100,7 @@ def failover_candidate_replicas(
 
 
 def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPlace:
-    name = deployment_of(slot)
+    name, workload = deployment_of(slot), workload_of(slot)
     newest, status = rules.deployments.get(name), rules.device
     version = 0
     if newest is not None:
@@ -119,9 +108,7 @@ def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPl
         version = revision_rules.revision_for_failover(
             newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
-    return ReplicaPlace(
-        slot=slot, deployment=name, workload=workload_of(slot), version=version, term=term
-    )
+    return ReplicaPlace(slot=slot, deployment=name, workload=workload, version=version, term=term)
 
 
 def _accept_offered(
@@ -149,20 +136,17 @@ def _check_offer(
     place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedPlacementLimits
 ) -> Refused | revision_rules.RevisionDecision:
     """Check whether the hub may assign this revision of a replica to this device."""
-    newest, status = (rules.deployments.get(place.deployment), rules.device)
+    newest, gates = rules.deployments.get(place.deployment), rules.device.rollout_gates
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
         return limits.placement_violation_refusal(place, problem)
     decision = revision_rules.check_revision_change(
-        place, current, newest, status.rollout_gates, status.name
+        place, current, newest, gates, rules.device.name
     )
     if decision.problem:
         return limits.placement_violation_refusal(place, decision.problem)
-    if (
-        current is not None
-        and current.version == place.version
-        and not rules.deployment_for_replica(place)
-    ):
+    is_unchanged = current is not None and current.version == place.version
+    if is_unchanged and not rules.deployment_for_replica(place):
         return decision  # its document was lost, so leave it running
     return limits.check_placement_rules(place, rules) or decision
 
@@ -185,10 +169,8 @@ def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool
     An older revision runs until the hub assigns the newer one, but only while this device meets the
     older revision's limits. So a label change takes effect without the hub.
     """
-    return (
-        rules.deployment_for_replica(place) is None
-        or limits.check_placement_rules(place, rules) is None
-    )
+    signed = rules.deployment_for_replica(place)
+    return signed is None or limits.check_placement_rules(place, rules) is None
 
 
 def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
@@ -197,7 +179,7 @@ def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
     is_old = newest.version > place.version
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
-    return is_old or is_drained or is_surplus or _is_dropped_by_rollback(place, newest, rules)
+    return is_old or is_drained or is_surplus or _rollback_removes(place, newest, rules)
 
 
 def _has_lost_service(
@@ -218,14 +200,14 @@ def _is_autoscaled(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
     return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
 
 
-def _is_dropped_by_rollback(
+def _rollback_removes(
     place: ReplicaPlace, newest: Deployment, rules: SignedPlacementLimits
 ) -> bool:
     """Return whether a rollback removes this replica from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
-    back = msgspec.structs.replace(place, version=newest.fallback)
+    back = replace(place, version=newest.fallback)
     signed = rules.deployment_for_replica(back) if newest.fallback else None
     if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False

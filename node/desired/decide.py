@@ -75,12 +75,9 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     places = {**inputs.unreadable, **validated.places}
     places = inputs.rollback_policy.roll_back_failed_revisions(places, inputs.places)
     updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
-    waiting = {
-        slot: each for slot, each in updates.items() if (slot, each.version) not in site.permits
-    }
+    waiting = {s: each for s, each in updates.items() if (s, each.version) not in site.permits}
     for slot, each in waiting.items():
-        running = inputs.places[slot].version
-        places[slot] = structs.replace(each, version=running)
+        places[slot] = structs.replace(each, version=inputs.places[slot].version)
     return DesiredState(
         places=places,
         offered=offered,

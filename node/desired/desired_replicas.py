@@ -85,10 +85,9 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     damaged.
     """
     if missing := substitution.missing_label(replica.workload, labels):
-        return replace(replica, waits_for=f"this device's label {missing} is missing")
-    return replace(
-        replica, workload=substitution.substitute_workload_labels(replica.workload, labels)
-    )
+        return replace(replica, waits_for=f"label {missing} is missing on this device")
+    workload = substitution.substitute_workload_labels(replica.workload, labels)
+    return replace(replica, workload=workload)
 
 
 def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
@@ -96,11 +95,8 @@ def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
 
     Jobs are dropped, because they would run twice.
     """
-    return tuple(
-        replace(each, is_blue=True, starts_first=False, has_baked=False)
-        for each in replicas
-        if each.workload.run is None
-    )
+    services = (each for each in replicas if each.workload.run is None)
+    return tuple(replace(e, is_blue=True, starts_first=False, has_baked=False) for e in services)
 
 
 def with_job_progress(
@@ -111,18 +107,15 @@ def with_job_progress(
     ``ended`` comes from the devices that ran the job before, and ``notes`` from the quorum members
     that grant its lease.
     """
-    return tuple(
-        _with_progress(each, ended.get(each.slot, 0), notes.get(each.slot))
-        if each.workload.run
-        else each
-        for each in replicas
-    )
+    return tuple(_with_progress(e, ended.get(e.slot, 0), notes.get(e.slot)) for e in replicas)
 
 
-def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
-    if job.fills_volume:  # it still waits for its lease, but only its own record counts
-        return replace(job, note=None if note is None else "")
-    return replace(job, ended=max(job.ended, ended), note=note)
+def _with_progress(replica: Replica, ended: int, note: str | None) -> Replica:
+    if not replica.workload.run:
+        return replica
+    if replica.fills_volume:  # it still waits for its lease, but only its own record counts
+        return replace(replica, note=None if note is None else "")
+    return replace(replica, ended=max(replica.ended, ended), note=note)
 
 
 def apply_start_conditions(
@@ -130,9 +123,7 @@ def apply_start_conditions(
 ) -> tuple[Replica, ...]:
     """Record why each replica must wait to start, and drop replicas whose lease has expired."""
     return tuple(
-        replace(each, waits_for=waits[each.slot])
-        if each.slot in waits and not each.waits_for
-        else each
+        replace(each, waits_for=each.waits_for or waits[each.slot]) if each.slot in waits else each
         for each in replicas
         if each.slot not in lapsed
     )

@@ -11,6 +11,7 @@ from edge import documents
 from edge.errors import StoreError
 from edge.trust import Accepted, Known, Ledger, Refused
 from node.desired import inventory
+from node.desired.desired_replicas import RevisionKey
 from node.desired.verification import DocumentVerifier, VerifiedDocuments
 from node.device.device import Device
 
@@ -27,7 +28,7 @@ class DocumentReceiver:
     """Whether a document could not be stored and must be requested again."""
 
     def receive(
-        self, payload: bytes, revisions: Container[tuple[str, int]]
+        self, payload: bytes, revisions: Container[RevisionKey]
     ) -> tuple[VerifiedDocuments, bool] | None:
         """Return a message's verified content and whether it held new documents.
 
@@ -57,7 +58,7 @@ class DocumentReceiver:
         self.needs_resend = True
 
     def _missing(
-        self, rollbacks: Iterable[Accepted], revisions: Container[tuple[str, int]]
+        self, targets: Iterable[Accepted], stored: Container[RevisionKey]
     ) -> list[Accepted]:
         """Return the received rollback target revisions that this device has not stored yet.
 
@@ -65,10 +66,10 @@ class DocumentReceiver:
         """
         return [
             each
-            for each in rollbacks
+            for each in targets
             if isinstance(each.document, documents.Deployment)
             and each.document.stream not in self.device.store.missing
-            and (each.document.name, each.document.version) not in revisions
+            and (each.document.name, each.document.version) not in stored
         ]
 
     def _emit_accepted(self, accepted: Accepted | Known) -> None:

@@ -38,12 +38,8 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
 
 def enrolled_site_devices(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember, ...]:
     """Return the devices in the site's failover plan that are enrolled and not revoked."""
-    listed = plan.members if plan else ()
-    return tuple(
-        each
-        for each in listed
-        if each.device in ledger.members and not ledger.is_revoked(each.device)
-    )
+    enrolled = (each for each in (plan.members if plan else ()) if each.device in ledger.members)
+    return tuple(each for each in enrolled if not ledger.is_revoked(each.device))
 
 
 def build_mesh_member_list(
@@ -156,8 +152,7 @@ class SiteConfig(Struct, kw_only=True):
         ledger = self.ledger
         if ledger.revision == self._revision:
             return
-        plan = ledger.plan
-        site = ledger.site_of(ledger.me)
+        plan, site = ledger.plan, ledger.site_of(ledger.me)
         self.roster = build_mesh_member_list(ledger, plan, site, self.port)
         self.nodes = devices_for_placement(ledger, plan)
         slots = plan.slots if plan else ()

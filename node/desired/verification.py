@@ -136,8 +136,7 @@ class DocumentVerifier(Struct, kw_only=True):
         if not isinstance(verdict, Accepted):
             return verdict
         document = verdict.document
-        refused = self.local_check(document)
-        if refused is None:
+        if (refused := self.local_check(document)) is None:
             return verdict
         if isinstance(document, Deployment):
             self.rejected_revisions[document.name, document.version] = refused.problem
@@ -172,14 +171,13 @@ class DocumentVerifier(Struct, kw_only=True):
 
 def _scratch_ledger(ledger: Ledger) -> Ledger:
     """Return a throwaway copy of the verified documents, for checking other devices' reports."""
-    uses = {voucher: set(devices) for voucher, devices in ledger.uses.items()}
     return replace(
         ledger,
         heads=dict(ledger.heads),
         vouchers=dict(ledger.vouchers),
         members=dict(ledger.members),
         names=dict(ledger.names),
-        uses=uses,
+        uses={voucher: set(devices) for voucher, devices in ledger.uses.items()},
     )
 
 
@@ -208,9 +206,6 @@ def _noteworthy(verdicts: list[Verdict]) -> tuple[Refused, ...]:
     """
     documents_seen = (each.document for each in verdicts if not isinstance(each, Refused))
     has_newest = any(isinstance(each, documents.Trust) for each in documents_seen)
-    return tuple(
-        each
-        for each in verdicts
-        if isinstance(each, Refused)
-        and not (has_newest and (each.kind, each.reason) == ("trust", "rolled-back"))
-    )
+    expected = ("trust", "rolled-back") if has_newest else None
+    refused = (each for each in verdicts if isinstance(each, Refused))
+    return tuple(each for each in refused if (each.kind, each.reason) != expected)

@@ -43,15 +43,10 @@ def volume_statuses(
     result = []
     for volume in stored:
         deployment = deployments.get(volume.deployment)
-        owners = volumes.workloads_owning_volume(
-            deployment.workloads if deployment else (), volume.volume
-        )
-        names = {owner.name for owner in owners}
-        using = [
-            slot
-            for slot in assigned
-            if deployment_of(slot) == volume.deployment and workload_of(slot) in names
-        ]
+        workloads = deployment.workloads if deployment else ()
+        owners = volumes.workloads_owning_volume(workloads, volume.volume)
+        names = {(volume.deployment, owner.name) for owner in owners}
+        using = [slot for slot in assigned if (deployment_of(slot), workload_of(slot)) in names]
         last = users.get((volume.deployment, volume.volume), volume.slot)
         siblings = [each for each in containers if each.slot == volume.slot]
         is_mounted = any(volume.podman_volume_name in each.volumes for each in siblings)

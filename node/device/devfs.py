@@ -42,8 +42,7 @@ def list_devices(root: Path) -> DeviceNumbers:
             name = _host_path(entry.path, root)
             if ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or entry.is_dir():
                 continue
-            number = _number(entry)
-            if number is None:
+            if (number := _number(entry)) is None:
                 continue
             numbers[name] = number
             if not entry.is_symlink():
@@ -62,10 +61,8 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
     if nodes:
         return ResolvedDevice(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
     if path.exists():
-        problem = f"cannot pass {name} to a container: not a character device"
-        raise ConfigError(
-            f"{problem}; for a disk, mount it on the host and list the folder in `volumes`"
-        )
+        advice = "for a disk, mount it on the host and list the folder in `volumes`"
+        raise ConfigError(f"cannot pass {name} to a container: not a character device; {advice}")
     return None
 
 

@@ -97,10 +97,9 @@ class Device(Struct, frozen=True, kw_only=True):
         return self.ledger.owner(stream) or ""
 
     def _access(self, registry: str) -> RegistryAccess | None:
+        name = access.login_secret_name(registry)
         try:
-            return access.decode_registry_access(
-                self.decrypt_secret(access.login_secret_name(registry))
-            )
+            return access.decode_registry_access(self.decrypt_secret(name))
         except (TrustError, WireError):
             return None
 
@@ -125,9 +124,8 @@ def open_device_state(
     """
     folder = settings.state
     if has_enrolled(folder) and not _anchor(folder)[0]:
-        problem = f"cannot use {folder}: the record of this device's fleet is damaged"
-        advice = "restore the file `anchor`, or move the folder aside and enrol again"
-        raise Damaged(f"{problem}; {advice}")
+        problem = f"cannot use {folder}: the file `anchor`, which identifies the fleet, is damaged"
+        raise Damaged(f"{problem}; restore it, or move the state folder aside and enrol again")
     if join is not None:
         _pin_fleet(folder, join)
     fleet, root = _anchor(folder)
@@ -193,5 +191,5 @@ def _pin_fleet(folder: Path, join: JoinFile) -> None:
             files.write(folder / TRUST_ANCHOR_FILE, f"{join.fleet} {join.root}\n".encode())
         return
     if pinned[0] != join.fleet:
-        problem = f"cannot join fleet {join.fleet!r}: this device is in {pinned[0]!r}"
+        problem = f"cannot join fleet {join.fleet!r}: this device is in fleet {pinned[0]!r}"
         raise ConfigError(f"{problem}; move {folder} aside to join another fleet")

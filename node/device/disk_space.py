@@ -44,16 +44,13 @@ def why_pull_is_blocked(
     if disk_problem := disk_shortage_message(space, image, needed):
         return disk_problem
     if workload.resources.memory > space.memory_total:
-        return (
-            f"cannot run {workload.name}: its limit is "
-            f"{_mib(workload.resources.memory)} of memory and this device has "
-            f"{_mib(space.memory_total)}; lower resources.memory"
-        )
+        limit, total = _mib(workload.resources.memory), _mib(space.memory_total)
+        problem = f"its memory limit is {limit}, but this device has only {total}"
+        return f"cannot run {workload.name}: {problem}; lower resources.memory"
     if space.memory_available < MEMORY_RESERVE:
-        return (
-            f"cannot pull {image.reference}: {_mib(space.memory_available)} "
-            f"of memory are free and {_mib(MEMORY_RESERVE)} are needed to unpack it"
-        )
+        free, reserve = _mib(space.memory_available), _mib(MEMORY_RESERVE)
+        problem = f"only {free} of memory are free, but unpacking the image needs {reserve}"
+        return f"cannot pull {image.reference}: {problem}"
     return ""
 
 
@@ -75,7 +72,7 @@ def disk_full_warning(free: int, total: int) -> str:
     """
     if not total or free >= DISK_RESERVE:
         return ""
-    return f"its disk is full ({_mib(free)} free), so it cannot pull images"
+    return f"the device's disk is full ({_mib(free)} free), so it cannot pull images"
 
 
 def _mib(size: int) -> str:

@@ -110,8 +110,7 @@ def free_space(store: Path) -> FreeSpace:
         disk = os.statvfs(store)
         meminfo = Path("/proc/meminfo").read_text(encoding="ascii")
     except OSError as error:
-        problem = f"cannot read the free space of {store}: {error.strerror}"
-        raise RuntimeFailure(problem) from error
+        raise RuntimeFailure(f"cannot read the free space of {store}: {error.strerror}") from error
     memory = parse_meminfo(meminfo)
     return FreeSpace(
         disk_free=disk.f_bavail * disk.f_frsize,
@@ -186,14 +185,13 @@ def find_podman_problem(
     host = info.get("host") or {}
     podman_arch = str(host.get("arch") or "")
     if podman_arch and podman_arch != architecture.partition("/")[0]:
-        problem = f"cannot run containers: Podman is built for {podman_arch}"
-        return f"{problem}, but edge-node for {architecture}; install both for the same CPU"
+        problem = f"Podman is built for {podman_arch}, but edge-node for {architecture}"
+        return f"cannot run containers: {problem}; install both for the same CPU"
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"
     if is_netavark and 0 < major < FIRST_PODMAN_WITH_NFTABLES and not is_installed("iptables"):
-        problem = "cannot set up container networking: iptables was not found"
-        return f"{problem}; install the package iptables"
+        return "cannot set up container networking: iptables was not found; install iptables"
     return ""
 
 
@@ -202,5 +200,5 @@ def rootless_warning(info: Mapping[str, Any]) -> str:
     security = (info.get("host") or {}).get("security") or {}
     if not security.get("rootless"):
         return ""
-    problem = "Podman runs rootless: its containers have remapped users and cannot"
-    return f"{problem} read secrets; set `podman` to root's socket"
+    problem = "Podman runs rootless, so its containers have remapped users and cannot read secrets"
+    return f"{problem}; set `podman` to the socket of a rootful Podman"

@@ -11,10 +11,10 @@ from edge.placement.device_files import COMMON_DEVICE_PATTERN
 MODEL_FILES = ("proc/device-tree/model", "sys/class/dmi/id/product_name")
 SERIAL_FILES = ("proc/device-tree/serial-number", "sys/class/dmi/id/product_serial")
 MAX_SYSFS_TEXT_LENGTH = 256
-DEV = "/dev/"
+DEV_PATH_PREFIX = "/dev/"
 CGROUP_CONTROLLERS = ("memory", "cpu", "pids")
 """The cgroup controllers that enforce a workload's resource limits."""
-UEVENT_DEVNAME_PREFIX = "DEVNAME="
+DEVNAME_PREFIX = "DEVNAME="
 """Starts the uevent line that holds a device's path below /dev."""
 ARPHRD_ETHER = "1"
 """ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
@@ -92,9 +92,9 @@ def peripheral_device_paths(root: Path) -> tuple[str, ...]:
     with suppress(OSError):  # no sysfs
         for device in (root / "sys/dev/char").iterdir():
             # Most entries are terminals, which this cheap check rules out.
-            if COMMON_DEVICE_PATTERN.fullmatch(DEV + _kernel_name(device)):
+            if COMMON_DEVICE_PATTERN.fullmatch(DEV_PATH_PREFIX + _kernel_name(device)):
                 nodes.add(_device_path(device))
-    return tuple(sorted(DEV + node for node in nodes if node))
+    return tuple(sorted(DEV_PATH_PREFIX + node for node in nodes if node))
 
 
 def _kernel_name(device: Path) -> str:
@@ -107,13 +107,9 @@ def _kernel_name(device: Path) -> str:
 def _device_path(device: Path) -> str:
     """Return a device's path below /dev, which may include a folder."""
     lines = read_text(device / "uevent").splitlines()
-    names = (
-        each.removeprefix(UEVENT_DEVNAME_PREFIX)
-        for each in lines
-        if each.startswith(UEVENT_DEVNAME_PREFIX)
-    )
+    names = (each.removeprefix(DEVNAME_PREFIX) for each in lines if each.startswith(DEVNAME_PREFIX))
     node = next(names, "")
-    return node if COMMON_DEVICE_PATTERN.fullmatch(DEV + node) else ""
+    return node if COMMON_DEVICE_PATTERN.fullmatch(DEV_PATH_PREFIX + node) else ""
 
 
 def read_text(path: Path) -> str:

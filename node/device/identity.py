@@ -64,11 +64,9 @@ def load(path: Path) -> Identity | None:
     except (StoreError, msgspec.MsgspecError, ValueError) as error:
         if isinstance(error.__cause__, OSError):
             raise
-        problem = (
-            f"cannot use the device's keys in {path}: the file is damaged; "
-            "restore it, or move the state folder aside and enrol again"
-        )
-        raise Damaged(problem) from error
+        problem = f"cannot use the device's keys in {path}: the file is damaged"
+        advice = "restore it, or move the state folder aside and enrol again"
+        raise Damaged(f"{problem}; {advice}") from error
 
 
 def create(path: Path, random: RandomBytes) -> Identity:

@@ -63,16 +63,10 @@ class Journal:
         self, kind: str, subject: str, text: str, at: float, **parts: Unpack[DeviceEventFields]
     ) -> Event | None:
         """Append an event, unless it is a recent duplicate or over the rate limit."""
+        text = text[:MAX_EVENT_TEXT_LENGTH]
         if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
             return None
-        event = Event(
-            seq=self.last_seq + 1,
-            at=at,
-            kind=kind,
-            subject=subject,
-            text=text[:MAX_EVENT_TEXT_LENGTH],
-            **parts,
-        )
+        event = Event(seq=self.last_seq + 1, at=at, kind=kind, subject=subject, text=text, **parts)
         self.events.append(event)
         self._append(event)
         return event
@@ -100,11 +94,8 @@ class Journal:
         files.write(self.path.with_suffix(".sent"), b"%d" % self.sent)
 
     def _is_repeat(self, kind: str, subject: str, text: str, at: float) -> bool:
-        same = (kind, subject, text[:MAX_EVENT_TEXT_LENGTH])
-        return any(
-            (event.kind, event.subject, event.text) == same and 0 <= at - event.at < DEDUP_WINDOW
-            for event in list(self.events)[-20:]
-        )
+        recent = (event for event in list(self.events)[-20:] if 0 <= at - event.at < DEDUP_WINDOW)
+        return any((each.kind, each.subject, each.text) == (kind, subject, text) for each in recent)
 
     def _is_flood(self, kind: str, at: float) -> bool:
         recent = takewhile(lambda event: 0 <= at - event.at < DEDUP_WINDOW, reversed(self.events))

@@ -18,13 +18,9 @@ def list_ruleset() -> str:
     if program is None:
         return ""
     debug("nft", "nft --terse list ruleset")
+    command = [program, "--terse", "list", "ruleset"]
     try:
-        result = subprocess.run(
-            [program, "--terse", "list", "ruleset"],
-            capture_output=True,
-            check=False,
-            timeout=TIMEOUT,
-        )
+        result = subprocess.run(command, capture_output=True, check=False, timeout=TIMEOUT)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return result.stdout.decode(errors="replace")

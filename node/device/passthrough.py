@@ -54,8 +54,7 @@ def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices
             fields["device_cgroup_rule"] += _rules(device, requested)
         else:
             source = device.path if device else requested.source
-            path = f"{source}:{requested.inside}:{requested.access}"
-            fields["devices"].append({"path": path})
+            fields["devices"].append({"path": f"{source}:{requested.inside}:{requested.access}"})
     return fields | {"groups": [str(each) for each in sorted(groups - {0})]}
 
 
@@ -91,12 +90,8 @@ def device_numbers_differ(old_label: str, new_label: str) -> bool:
 
 
 def _mount(device: ResolvedDevice, requested: DeviceMapping) -> dict[str, Any]:
-    return {
-        "Type": "bind",
-        "Source": device.path,
-        "Destination": requested.inside,
-        "Options": list(MOUNT_OPTIONS),
-    }
+    paths = {"Source": device.path, "Destination": requested.inside}
+    return {"Type": "bind", **paths, "Options": list(MOUNT_OPTIONS)}
 
 
 def _rules(device: ResolvedDevice, requested: DeviceMapping) -> list[dict[str, Any]]:

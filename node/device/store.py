@@ -73,9 +73,9 @@ class StateStore:
         self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
-                problem = f"cannot use {self.folder}: the fleet's key lists or the file `anchor`"
+                problem = "the fleet's signed key lists or the file `anchor` are damaged"
                 advice = "restore them from a backup, or move the folder aside and enrol again"
-                raise Damaged(f"{problem} are damaged; {advice}")
+                raise Damaged(f"cannot use {self.folder}: {problem}; {advice}")
             self._replay(path, ledger)
         self._restore_counters(ledger)
 
@@ -90,7 +90,8 @@ class StateStore:
 
         A document that is known but whose file was lost is written again.
         """
-        written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
+        lost = self.missing
+        written = [v for v in verdicts if isinstance(v, Accepted) or v.document.stream in lost]
         for verdict in written:
             self._write(self._path(verdict.document), verdict.envelope, ledger)
             self._track_new_secret(verdict.document)
@@ -150,10 +151,9 @@ class StateStore:
 
     def lacks_deployment_secrets(self, document: Document) -> bool:
         """Return whether a document is a deployment whose secrets this device has deleted."""
-        prefix = f"secret/{getattr(document, 'name', '')}/"
-        return isinstance(document, Deployment) and any(
-            each.startswith(prefix) for each in self.missing
-        )
+        if not isinstance(document, Deployment):
+            return False
+        return any(each.startswith(f"secret/{document.name}/") for each in self.missing)
 
     def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the saved list of replicas that this device was last running."""
@@ -228,18 +228,13 @@ class StateStore:
             self.missing.add(stream)
             ledger.forget_secret(stream)
 
-    def _is_wanted(self, verdict: Accepted | Known) -> bool:
-        return isinstance(verdict, Accepted) or verdict.document.stream in self.missing
-
     def _in_order(self) -> list[Path]:
         """Return the paths of all stored documents and their backups, in verification order."""
         names = {each.name for each in self.documents.glob("*.json")}
         names |= {each.name for each in self.copies.glob("*.json")}
         paths = [self.documents / each for each in names]
         ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
-        return sorted(
-            ours, key=lambda path: (kinds.verification_order_index(_kind(path)), *_revision(path))
-        )
+        return sorted(ours, key=lambda p: (kinds.verification_order_index(_kind(p)), *_revision(p)))
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
         data = _content(path)
@@ -305,13 +300,13 @@ class StateStore:
             self._set_aside(path)
             return
         ledger.floor = max(ledger.floor, state.floor)
-        for stream, head in state.heads.items():
-            current = ledger.head(stream)
+        for name, head in state.heads.items():
+            current = ledger.head(name)
             if current is None or current.counter < head.counter:
-                ledger.heads[stream] = Head(
+                ledger.heads[name] = Head(
                     counter=head.counter, digest=head.digest, scope=head.scope
                 )
-                self.missing.add(stream)
+                self.missing.add(name)
 
 
 def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> set[tuple[str, int]]:

@@ -97,14 +97,10 @@ class ReplicaOwnershipAnnouncer(Struct):
         """Return the claims to gossip, by replica ID; `OWNERSHIP_CLAIM_TOMBSTONE` removes one."""
         alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
-        gone = sorted(self._sent.keys() - current.keys())
+        gone = dict.fromkeys(sorted(self._sent.keys() - current.keys()), OWNERSHIP_CLAIM_TOMBSTONE)
         # Ignore the running time, which is the only field that changes constantly.
-        stable = {
-            slot: encode(replace(each, running_for=0.0)) for slot, each in sorted(current.items())
-        }
+        stable = {slot: encode(replace(current[slot], running_for=0.0)) for slot in sorted(current)}
         changed = [slot for slot, body in stable.items() if self._sent.get(slot) != body]
         self._sent, self._recipients = stable, alive
         to_send = [*stable] if has_new_peer else changed
-        return dict.fromkeys(gone, OWNERSHIP_CLAIM_TOMBSTONE) | {
-            slot: encode(current[slot]) for slot in to_send
-        }
+        return gone | {slot: encode(current[slot]) for slot in to_send}

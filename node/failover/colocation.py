@@ -37,7 +37,8 @@ def run_failover_with_colocation(
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
     for first, slots in groups.items():
-        _copy_owner(ownership, first, slots)
+        if owner := ownership.owners.get(first):
+            ownership.owners.update(dict.fromkeys(slots, owner))
     ownership.versions |= versions
     ownership.ended |= ended
     conflicts.record_peer_replica_revisions(ownership, conflicts.collect_ownership_claims(inputs))
@@ -65,32 +66,23 @@ def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None
     if not recorded:
         return
     newest = max(recorded, key=lambda each: (each.term, each.device))
-    is_given_up = any(not each.device for each in recorded)
-    if is_given_up:
+    if any(not each.device for each in recorded):  # one replica was given up
         ownership.owners[slots[0]] = ReplicaOwner(device="", term=newest.term)
     else:
         ownership.owners.setdefault(slots[0], newest)
 
 
-def _copy_owner(ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...]) -> None:
-    if owner := ownership.owners.get(first):
-        ownership.owners.update(dict.fromkeys(slots, owner))
-
-
 def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
     """Return the failover input with each co-located group reduced to its first replica."""
+    combined = {first: _combine([*map(inputs.local_state, e)]) for first, e in groups.items()}
     return replace(
         inputs,
         view=_collapse_claims(inputs.view, groups),
-        movable=_without_followers(inputs.movable, groups),
+        movable=_only_first(inputs.movable, groups),
         planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),
         versions=_collapse_to_highest(inputs.versions, groups, lambda each: each),
         assigned=_collapse_to_highest(inputs.assigned, groups, lambda each: each),
-        local=_without_followers(inputs.local, groups)
-        | {
-            first: _combine([inputs.local.get(slot, LocalReplicaState()) for slot in slots])
-            for first, slots in groups.items()
-        },
+        local=_only_first(inputs.local, groups) | combined,
     )
 
 
@@ -108,7 +100,7 @@ def copy_result_to_group_members(
     standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
     claims = {}
     for slot, claim in _expand(outcome.claims, groups).items():
-        local = inputs.local.get(slot, LocalReplicaState())
+        local = inputs.local_state(slot)
         version = local.version or claim.version
         claims[slot] = replace(claim, slot=slot, version=version, ended=local.ended)
     return replace(
@@ -150,21 +142,15 @@ def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
 
 
 def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -> dict[str, bytes]:
-    return {
-        first: entries[slot]
-        for first, slots in groups.items()
-        for slot in reversed(slots)
-        if slot in entries
-    }
+    members = ((first, slot) for first, slots in groups.items() for slot in reversed(slots))
+    return {first: entries[slot] for first, slot in members if slot in entries}
 
 
 def _only(values: Mapping[Slot, ValueT], slots: frozenset[Slot]) -> dict[Slot, ValueT]:
     return {slot: each for slot, each in values.items() if slot in slots}
 
 
-def _without_followers(
-    values: Mapping[Slot, ValueT], groups: ColocationGroups
-) -> dict[Slot, ValueT]:
+def _only_first(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:
     """Drop the values of all replicas in a co-located group but the first."""
     others = {slot for slots in groups.values() for slot in slots[1:]}
     return {slot: each for slot, each in values.items() if slot not in others}
@@ -179,7 +165,7 @@ def _collapse_to_highest(
         for first, slots in groups.items()
         if not values.keys().isdisjoint(slots)
     }
-    return _without_followers(values, groups) | highest
+    return _only_first(values, groups) | highest
 
 
 def _expand(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:

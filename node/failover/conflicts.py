@@ -33,10 +33,9 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
-from node.desired.site_config import MovableReplica
 from node.failover import claims
 from node.failover.claims import OwnershipClaim
-from node.failover.models import FailoverEvent, FailoverInput, LocalReplicaState
+from node.failover.models import FailoverEvent, FailoverInput
 from node.failover.owners import OwnershipTable
 
 UPTIME_TIE_TOLERANCE_SECONDS = 2.0
@@ -62,10 +61,8 @@ def choose_winner(
             if contender.device == original:
                 return contender
     if policy == "keep_longest":
-        longest = max(contender.running_for for contender in ordered)
-        ordered = [
-            each for each in ordered if each.running_for >= longest - UPTIME_TIE_TOLERANCE_SECONDS
-        ]
+        minimum = max(each.running_for for each in ordered) - UPTIME_TIE_TOLERANCE_SECONDS
+        ordered = [each for each in ordered if each.running_for >= minimum]
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
@@ -130,12 +127,8 @@ class ConflictResolver(Struct, kw_only=True):
         """Apply the peers' valid ownership claims; return the resulting events."""
         events: list[FailoverEvent] = []
         for slot, slot_claims in sorted(self.claimed.items()):
-            holding = [
-                each
-                for each in slot_claims
-                if each.is_running_or_starting
-                and self.ownership.is_plausible_epoch(slot, each.term)
-            ]
+            active = (each for each in slot_claims if each.is_running_or_starting)
+            holding = [e for e in active if self.ownership.is_plausible_epoch(slot, e.term)]
             if self.ownership.owner_device_id(slot) == self.me:
                 events += self._defend(slot, holding)
             else:
@@ -186,9 +179,7 @@ class ConflictResolver(Struct, kw_only=True):
         self, owner: str, holding: list[OwnershipClaim], better: list[OwnershipClaim]
     ) -> bool:
         """Return whether a replica's recorded owner is reachable and still claims to run it."""
-        if any(each.device == owner for each in better):
-            return False
-        if self._is_handing_over(owner):
+        if any(each.device == owner for each in better) or self._is_handing_over(owner):
             return False
         return self._is_reachable(owner) and any(each.device == owner for each in holding)
 
@@ -203,12 +194,7 @@ class ConflictResolver(Struct, kw_only=True):
         if movable.workload.failover == "strict":
             return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
         self._note_race(slot, rivals)
-        mine = CompetingReplicaOwner(
-            device=self.me,
-            term=self.ownership.ownership_epoch(slot),
-            running_for=self._own(slot).running_for,
-        )
-        stays = self._surviving_device(slot, mine, rivals, movable)
+        stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
         if other is None:
             return self._keep(slot, rivals)
@@ -224,16 +210,12 @@ class ConflictResolver(Struct, kw_only=True):
                 return events
         return self._raise(slot, rivals)
 
-    def _surviving_device(
-        self,
-        slot: Slot,
-        mine: CompetingReplicaOwner,
-        rivals: Iterable[OwnershipClaim],
-        movable: MovableReplica,
-    ) -> str:
+    def _surviving_device(self, slot: Slot, rivals: list[OwnershipClaim], policy: Rejoin) -> str:
         if self.snapshot.is_leaving or self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
+        uptime = self.snapshot.local_state(slot).running_for
+        mine = CompetingReplicaOwner(device=self.me, term=owner.term, running_for=uptime)
         others = [
             CompetingReplicaOwner(
                 device=each.device,
@@ -244,15 +226,12 @@ class ConflictResolver(Struct, kw_only=True):
         ]
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
-        policy = movable.workload.rejoin
         return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
-        is_exhausted = (
-            self.ownership.conflict_round_count(slot, self.now) >= MAX_OWNERSHIP_CONFLICT_ROUNDS
-        )
-        return [] if is_exhausted else self._raise(slot, rivals)
+        rounds = self.ownership.conflict_round_count(slot, self.now)
+        return [] if rounds >= MAX_OWNERSHIP_CONFLICT_ROUNDS else self._raise(slot, rivals)
 
     def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
@@ -272,13 +251,12 @@ class ConflictResolver(Struct, kw_only=True):
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: OwnershipClaim) -> bool:
-        return not self._own(slot).is_running or (
-            claim.is_healthy and not self._is_unproved(slot, claim)
-        )
+        is_running = self.snapshot.local_state(slot).is_running
+        return not is_running or (claim.is_healthy and not self._is_unproved(slot, claim))
 
     def _is_unproved(self, slot: Slot, claim: OwnershipClaim) -> bool:
         """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
-        if not self._own(slot).is_running or not claim.is_healthy:
+        if not self.snapshot.local_state(slot).is_running or not claim.is_healthy:
             return False
         if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return False
@@ -296,8 +274,7 @@ class ConflictResolver(Struct, kw_only=True):
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
         if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
-        racing = {each.device for each in rivals if each.term >= term}
-        if racing:
+        if racing := {each.device for each in rivals if each.term >= term}:
             self.ownership.rivals.setdefault(slot, set()).update(racing)
 
     def _is_handing_over(self, owner: str) -> bool:
@@ -305,9 +282,6 @@ class ConflictResolver(Struct, kw_only=True):
         peer = self.snapshot.view.peers.get(owner)
         is_leaving = peer is not None and peer.state == "leaving"
         return is_leaving or is_drained(self.snapshot, owner)
-
-    def _own(self, slot: Slot) -> LocalReplicaState:
-        return self.snapshot.local.get(slot, LocalReplicaState())
 
     def _is_reachable(self, device: str) -> bool:
         peer = self.snapshot.view.peers.get(device)

@@ -28,11 +28,7 @@ from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, 
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
-from node.failover.reporting.site_view import (
-    HEARTBEAT_FORWARD_INTERVAL,
-    HeartbeatForwarder,
-    IndirectPeerReportTimer,
-)
+from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
 from node.failover.update_permits import (
@@ -55,7 +51,7 @@ IDLE_POLL_INTERVAL = 5.0
 """Seconds between iterations when nothing happens; ranks and standbys change slowly."""
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
-MAX_QUEUED_MESSAGES = 256
+MAX_INBOX_SIZE = 256
 """Latest messages kept while the disk is failing; neighbours resend the rest."""
 LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
 """Seconds by which a lease deadline must move before the guard's file is rewritten."""
@@ -95,24 +91,20 @@ class FailoverLoop:
     """Set when documents, containers or neighbours may need another iteration."""
     on_takeover_likely: Callable[[], None] = lambda: None
     """Called while a peer whose replicas this device may take over is suspected."""
-    forward_interval: float = HEARTBEAT_FORWARD_INTERVAL
+    forward_interval: float = site_view.HEARTBEAT_FORWARD_INTERVAL
     """Seconds between reports that only forward neighbours' heartbeats."""
     is_leaving: bool = False
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
     failover: FailoverStateMachine = field(init=False)
     permits: DisruptionPermitExchange = field(init=False)
-    _permit_inbox: deque[PeerMessage] = field(
-        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
-    )
+    _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
-    _fault_announcer: podman_faults.PodmanFaultAnnouncer = field(init=False)
+    _faults: podman_faults.PodmanFaultAnnouncer = field(init=False)
     _unsent: list[RecipientAndLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
-    _inbox: deque[tuple[str, bytes]] = field(
-        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
-    )
+    _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _roster: SiteMemberList = field(default_factory=SiteMemberList)
     _announcer: ReplicaOwnershipAnnouncer = field(default_factory=ReplicaOwnershipAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
@@ -130,17 +122,13 @@ class FailoverLoop:
         me = self.agent.device.identity.device
         notes = {slot: LastJobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
-        ownership = OwnershipTable(owners=dict(saved.owners))
-        self.failover = FailoverStateMachine(
-            me=me, started_at=now, voter=voter, ownership=ownership
-        )
+        owners = OwnershipTable(owners=dict(saved.owners))
+        self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = DisruptionPermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
-        self._fault_announcer = podman_faults.PodmanFaultAnnouncer(
-            self.mesh.announce, self.mesh.withdraw
-        )
+        self._faults = podman_faults.PodmanFaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
         if (promises := self.store.read_lease_votes()) is None:
             voter.suspend_voting(now)  # the promises made since boot are unknown
         else:
@@ -208,14 +196,12 @@ class FailoverLoop:
         self._update_roster()
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
-        view = self.mesh.view
-        recovered = self._peer_events.replica_recovered_events(
-            self.outcome.owned, self.agent.observed, now
-        )
+        view, observed = self.mesh.view, self.agent.observed
+        recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
             self.request_report()
-        self._fault_announcer.update(self.agent.facts.trouble)
+        self._faults.update(self.agent.facts.trouble)
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
             self.request_report()
         before = self.failover.ownership.copy()
@@ -245,9 +231,7 @@ class FailoverLoop:
             self.request_report()
         self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
-        permit_messages_in = [*self._permit_inbox]
-        self._permit_inbox.clear()
-        permits_at = self._step_permits(permit_messages_in, view)
+        permits_at = self._step_permits(view)
         if not self._update_guard():
             return now + RETRY_DELAY
         times = (outcome.wake_at, permits_at, now + IDLE_POLL_INTERVAL)
@@ -274,9 +258,7 @@ class FailoverLoop:
         self._guarded[slot] = (pidfile, identity, held.container_kill_time)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(
-                f"cannot start {slot}: the lease watchdog has not read the lease file"
-            )
+            raise RuntimeFailure(f"cannot start {slot}: the lease watchdog has not read the lease")
         leasing = self.failover.leasing
         if note:
             self.record_job_run(slot, note)
@@ -303,9 +285,8 @@ class FailoverLoop:
 
     def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
-        return self._detours.record_reported_neighbours(
-            site_view.build_neighbour_report(self.mesh.view)
-        )
+        neighbours = site_view.build_neighbour_report(self.mesh.view)
+        return self._detours.record_reported_neighbours(neighbours)
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and replicas for ``edge-node status``."""
@@ -329,8 +310,8 @@ class FailoverLoop:
 
     def _site_decision(self) -> SiteCoordinationResult:
         """Return the last failover result in the form that the container reconciler needs."""
-        outcome, me = self.outcome, self.failover.me
-        owners = self.failover.ownership.owners.items()
+        outcome, me, ownership = self.outcome, self.failover.me, self.failover.ownership
+        owners = ownership.owners.items()
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
@@ -340,10 +321,7 @@ class FailoverLoop:
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={
-                str(slot): self.failover.ownership.ownership_epoch(slot) + 1
-                for slot in outcome.standby
-            },
+            standby={str(slot): ownership.ownership_epoch(slot) + 1 for slot in outcome.standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},
@@ -433,8 +411,10 @@ class FailoverLoop:
             else:
                 self.mesh.announce(slot, body)
 
-    def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
+    def _step_permits(self, view: MeshView) -> float | None:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
+        messages = [*self._permit_inbox]
+        self._permit_inbox.clear()
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
         inputs = DisruptionPermitInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())

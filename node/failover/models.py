@@ -55,6 +55,10 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     is_leaving: bool = False
     """Whether this device is handing over its replicas before it stops."""
 
+    def local_state(self, slot: Slot) -> LocalReplicaState:
+        """Return the state of a replica's container on this device; not running if it has none."""
+        return self.local.get(slot, LocalReplicaState())
+
     def peer_name(self, device: str) -> str:
         """Return a peer's name, or its device id if the peer is unknown."""
         peer = self.view.peers.get(device)
@@ -69,7 +73,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
         node, movable = self.nodes.get(me), self.movable.get(slot)
         if node is None or movable is None or movable.workload.failover == "strict":
             return False
-        return bool(node.trouble) and not self.local.get(slot, LocalReplicaState()).is_healthy
+        return bool(node.trouble) and not self.local_state(slot).is_healthy
 
 
 class FailoverEvent(Struct, frozen=True, kw_only=True):

@@ -125,9 +125,8 @@ class OwnershipTable(Struct):
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
         term = self.ownership_epoch(slot) + 1
-        self.owners[slot] = ReplicaOwner(
-            device=me, term=term, original="" if original == me else original
-        )
+        original = "" if original == me else original
+        self.owners[slot] = ReplicaOwner(device=me, term=term, original=original)
         self._reset_conflict(slot)
         self.since[slot] = now
         return term

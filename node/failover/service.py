@@ -123,7 +123,7 @@ class FailoverService:
 
     def leave(self) -> None:
         """Start handing over to neighbours the replicas that can fail over."""
-        self.agent.emit_event("leaving", self.agent.device.name, "handing over its replicas")
+        self.agent.emit_event("leaving", self.agent.device.name, "moving replicas to other devices")
         self.failover_loop.leave()
         self.report_due.set()
 
@@ -139,16 +139,14 @@ class FailoverService:
 
     def peer_hub_proxy_addresses(self) -> tuple[Address, ...]:
         """Return the hub proxy addresses of neighbours that reach the broker."""
-        view = self.mesh.view
+        view, folder = self.mesh.view, self.agent.device.store.folder
         addresses = (
             (each.address[0], each.address[1] + 1)
             for device, each in view.peers.items()
             if each.has_hub and each.state == "alive" and each.address
             if USES_HUB_PROXY_GOSSIP_KEY not in view.gossip.get(device, {})
         )
-        return tuple(addresses) or hub_discovery.saved_hub_proxy_address(
-            self.agent.device.store.folder
-        )
+        return tuple(addresses) or hub_discovery.saved_hub_proxy_address(folder)
 
     def record_job_run(self, slot: Slot, note: str) -> None:
         """Ask the lease quorum to record the state of an at-most-once (``strict``) job."""
@@ -156,9 +154,8 @@ class FailoverService:
 
     async def check_container_may_start(self, slot: Slot, container: str, note: str) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not."""
-        await self.failover_loop.check_container_may_start(
-            slot, container, self.runtime.container_id_and_pid_file, note
-        )
+        inspect = self.runtime.container_id_and_pid_file
+        await self.failover_loop.check_container_may_start(slot, container, inspect, note)
 
     def _create_mesh(self) -> Mesh:
         identity = self.agent.device.identity

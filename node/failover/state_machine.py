@@ -1,13 +1,13 @@
 """The failover state machine: a site's devices all compute which device runs each replica.
 
 It does no I/O. `step` takes a `FailoverInput` and returns a `FailoverOutcome`. The caller must
-write `saved` to disk before acting on the outcome. `receive` handles lease messages.
+write `persistent_state` to disk before acting on the outcome. `receive` handles lease messages.
 
 A step processes the hub's documents, the neighbours' claims, orphaned replicas and leases, in that
 order.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from edge.names import Slot
@@ -16,7 +16,7 @@ from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim
 from node.failover.conflicts import ConflictResolver, OwnershipClaimsByReplica, is_drained
-from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
+from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
 from node.failover.takeover_order import NetworkPartitionState, TakeoverRanking
@@ -78,9 +78,7 @@ class FailoverStateMachine:
         return SavedFailoverState(
             owners={**self.ownership.owners},
             promised=dict(self.voter.terms),
-            notes={
-                slot: (each.term, each.serial, each.text) for slot, each in self.voter.notes.items()
-            },
+            notes={slot: (e.term, e.serial, e.text) for slot, e in self.voter.notes.items()},
             longest=self.voter.longest_lease,
         )
 
@@ -140,7 +138,7 @@ class FailoverStateMachine:
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
             is_ours = self.ownership.owner_device_id(slot) == self.me
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
-                if is_ours and device != self.me and self._is_running(inputs, slot):
+                if is_ours and device != self.me and inputs.local_state(slot).is_running:
                     continue
                 if self.ownership.update_owner(slot, device, term) and device == self.me:
                     self.ownership.since[slot] = now
@@ -172,13 +170,9 @@ class FailoverStateMachine:
                 # Voters remember a former owner, and grant only a higher term.
                 self.ownership.raise_ownership_epoch(slot, term + 1)
         leased = frozenset(self.leasing.held_leases(now))
+        me, ownership = self.me, self.ownership
         resolver = ConflictResolver(
-            me=self.me,
-            ownership=self.ownership,
-            snapshot=inputs,
-            claimed=claimed,
-            now=now,
-            leased=leased,
+            me=me, ownership=ownership, snapshot=inputs, claimed=claimed, now=now, leased=leased
         )
         return events + resolver.resolve()
 
@@ -231,17 +225,14 @@ class FailoverStateMachine:
         ]
         if not orphans:
             return {}
-        loads = takeover_order.loads_by_device(
-            {slot: each for slot, each in holders.items() if slot not in orphans}, inputs.movable
-        )
-        candidates = self._candidates(inputs)
+        placed = {slot: each for slot, each in holders.items() if slot not in orphans}
+        loads = takeover_order.loads_by_device(placed, inputs.movable)
+        alive = self._candidates(inputs)
         rankings: dict[Slot, TakeoverRanking] = {}
         # Jobs that follow a service come after it.
         for slot in sorted(orphans, key=lambda each: bool(inputs.movable[each].follows)):
             movable = inputs.movable[slot]
-            ranking = takeover_order.rank_candidates(
-                movable, candidates, inputs.nodes, loads, holders
-            )
+            ranking = takeover_order.rank_candidates(movable, alive, inputs.nodes, loads, holders)
             rankings[slot] = ranking
             if ranking.order:
                 first = ranking.order[0]
@@ -289,12 +280,10 @@ class FailoverStateMachine:
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
-                term, lease = (
-                    self.ownership.ownership_epoch(slot),
-                    inputs.movable[slot].workload.lease,
-                )
+                term = self.ownership.ownership_epoch(slot)
+                lease = inputs.movable[slot].workload.lease
                 wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
-        running = frozenset(slot for slot in inputs.local if self._is_running(inputs, slot))
+        running = frozenset(slot for slot in inputs.local if inputs.local_state(slot).is_running)
         messages = self.leasing.step(wanted, running, now)
         held = self.leasing.held_leases(now)
         waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
@@ -319,7 +308,7 @@ class FailoverStateMachine:
             slot
             for slot in self._strict_slots(inputs)
             if (slot not in held or self._is_handed_over(inputs, slot))
-            and self._is_running(inputs, slot)
+            and inputs.local_state(slot).is_running
         )
 
     def _startup_waits(self, inputs: FailoverInput, now: float) -> dict[Slot, str]:
@@ -327,11 +316,10 @@ class FailoverStateMachine:
         self._is_synced = self._is_synced or self._has_synced(inputs, now)
         if self._is_synced:
             return {}
-        return {
-            slot: "checking whether another device runs this replica"
-            for slot in self._owned_slots(inputs)
-            if not self._is_running(inputs, slot)
-        }
+        stopped = (
+            slot for slot in self._owned_slots(inputs) if not inputs.local_state(slot).is_running
+        )
+        return dict.fromkeys(stopped, "checking whether another device runs this replica")
 
     def _has_synced(self, inputs: FailoverInput, now: float) -> bool:
         if now >= self.started_at + STARTUP_WAIT:
@@ -379,11 +367,8 @@ class FailoverStateMachine:
         return frozenset(alive | {self.me} if is_candidate else alive)
 
     def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
-        return [
-            slot
-            for slot, owner in sorted(self.ownership.owners.items())
-            if owner.device == self.me and slot in inputs.movable
-        ]
+        owners = sorted(self.ownership.owners.items())
+        return [slot for slot, each in owners if each.device == self.me and slot in inputs.movable]
 
     def _strict_slots(self, inputs: FailoverInput) -> list[Slot]:
         """Return this device's replicas that may only run under a lease."""
@@ -416,20 +401,16 @@ class FailoverStateMachine:
                 slots.append(slot)
         return tuple(slots)
 
-    def _claims(
-        self, inputs: FailoverInput, waits: Mapping[Slot, str]
-    ) -> dict[Slot, OwnershipClaim]:
+    def _claims(self, inputs: FailoverInput, waits: Container[Slot]) -> dict[Slot, OwnershipClaim]:
         own_claims: dict[Slot, OwnershipClaim] = {}
         for slot in self._owned_slots(inputs):
             if inputs.is_unhealthy_with_podman_down(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
-            local = inputs.local.get(slot, LocalReplicaState())
+            local = inputs.local_state(slot)
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
             if not local.is_running and slot in waits:
-                if inputs.movable[slot].workload.failover != "strict":
-                    continue  # ownership is not confirmed yet
-                if not local.is_prepared:
-                    continue
+                if inputs.movable[slot].workload.failover != "strict" or not local.is_prepared:
+                    continue  # ownership is not confirmed yet, or the replica cannot start
                 state = "prepared"
             own_claims[slot] = OwnershipClaim(
                 slot=slot,
@@ -461,9 +442,8 @@ class FailoverStateMachine:
             return []
         self._is_isolated = is_isolated
         reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
-        if not is_isolated:
-            return [FailoverEvent(kind="brake", subject="site", text="takeovers are allowed again")]
-        text = f"failover suspended: only {reached} of {site} devices are reachable"
+        suspended = f"failover suspended: only {reached} of {site} devices are reachable"
+        text = suspended if is_isolated else "failover is allowed again"
         return [FailoverEvent(kind="brake", subject="site", text=text)]
 
     def _unschedulable_events(
@@ -474,11 +454,6 @@ class FailoverStateMachine:
         holder = inputs.peer_name(self.ownership.owner_device_id(slot))
         text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
-
-    @staticmethod
-    def _is_running(inputs: FailoverInput, slot: Slot) -> bool:
-        local = inputs.local.get(slot)
-        return local is not None and local.is_running
 
 
 def _unschedulable_reason(ranking: TakeoverRanking) -> str:

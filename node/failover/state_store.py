@@ -70,7 +70,7 @@ class FailoverStore:
         try:
             self._store_promises(promises)
         except StoreError as error:
-            raise StoreError(f"cannot save the lease promises: {error}") from error
+            raise StoreError(f"cannot save this device's lease votes: {error}") from error
         self._promises = dict(promises)
 
     def _load(self) -> bytes | None:

@@ -92,8 +92,7 @@ def rank_candidates(
         if deployment_of(slot) == movable.deployment and workload_of(slot) in movable.follows
     }
     for device in sorted(candidates):
-        node = nodes.get(device)
-        if node is None:
+        if (node := nodes.get(device)) is None:
             continue
         problem = placement.reason(ask, node, device_loads.get(device, Load()))
         if movable.follows and device not in hosts:
@@ -102,6 +101,5 @@ def rank_candidates(
             reasons[node.name] = problem
         else:
             eligible.append(device)
-    return TakeoverRanking(
-        order=sort_failover_candidates(movable.slot, eligible, owners), reasons=reasons
-    )
+    order = sort_failover_candidates(movable.slot, eligible, owners)
+    return TakeoverRanking(order=order, reasons=reasons)

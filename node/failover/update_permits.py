@@ -13,14 +13,9 @@ from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
-from node.rollout import budget_messages
+from node.rollout import budget_messages, update_permits
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.update_permits import (
-    WAITING_FOR_PERMIT_STATUS,
-    LocalReplica,
-    UpdatePermitInput,
-    UpdatePermits,
-)
+from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits
 
 WAITING_FOR_IMAGE_REASON = "waiting for the replica's image and secrets"
 
@@ -76,18 +71,15 @@ class DisruptionPermitExchange(Struct, kw_only=True):
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
             return WAITING_FOR_IMAGE_REASON
-        return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT_STATUS)
+        return self.permits.outcome.waits.get(slot, update_permits.WAITING_FOR_PERMIT_STATUS)
 
     def step(
         self, inputs: DisruptionPermitInput, messages: list[PeerMessage], now: float
     ) -> DisruptionPermitResult:
         """Request permits to update this device's replicas, and answer neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
-        ready = {
-            Slot(slot): each.version
-            for slot, each in self.agent.disruptive_updates.items()
-            if self.agent.is_update_ready(slot, each.version)
-        }
+        updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
+        ready = dict(update for update in updates if self.agent.is_update_ready(*update))
         self.permits.set_pending_updates(ready)
         outcome = self.permits.step(self._permit_input(inputs), messages, now)
         for key in sorted(before.intents.keys() - outcome.intents.keys()):
@@ -104,8 +96,7 @@ class DisruptionPermitExchange(Struct, kw_only=True):
         )
 
     def _permit_input(self, inputs: DisruptionPermitInput) -> UpdatePermitInput:
-        deployments = self.agent.ledger.deployments
-        places = self.agent.assigned
+        deployments, places = self.agent.ledger.deployments, self.agent.assigned
         return UpdatePermitInput(
             replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
             roster=inputs.site_config.roster,

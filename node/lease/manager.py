@@ -11,16 +11,8 @@ from msgspec import Struct, field
 
 from edge.documents import Voters
 from edge.names import Slot
-from node.lease.protocol import (
-    Lease,
-    LeaseDenied,
-    LeaseGranted,
-    LeaseHolder,
-    LeaseMessage,
-    LeaseReleased,
-    LeaseRequest,
-    Voter,
-)
+from node.lease import protocol
+from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
 
 RecipientAndLeaseMessage = tuple[str, LeaseMessage]
 
@@ -74,7 +66,7 @@ class LeaseManager(Struct, kw_only=True):
                 return [(device, self.voter.receive(message, device, now))]
             case LeaseReleased():
                 self.voter.release(message, device)
-            case LeaseGranted() | LeaseDenied():
+            case protocol.LeaseGranted() | protocol.LeaseDenied():
                 holder = self.holders.get(Slot(message.slot))
                 if holder is not None:
                     holder.receive(message, device, self.voter.voters, now)
@@ -109,12 +101,8 @@ class LeaseManager(Struct, kw_only=True):
         This record (the note) is "" if there was none. This device's own job runs are on its own
         disk.
         """
-        holders = ((slot, self.holders[slot]) for slot in self.held_leases(now))
-        return {
-            slot: each.previous_holder_job_run
-            for slot, each in holders
-            if each.previous_holder_job_run is not None
-        }
+        runs = {slot: self.holders[slot].previous_holder_job_run for slot in self.held_leases(now)}
+        return {slot: run for slot, run in runs.items() if run is not None}
 
     def record_note(self, slot: Slot, text: str) -> None:
         """Ask a majority of the lease quorum to record which job run is about to start."""
@@ -149,15 +137,9 @@ class LeaseManager(Struct, kw_only=True):
         holder = self.holders.get(slot)
         current = holder.open_round or holder.failed_round if holder else None
         denied = current.denied.values() if current else ()
-        candidates = [
-            (each.device != self.me, each.term, each.device)
-            for each in denied
-            if each.device and each.why in {"held", "older-term"}
-        ]
-        if not candidates:
-            return None
-        _, term, device = max(candidates)
-        return device, term
+        named = [each for each in denied if each.device and each.why in {"held", "older-term"}]
+        best = max(named, key=lambda e: (e.device != self.me, e.term, e.device), default=None)
+        return None if best is None else (best.device, best.term)
 
     def next_request_time(self, now: float) -> float | None:
         """Return when `step` must be called next to request or renew a lease."""
@@ -189,10 +171,8 @@ class LeaseManager(Struct, kw_only=True):
     def _advance(self, holder: LeaseHolder, now: float) -> list[RecipientAndLeaseMessage]:
         if not self.voter.voters:
             return []
-        messages: list[RecipientAndLeaseMessage] = []
         request = holder.next_request(self.voter.version, now)
-        if request is not None:
-            messages = self._send_request(holder, request, now)
+        messages = [] if request is None else self._send_request(holder, request, now)
         release = holder.release_votes_of_lost_round()
         return messages + (self._broadcast(release) if release else [])
 

@@ -240,8 +240,7 @@ class Voter(Struct, kw_only=True):
             held = None
         if held is not None and held.device != device:
             return "held", held
-        why = self._check_term_and_plan(message, device)
-        if why is not None:
+        if why := self._check_term_and_plan(message, device):
             return why, None
         # A damaged or restored disk may not know how long the leases are.
         longest = max(self.longest_lease, message.lease)
@@ -362,8 +361,7 @@ class LeaseHolder(Struct, kw_only=True):
         else:
             current = replace(current, asked_at=now)
         self.open_round = current
-        lease, number = self.lease, current.number
-        return LeaseRequest(self.slot, self.term, lease, version, number, self.note)
+        return LeaseRequest(self.slot, self.term, self.lease, version, current.number, self.note)
 
     def voters_to_ask(self, voters: frozenset[str]) -> list[str]:
         """Return the quorum members to send the lease request to, excluding this device.
@@ -375,11 +373,8 @@ class LeaseHolder(Struct, kw_only=True):
             return []
         others = sorted(voters - current.granted - {self.me})
         is_first = current.asked_at == current.sent_at
-        if (
-            not is_first
-            or self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
-            < ASK_ALL_VOTERS_BELOW_SECONDS
-        ):
+        remaining = self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
+        if not is_first or remaining < ASK_ALL_VOTERS_BELOW_SECONDS:
             return others
         needed = _quorum(voters) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0
@@ -395,11 +390,8 @@ class LeaseHolder(Struct, kw_only=True):
         if isinstance(message, LeaseDenied):
             self.open_round = replace(current, denied={**current.denied, voter: message})
         elif message.term == self.term:
-            self.open_round = replace(
-                current,
-                granted=current.granted | {voter},
-                notes={**current.notes, voter: message.note},
-            )
+            notes = {**current.notes, voter: message.note}
+            self.open_round = replace(current, granted=current.granted | {voter}, notes=notes)
         self._finish_round(voters, now)
 
     def start_new_voting_round(self) -> None:

@@ -18,7 +18,7 @@ revision is switched. If it is lost, running revisions bake again but are not ro
 back.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
 import msgspec
@@ -34,7 +34,7 @@ from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
 MAX_CONTAINER_FAILURES = 2
-MAX_DAEMON_STARTS_IN_BAKE = 3
+MAX_DAEMON_RESTARTS = 3
 
 
 class BakingRevision(
@@ -121,8 +121,7 @@ class BakeTracker(Struct):
     @property
     def failed_revisions(self) -> frozenset[tuple[str, int]]:
         """Return (deployment, revision) of each revision that failed on this device."""
-        failed = self.state.bad.values()
-        return frozenset((each.deployment, each.version) for each in failed)
+        return frozenset((each.deployment, each.version) for each in self.state.bad.values())
 
     @property
     def failed_replica_revisions(self) -> frozenset[tuple[str, int]]:
@@ -155,16 +154,12 @@ class BakeTracker(Struct):
         ``at`` is seconds since the epoch by the device's clock.
         """
         watched = {
-            slot: msgspec.structs.replace(each, starts=each.starts + each.has_begun)
+            slot: replace(each, starts=each.starts + each.has_begun)
             for slot, each in self.state.watched.items()
         }
-        self.state = msgspec.structs.replace(self.state, watched=watched)
-        exhausted = [
-            slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS_IN_BAKE
-        ]
-        reason = (
-            f"device or daemon started {MAX_DAEMON_STARTS_IN_BAKE} times before the revision passed"
-        )
+        self.state = replace(self.state, watched=watched)
+        exhausted = [slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_RESTARTS]
+        reason = f"the device or its daemon restarted {MAX_DAEMON_RESTARTS} times during the update"
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
 
@@ -172,9 +167,8 @@ class BakeTracker(Struct):
         """Record that a revision's container is being started."""
         watch = self.state.watched.get(slot)
         if watch is not None and watch.version == version:
-            begun = msgspec.structs.replace(watch, has_begun=True)
-            watched = {**self.state.watched, slot: begun}
-            self.state = msgspec.structs.replace(self.state, watched=watched)
+            watched = {**self.state.watched, slot: replace(watch, has_begun=True)}
+            self.state = replace(self.state, watched=watched)
 
     def set_watched_replicas(
         self,
@@ -196,11 +190,7 @@ class BakeTracker(Struct):
             for slot, each in sorted(criteria.items())
             if each is not NO_BAKE_TIME and self._is_undecided(slot, each)
         }
-        bad = {
-            name: each
-            for name, each in state.bad.items()
-            if _is_reported(each, heads, is_here=each.slot in criteria)
-        }
+        bad = {key: each for key, each in state.bad.items() if _is_reported(each, heads, criteria)}
         self.state = BakeState(
             watched=watched,
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
@@ -209,11 +199,8 @@ class BakeTracker(Struct):
             before=self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
-        self._timers = {
-            slot: each
-            for slot, each in self._timers.items()
-            if slot in watched and watched[slot].version == each.version
-        }
+        timers = ((slot, each) for slot, each in self._timers.items() if slot in watched)
+        self._timers = {slot: e for slot, e in timers if watched[slot].version == e.version}
 
     def evaluate(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Decide which new revisions pass or fail; a replica without a sample is not healthy."""
@@ -223,7 +210,7 @@ class BakeTracker(Struct):
         for slot, watch in self.state.watched.items():
             sample, criteria = by_slot.get(slot), self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
-                continue  # `set_slots` has not supplied its criteria yet
+                continue  # `set_watched_replicas` has not supplied its criteria yet
             timer = self._update_timer(slot, watch.version, sample, now)
             if timer.healthy_since is not None:
                 if now >= timer.healthy_since + criteria.healthy_for:
@@ -248,17 +235,10 @@ class BakeTracker(Struct):
         watch = watched.pop(slot, None)
         if watch is None:
             return None
-        failure = Failure(
-            slot=slot,
-            deployment=deployment_of(slot),
-            version=watch.version,
-            at=max(0.0, at),
-            reason=reason,
-        )
+        name, at = deployment_of(slot), max(0.0, at)
+        failure = Failure(slot=slot, deployment=name, version=watch.version, at=at, reason=reason)
         history = failures.add_failure(self.state.bad, self.state.lines, failure, log)
-        self.state = msgspec.structs.replace(
-            self.state, watched=watched, bad=history.bad, lines=history.lines
-        )
+        self.state = replace(self.state, watched=watched, bad=history.bad, lines=history.lines)
         self._timers.pop(slot, None)
         return history.bad.get(failure_key(slot, watch.version), failure)
 
@@ -324,12 +304,8 @@ class BakeTracker(Struct):
         watched, before = {**self.state.watched}, {**self.state.before}
         version = watched.pop(slot).version
         before.pop(slot, None)
-        bad = {
-            name: each
-            for name, each in self.state.bad.items()
-            if each.slot != slot or each.version > version
-        }
-        self.state = msgspec.structs.replace(
+        bad = {key: e for key, e in self.state.bad.items() if e.slot != slot or e.version > version}
+        self.state = replace(
             self.state,
             watched=watched,
             proved={**self.state.proved, slot: version},
@@ -367,7 +343,7 @@ def decode_bake_state(content: bytes) -> BakeState:
     try:
         return msgspec.json.decode(content, type=BakeState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the bake time state: {error}") from error
+        raise WireError(f"cannot read the state of the rollout health checks: {error}") from error
 
 
 def _failure_reason(
@@ -387,6 +363,6 @@ def _failure_reason(
     return ""
 
 
-def _is_reported(failure: Failure, heads: Mapping[str, int], *, is_here: bool) -> bool:
+def _is_reported(failure: Failure, heads: Mapping[str, int], local: Container[str]) -> bool:
     newest = heads.get(failure.deployment)
-    return newest is not None and (is_here or newest <= failure.version)
+    return newest is not None and (failure.slot in local or newest <= failure.version)

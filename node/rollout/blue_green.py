@@ -105,10 +105,8 @@ def advance_removal_timer(blue: BlueReplica, keep_for: float, now: float) -> Blu
     total = blue.counted + now - since
     if total >= keep_for:
         return BlueReplica(beside=blue.beside)
-    is_checkpoint_due = now - since >= max(
-        MIN_REMOVAL_TIMER_SAVE_INTERVAL, keep_for / MAX_REMOVAL_TIMER_SAVES
-    )
-    return replace(blue, since=now, counted=total) if is_checkpoint_due else blue
+    save_interval = max(MIN_REMOVAL_TIMER_SAVE_INTERVAL, keep_for / MAX_REMOVAL_TIMER_SAVES)
+    return replace(blue, since=now, counted=total) if now - since >= save_interval else blue
 
 
 def old_replicas_expire_at(blue: BlueReplica, keep_for: float) -> float | None:

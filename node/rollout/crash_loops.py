@@ -28,16 +28,10 @@ class CrashLoopTracker(Struct):
         is briefly healthy between crashes is reported only once.
         """
         by_slot = {each.slot: each for each in samples}
-        self.reported = {
-            slot: each
-            for slot, each in self.reported.items()
-            if slot in by_slot and _is_same_loop(each, by_slot[slot])
-        }
-        return {
-            slot: sample.reason
-            for slot, sample in sorted(by_slot.items())
-            if slot not in self.reported and is_crash_looping(sample)
-        }
+        sampled = ((slot, each) for slot, each in self.reported.items() if slot in by_slot)
+        self.reported = {slot: each for slot, each in sampled if _is_same_loop(each, by_slot[slot])}
+        unreported = (by_slot[slot] for slot in sorted(by_slot) if slot not in self.reported)
+        return {each.slot: each.reason for each in unreported if is_crash_looping(each)}
 
     def add(self, failure: Failure) -> None:
         """Record a reported crash loop, with its last log lines."""

@@ -53,6 +53,9 @@ PeerMessage = tuple[str, DisruptionBudgetMessage]
 """The ID of the sending or receiving device, and the message."""
 
 
+Inbox = Iterable[PeerMessage]
+
+
 class BudgetPeer(Struct, frozen=True, kw_only=True):
     """Another device of the site, with its replica counts for the disruption budget."""
 
@@ -160,7 +163,7 @@ class DisruptionBudget(Struct, kw_only=True):
     _ahead: dict[str, float] = field(default_factory=dict)
     """Device → since when it has been waiting ahead of us."""
 
-    def step(self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float) -> BudgetDecision:
+    def step(self, inputs: BudgetInput, inbox: Inbox, now: float) -> BudgetDecision:
         """Process received messages, and decide whether a replica may be stopped."""
         self._update_queue(inputs, now)
         messages = self._read(inputs, inbox, now)
@@ -212,9 +215,7 @@ class DisruptionBudget(Struct, kw_only=True):
         ours = waves.lot(self.deployment, self.name)
         return (theirs, other.name) < (ours, self.name)
 
-    def _read(
-        self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float
-    ) -> list[PeerMessage]:
+    def _read(self, inputs: BudgetInput, inbox: Inbox, now: float) -> list[PeerMessage]:
         answers: list[PeerMessage] = []
         for device, message in inbox:
             if isinstance(message, DisruptionBudgetReply):
@@ -231,9 +232,8 @@ class DisruptionBudget(Struct, kw_only=True):
         is_newer = previous is None or answer.round > previous.round
         is_valid = answer.ticket == self.ticket and answer.round >= self._counts_from.get(device, 0)
         if sent_at is not None and is_valid and is_newer:
-            self._answers[device] = _Reply(
-                answer.replicas, answer.taken, sent_at + BUDGET_REPLY_TTL, answer.round
-            )
+            until = sent_at + BUDGET_REPLY_TTL
+            self._answers[device] = _Reply(answer.replicas, answer.taken, until, answer.round)
             self._silent.pop(device, None)
 
     def _reply_to(
@@ -261,10 +261,10 @@ class DisruptionBudget(Struct, kw_only=True):
         """Return why no replica may be stopped now, or "" if one may."""
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
-            own = f"{inputs.down} other replicas here are not ready"
+            own = f"{inputs.down} other replicas on this device are not ready"
             return f"waiting: {own}" if inputs.down >= allowed else ""
         if now < self.started_at + KEEP_RUNNING_PROMISE_TTL:
-            return "waiting for neighbours: just started"
+            return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)
         weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
         replicas = inputs.replicas + sum(each.replicas for each in weights)
@@ -285,14 +285,9 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _promised_to(self, inputs: BudgetInput, now: float) -> list[str]:
         """Return the peers to which this device has promised not to stop more replicas."""
-        self._promises = {
-            device: each
-            for device, each in self._promises.items()
-            if not self._is_over(device, each, inputs, now)
-        }
-        return [
-            device for device, each in sorted(self._promises.items()) if each.taken <= inputs.down
-        ]
+        promises = self._promises.items()
+        self._promises = {d: e for d, e in promises if not self._is_over(d, e, inputs, now)}
+        return [d for d, each in sorted(self._promises.items()) if each.taken <= inputs.down]
 
     def _is_over(self, device: str, promise: _Promise, inputs: BudgetInput, now: float) -> bool:
         if now >= promise.until:
@@ -400,7 +395,7 @@ def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
 
 
 def _wait_reason(reasons: list[str]) -> str:
-    shown = reasons[:MAX_PEER_NAMES_IN_STATUS] or ["asking them"]
+    shown = reasons[:MAX_PEER_NAMES_IN_STATUS] or ["requesting permission to update"]
     more = len(reasons) - MAX_PEER_NAMES_IN_STATUS
     rest = [f"{more} more"] if more > 0 else []
     return f"waiting for neighbours: {', '.join([*shown, *rest])}"

@@ -6,7 +6,8 @@ plain text for the device, and encrypted (`edge.sealed_text`) for reports.
 
 from collections.abc import Iterable, Mapping
 
-from msgspec import Struct, structs
+from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model import Failure, SealedText
 from edge.text_utils import sanitise_output
@@ -48,9 +49,7 @@ def add_failure(
 ) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
     name = failure_key(failure.slot, failure.version)
-    failure = structs.replace(
-        failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed
-    )
+    failure = replace(failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed)
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
     logs = keep_newest_failure_logs(recent, {**lines, name: log.plain})
     trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
@@ -89,4 +88,4 @@ def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
 
 
 def _without_log(failure: Failure) -> Failure:
-    return structs.replace(failure, sealed_log=None)
+    return replace(failure, sealed_log=None)

@@ -28,12 +28,9 @@ class PeerHealthReports(Struct):
 
         ``deployments`` are the newest stored revisions, by name.
         """
-        tracked = [
-            deployment
-            for deployment in deployments.values()
-            if deployment.rollout and deployment.fallback
-        ]
-        self._forget({(deployment.name, deployment.version) for deployment in tracked})
+        tracked = [each for each in deployments.values() if each.rollout and each.fallback]
+        keys = {(deployment.name, deployment.version) for deployment in tracked}
+        self.results = {key: each for key, each in self.results.items() if key in keys}
         is_new = False
         for report in reports:
             for deployment in tracked:
@@ -49,9 +46,6 @@ class PeerHealthReports(Struct):
     def any_device_reported_failure(self, deployment: str, version: int) -> bool:
         """Return whether any device reported the revision as failed."""
         return any(each.bad for each in self.results_for_revision(deployment, version))
-
-    def _forget(self, tracked: set[tuple[str, int]]) -> None:
-        self.results = {key: each for key, each in self.results.items() if key in tracked}
 
     def _record(self, key: tuple[str, int], result: Seen) -> bool:
         if key not in self.results and len(self.results) >= MAX_TRACKED_DEPLOYMENTS:

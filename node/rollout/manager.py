@@ -8,7 +8,7 @@ more after a restart.
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
-from msgspec import Struct, field, structs
+from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import sealed_text, trust
@@ -19,8 +19,8 @@ from edge.names import deployment_of
 from edge.trust import Ledger
 from node.device.device import Device
 from node.rollout import bake_time, blue_green, failures, revision_rules, rollback
-from node.rollout.bake_time import BakeCriteria, BakeTracker, HealthSample
-from node.rollout.blue_green import BlueReplica
+from node.rollout.bake_time import BakeCriteria, BakeResults, BakeTracker, HealthSample
+from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
 from node.rollout.health_reports import PeerHealthReports
@@ -108,12 +108,11 @@ class RolloutManager(Struct, kw_only=True):
         blues = dict(state.elders)
         for slot, blue in state.elders.items():
             if self._is_promoted(slot, blue):
-                blues[slot] = blue_green.advance_removal_timer(
-                    blue, self._keep_for(slot, blue), now
-                )
+                keep_for = self._keep_for(slot, blue)
+                blues[slot] = blue_green.advance_removal_timer(blue, keep_for, now)
         if blues == state.elders:
             return
-        self.bake.state = structs.replace(state, elders=blues)
+        self.bake.state = replace(state, elders=blues)
         self._emit_blue_changes(state.elders, blues)
         self._try_to_save()  # if not saved, the blue replica stays longer after a restart
 
@@ -125,14 +124,12 @@ class RolloutManager(Struct, kw_only=True):
         )
         return min((each for each in times if each is not None), default=None)
 
-    def evaluate_revision_health(
-        self, samples: Iterable[HealthSample], now: float
-    ) -> bake_time.BakeResults:
+    def evaluate_revision_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:
             version = self.bake.state.proved[slot]
-            self.emit_event("proved", slot, f"revision {version} passed its bake time")
+            self.emit_event("proved", slot, f"revision {version} passed its health checks")
         if results.passed:
             self._try_to_save()  # if not saved, the revision bakes again after a restart
         return results
@@ -165,9 +162,8 @@ class RolloutManager(Struct, kw_only=True):
 
     def failures(self) -> tuple[Failure, ...]:
         """Return the failed revisions and crash loops for the status report to the hub."""
-        return failures.failures_to_report(
-            (*self.bake.failures(), *self.crash_loops.reported.values())
-        )
+        crash_loops = self.crash_loops.reported.values()
+        return failures.failures_to_report((*self.bake.failures(), *crash_loops))
 
     def has_update_in_open_window(self, deferred: AssignedReplicas, node: str) -> bool:
         """Return whether the maintenance window of any deferred update is open."""
@@ -248,18 +244,16 @@ class RolloutManager(Struct, kw_only=True):
         text = f"revision {criteria.version} must be healthy for {criteria.healthy_for:g} s"
         self.emit_event("trial", slot, text + warning)
 
-    def _emit_blue_changes(
-        self, before: blue_green.BlueReplicas, after: blue_green.BlueReplicas
-    ) -> None:
+    def _emit_blue_changes(self, before: BlueReplicas, after: BlueReplicas) -> None:
         for slot, blue in after.items():
             old = before[slot]
             if old.version and not blue.version:
-                text = f"revision {old.version} removed: keep_for has elapsed"
+                text = f"old revision {old.version} removed: the rollout's keep_for time has passed"
                 self.emit_event("left", slot, text)
             elif blue.is_removal_timer_running and not old.is_removal_timer_running:
                 text = f"revision {blue.version} keeps running for {self._keep_for(slot, blue):g} s"
                 self.emit_event("promoted", slot, f"revision {blue.beside}: {text}")
 
     def _emit_failed(self, failure: Failure) -> None:
-        text = f"revision {failure.version} failed during bake time: {failure.reason}"
+        text = f"revision {failure.version} failed its health checks: {failure.reason}"
         self.emit_event("bad", failure.slot, text)

@@ -157,11 +157,8 @@ def _closed_wave(newest: Deployment, rollout: Rollout, gates: RolloutGates, node
     if evidence.is_enough(newest.name, rollout, wave, results):
         return ""
     needed = pluralise(evidence.needed(newest.name, rollout, wave), "device")
-    return (
-        f"revision {newest.version} reaches this device in wave {wave + 1} of "
-        f"{len(rollout.waves)}, and fewer than {needed} of the previous wave "
-        "report it healthy"
-    )
+    turn = f"this device is in rollout wave {wave + 1} of {len(rollout.waves)}"
+    return f"{turn}; revision {newest.version} must first be healthy on {needed} of wave {wave}"
 
 
 def _check_rollback(
@@ -170,4 +167,4 @@ def _check_rollback(
     if current is None or current.version != newest.version or gates.has_revision_failed(newest):
         return REVISION_ALLOWED
     problem = f"no device reports that revision {newest.version} failed"
-    return RevisionDecision(problem=f"rollback to revision {newest.fallback}, but {problem}")
+    return RevisionDecision(problem=f"cannot roll back to revision {newest.fallback}: {problem}")

@@ -6,7 +6,8 @@ before, or the old (blue) side of a blue-green rollout.
 
 from collections.abc import Iterator, Mapping
 
-from msgspec import Struct, structs
+from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Control
 from edge.model import ReplicaPlace
@@ -22,7 +23,7 @@ def blue_green_old_placements(
     """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
-        structs.replace(each, version=blues[slot].version)
+        replace(each, version=blues[slot].version)
         for slot, each in places.items()
         if slot in blues and blues[slot].version
         if blues[slot].beside == each.version
@@ -31,11 +32,8 @@ def blue_green_old_placements(
 
 def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return each replica at its previous revision, and at its old blue-green revision."""
-    previous = (
-        structs.replace(each, version=state.before[slot])
-        for slot, each in places.items()
-        if slot in state.before
-    )
+    before = state.before
+    previous = (replace(e, version=before[slot]) for slot, e in places.items() if slot in before)
     return (*previous, *blue_green_old_placements(places, state))
 
 
@@ -72,7 +70,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
                 continue
             before = current.get(slot)
             if before is not None and before.version < place.version:
-                result[slot] = structs.replace(place, version=before.version)
+                result[slot] = replace(place, version=before.version)
             else:
                 result[slot] = self._rollback_target(place) or place
         return result
@@ -87,11 +85,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     def allowed_old_replica_ids(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""
-        return tuple(
-            each
-            for each in blue_green_old_placements(places, self.bake.state)
-            if self._is_allowed(each)
-        )
+        return tuple(filter(self._is_allowed, blue_green_old_placements(places, self.bake.state)))
 
     def choose_old_replicas_to_keep(
         self, places: AssignedReplicas, current: AssignedReplicas
@@ -114,8 +108,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return blues
 
     def _green_revision(self, place: ReplicaPlace, previous: int, fallback: int) -> GreenRevision:
-        signed_back = structs.replace(place, version=fallback)
-        back = fallback if self._is_allowed(signed_back) else 0
+        back = fallback if self._is_allowed(replace(place, version=fallback)) else 0
         name = place.deployment
         return GreenRevision(
             version=place.version,
@@ -134,7 +127,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
             return None
         for version in self._candidates(place, signed.fallback):
             is_good = not self.bake.has_failed(place.slot, version)
-            back = structs.replace(place, version=version)
+            back = replace(place, version=version)
             if 0 < version < place.version and is_good and self._is_allowed(back):
                 return back
         return None

@@ -27,14 +27,9 @@ from edge.model import ReplicaPlace
 from edge.names import Slot, deployment_of
 from edge.rollout.shapes import Rollout
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer, SiteMemberList
-from node.rollout import budget_messages
-from node.rollout.budget_messages import (
-    DisruptionBudgetMessage,
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-)
+from node.rollout import budget_messages, disruption_budget
+from node.rollout.budget_messages import DisruptionBudgetReply, DisruptionBudgetRequest
 from node.rollout.disruption_budget import (
-    DEFAULT_MAX_UNAVAILABLE,
     BudgetDecision,
     BudgetInput,
     BudgetPeer,
@@ -48,7 +43,7 @@ UNUSED_PERMIT_TTL = 10.0
 """Seconds after which an unused grant is released."""
 PERMIT_RETRY_DELAY = 60.0
 """Seconds before a released grant is requested again."""
-WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: asking them"
+WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: requesting permission to update"
 REACHABLE_STATES = frozenset({"alive", "suspect"})
 
 
@@ -145,10 +140,8 @@ class UpdatePermits(Struct, kw_only=True):
             granted={slot: each.version for slot, each in self._granted.items()},
             waits=waits,
             intents={
-                budget_messages.gossip_key(name): budget_messages.encode_update_intent(
-                    decision.intent
-                )
-                for name, decision in decisions.items()
+                budget_messages.gossip_key(name): budget_messages.encode_update_intent(each.intent)
+                for name, each in decisions.items()
                 if self._is_announced(name, inputs)
             },
             messages=tuple(m for decision in decisions.values() for m in decision.messages),
@@ -160,8 +153,7 @@ class UpdatePermits(Struct, kw_only=True):
         """Release the permits of finished updates, and note which replicas are down."""
         replicas = inputs.replicas
         for slot, grant in list(self._granted.items()):
-            remaining = self._renew_grant(slot, grant, inputs, now)
-            if remaining is None:
+            if (remaining := self._renew_grant(slot, grant, inputs, now)) is None:
                 del self._granted[slot]
             else:
                 self._granted[slot] = remaining
@@ -240,7 +232,7 @@ class UpdatePermits(Struct, kw_only=True):
             down=len(down - {slot}),
             is_down=slot in down,
             others=_budget_peers(self.me, name, inputs) if needs_others else {},
-            limit=rollout.max_unavailable if rollout else DEFAULT_MAX_UNAVAILABLE,
+            limit=rollout.max_unavailable if rollout else disruption_budget.DEFAULT_MAX_UNAVAILABLE,
             is_one_per_site=rollout is not None and rollout.group_by == "site",
             timeout=timeout,
         )
@@ -285,7 +277,7 @@ def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, Bu
     return peers
 
 
-def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[tuple[str, DisruptionBudgetMessage]]:
+def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[PeerMessage]:
     """Yield "no replicas" replies to requests about an unknown deployment."""
     for device, message in inbox:
         if isinstance(message, DisruptionBudgetRequest):

@@ -19,11 +19,7 @@ EXIT_POLL_INTERVAL = 0.25
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
 DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
-STATUS_BY_WORKFLOW_STEP_STATE = {
-    "waiting": "waiting",
-    "due": "waiting",
-    "passed over": "passed over",
-}
+STATUS_BY_STEP_STATE = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 IdleJobStatus = tuple[ReplicaState, bool, str]
 """State, whether it is healthy, and the reason to show."""
 
@@ -59,7 +55,7 @@ def derive_job_state(record: JobRecord, job: JobConfig, now: JobStateMachineInpu
 
 def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
     """Return the job's machine-readable status."""
-    turn = STATUS_BY_WORKFLOW_STEP_STATE.get(job.step or "", "")
+    turn = STATUS_BY_STEP_STATE.get(job.step or "", "")
     last = next((each for each in reversed(record.runs) if not each.is_running_or_due), None)
     if last is None:
         return JobStatus(next_at=next_at, turn=turn)
@@ -85,17 +81,16 @@ def _state(
     if run is None and job.next_message:
         wakes.append(state_machine.next_message_run_time(record, now))
     if run is None:
-        state, is_healthy, reason = _idle_status(record, job, now, due_in)
+        state, is_healthy, why = _idle_status(record, job, now, due_in)
         wake_at = min(wakes, default=None)
         return JobState(
-            state=state, is_healthy=is_healthy, reason=reason, ended=ended, wake_at=wake_at
+            state=state, is_healthy=is_healthy, reason=why, ended=ended, wake_at=wake_at
         )
     tries = f"attempt {run.attempts} of {job.run.retries + 1}"
     if run.state == "running":
         is_gone = now.container is None or not now.container.is_running
-        is_flooding = (
-            now.output_bytes > MAX_JOB_OUTPUT_BYTES
-        )  # even if a full disk blocks the record
+        # Checked here too, because a full disk may prevent saving the job's record.
+        is_flooding = now.output_bytes > MAX_JOB_OUTPUT_BYTES
         awaits_voters = job.is_strict and job.note is None
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
@@ -151,9 +146,8 @@ def _idle_status(
     if last is None:
         return idle, True, " · ".join(parts)
     if last.state == "done":
-        parts.append(
-            f"{'' if job.runs_once_per_revision else 'last '}done in {format_duration(last.took)}"
-        )
+        prefix = "" if job.runs_once_per_revision else "last "
+        parts.append(f"{prefix}done in {format_duration(last.took)}")
         return idle, True, " · ".join(parts)
     parts.append(last.reason or last.state)
     # An older revision's failure does not count against this one.
@@ -166,7 +160,7 @@ def _waiting_status(
 ) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
-    if awaited := job.trouble or ("waiting for the voters (lease quorum)" if awaits_voters else ""):
+    if awaited := job.trouble or ("waiting for the lease quorum" if awaits_voters else ""):
         return "waiting", False, awaited
     if job.run.at and not now.has_clock:
         return "waiting", True, "waiting for clock sync"
@@ -175,12 +169,9 @@ def _waiting_status(
         state: ReplicaState = "waiting" if job.runs_once_per_revision else "ready"
         return state, not job.runs_once_per_revision, "waiting for earlier steps"
     if job.step == "passed over":
-        return "ready", True, "skipped in this run"
-    if (
-        job.runs_once_per_revision
-        and not _deciding_run(record, job)
-        and record.ended != job.version
-    ):
+        return "ready", True, "skipped in this workflow run"
+    has_run = _deciding_run(record, job) is not None or record.ended == job.version
+    if job.runs_once_per_revision and not has_run:
         return "waiting", False, "waiting for its first run"
     return None
 

@@ -109,9 +109,7 @@ class JobScheduler(Struct, kw_only=True):
         if not jobs and not self._jobs:
             return desired
         self._jobs = dict(self._job_configs(jobs.values()))
-        self._needed = frozenset(
-            f"{each.deployment}/{name}" for each in desired for name in each.inputs
-        )
+        self._needed = frozenset(f"{e.deployment}/{name}" for e in desired for name in e.inputs)
         existing = list(containers)
         self.states = {}
         for slot, job in self._jobs.items():
@@ -122,7 +120,7 @@ class JobScheduler(Struct, kw_only=True):
             observed = replace(observed, is_busy=slot in busy, problem=problem)
             self._refused.discard(slot)
             self._advance_job(slot, job, observed)
-            state = derive_job_state(self._record(slot), job, observed)
+            state = derive_job_state(self.history(slot), job, observed)
             if slot in self._refused:
                 state = replace(state, wake_at=observed.since_boot + WRITE_RETRY_INTERVAL)
             self.states[slot] = state
@@ -137,14 +135,13 @@ class JobScheduler(Struct, kw_only=True):
         if slot in self._jobs:
             if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
                 files.write(Path(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}"), self.boot.encode())
-            self._write(
-                slot, state_machine.record_attempt_started(self._record(slot), version, self.now())
-            )
+            started = state_machine.record_attempt_started(self.history(slot), version, self.now())
+            self._write(slot, started)
 
     def attempt_record_for_quorum(self, slot: Slot) -> str:
         """Return the text that the lease quorum stores before an at-most-once job starts."""
         job = self._jobs.get(slot)
-        run = self._record(slot).unfinished_run if job and job.is_strict else None
+        run = self.history(slot).unfinished_run if job and job.is_strict else None
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
 
     def trigger_job_run(self, slot: Slot, message: TriggerMessage | None = None) -> str:
@@ -155,19 +152,19 @@ class JobScheduler(Struct, kw_only=True):
         job = self._jobs.get(slot)
         if job is None:
             raise ConfigError(f"cannot run {slot}: it is a service, not a job")
-        history = self._record(slot)
+        history = self.history(slot)
         if history.unfinished_run is not None or job.has_pending_steps:
             problem = f"cannot run {slot}: {history.runs[-1].name} has not finished"
-            raise ConfigError(f"{problem}; try again after that")
+            raise ConfigError(f"{problem}; try again when it has")
         number = 0
         if message is not None:
             if not job.run.is_function:
                 problem = f"cannot send {slot} a message: it is not a function"
-                raise ConfigError(f"{problem}; see `run` in its manifest")
+                raise ConfigError(f"{problem}; check the workload's `run` setting in the manifest")
             number = self.inbox(slot).put(message.topic, message.payload)
         self._write(slot, state_machine.add_manual_run(history, job, self.now(), number))
         self.wake_reconciler()
-        return self._record(slot).runs[-1].name
+        return self.history(slot).runs[-1].name
 
     def triggering_message_of_run(self, slot: Slot, name: str) -> TriggerMessage:
         """Return the message that triggered a run; raise `ConfigError` if it was deleted."""
@@ -181,11 +178,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
         """Return a run by name, or None if it is no longer in the history."""
-        return next((each for each in self._record(slot).runs if each.name == name), None)
-
-    def history(self, slot: Slot) -> JobRecord:
-        """Return a job's run history."""
-        return self._record(slot)
+        return next((each for each in self.history(slot).runs if each.name == name), None)
 
     def prune(self, deployments: Iterable[str]) -> None:
         """Delete the records, messages and outputs of removed deployments.
@@ -227,7 +220,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _message(self, slot: Slot) -> TriggerMessage | None:
         """Return the message that triggered a job's unfinished run, or None."""
-        run = self._record(slot).unfinished_run
+        run = self.history(slot).unfinished_run
         message = self.inbox(slot).read(run.letter) if run and run.letter else None
         return TriggerMessage(topic=message.topic, payload=message.payload) if message else None
 
@@ -235,7 +228,7 @@ class JobScheduler(Struct, kw_only=True):
         """Return the queue of messages that trigger a job."""
         if slot not in self._inboxes:
             # A message that reused a finished run's number would count as done.
-            last = max((each.letter for each in self._record(slot).runs), default=0)
+            last = max((each.letter for each in self.history(slot).runs), default=0)
             folder = self.folder / INBOX_FOLDER / _file(slot)
             self._inboxes[slot] = FunctionInbox(folder, after=last)
         return self._inboxes[slot]
@@ -244,14 +237,10 @@ class JobScheduler(Struct, kw_only=True):
         """Remove finished messages from the queue, and return the next one's number."""
         if replica.workload.run is None or not replica.workload.run.is_function:
             return 0
-        inbox = self.inbox(replica.slot)
-        finished = {
-            each.letter: each.state == "done"
-            for each in self._record(replica.slot).runs
-            if each.letter and not each.is_running_or_due
-        }
-        for number, is_done in finished.items():
-            inbox.finish(number, is_done=is_done)
+        inbox, runs = self.inbox(replica.slot), self.history(replica.slot).runs
+        finished = {e.letter: e.state for e in runs if e.letter and not e.is_running_or_due}
+        for number, state in finished.items():
+            inbox.finish(number, is_done=state == "done")
         return inbox.first
 
     def _job_configs(self, jobs: Iterable[Replica]) -> Iterator[tuple[Slot, JobConfig]]:
@@ -268,7 +257,7 @@ class JobScheduler(Struct, kw_only=True):
                     for e in replicas
                     if e.inputs
                 },
-                records={name: self._record(e.slot) for name, e in first.items()},
+                records={name: self.history(e.slot) for name, e in first.items()},
                 version=replicas[0].version,
             )
             for each in replicas:
@@ -297,7 +286,7 @@ class JobScheduler(Struct, kw_only=True):
                 yield each.slot, job
 
     def _advance_job(self, slot: Slot, job: JobConfig, observed: JobStateMachineInput) -> None:
-        before = self._record(slot)
+        before = self.history(slot)
         result = state_machine.advance_job(before, job, observed)
         if self._waits_for_disk(slot, result.record, observed):
             return
@@ -323,14 +312,11 @@ class JobScheduler(Struct, kw_only=True):
 
     def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobStateMachineInput) -> bool:
         """Return whether a run must wait for its output to be synced."""
-        run, folder = self._record(slot).unfinished_run, self._output(slot)
-        is_over = run is not None and (
-            not after.unfinished_run or after.unfinished_run.name != run.name
-        )
+        run, folder = self.history(slot).unfinished_run, self._output(slot)
+        next_run = after.unfinished_run
+        is_over = run is not None and (not next_run or next_run.name != run.name)
         has_any = 0 < observed.output_bytes <= run_mounts.MAX_JOB_OUTPUT_BYTES
-        if not (is_over and has_any and self._has_consumers(slot)):
-            return False
-        if folder in self.outputs.saved:
+        if not (is_over and has_any and self._has_consumers(slot)) or folder in self.outputs.saved:
             return False
         self.outputs.queue_flush_to_disk(folder)
         return True
@@ -352,17 +338,13 @@ class JobScheduler(Struct, kw_only=True):
 
     def _sweep(self, deployment: str) -> None:
         """Delete the outputs of all but each job's latest run."""
-        runs = [
-            each.name
-            for slot, job in self._jobs.items()
-            if job.name.startswith(f"{deployment}/")
-            for each in self._record(slot).runs[-1:]
-        ]
+        slots = [slot for slot, job in self._jobs.items() if job.name.startswith(f"{deployment}/")]
+        runs = [each.name for slot in slots for each in self.history(slot).runs[-1:]]
         run_files.prune_job_outputs(self.outputs_folder, deployment, runs)
 
     def _observe(self, slot: Slot, attempted: list[Container]) -> JobStateMachineInput:
         """Return the current time and the container of a job's newest attempt."""
-        open_run = self._record(slot).unfinished_run
+        open_run = self.history(slot).unfinished_run
 
         def rank(container: Container) -> tuple[bool, bool, int, int]:
             attempt = container.attempt
@@ -391,7 +373,7 @@ class JobScheduler(Struct, kw_only=True):
 
     def _output(self, slot: Slot) -> str:
         """Return a job's output folder, or "" if no attempt has started."""
-        run = self._record(slot).unfinished_run
+        run = self.history(slot).unfinished_run
         if run is None or run.state != "running":
             return ""
         deployment, _, name = self._jobs[slot].name.partition("/")
@@ -400,11 +382,11 @@ class JobScheduler(Struct, kw_only=True):
     def now(self) -> JobStateMachineInput:
         """Return the current time, and whether the clock is synchronised."""
         wall, since_boot = self.wall(), self.clock()
-        is_past_floor = wall >= self.floor()
-        has_clock = is_past_floor and clock.is_clock_synchronised(since_boot)
+        has_clock = wall >= self.floor() and clock.is_clock_synchronised(since_boot)
         return JobStateMachineInput(wall=wall, since_boot=since_boot, has_clock=has_clock)
 
-    def _record(self, slot: Slot) -> JobRecord:
+    def history(self, slot: Slot) -> JobRecord:
+        """Return a job's run history."""
         if slot not in self._records:
             self._records[slot] = self._read(slot)
         return self._records[slot]
@@ -415,7 +397,7 @@ class JobScheduler(Struct, kw_only=True):
             content = checksum.read_and_verify(path, at_most=MAX_JOB_RECORD_BYTES)
             return record.decode_job_record(content) if content else JobRecord()
         except (StoreError, WireError) as error:
-            self.emit_event("damaged", slot, f"{error}; recovering its state from its containers")
+            self.emit_event("damaged", slot, f"{error}; rebuilding the job's run history")
             with suppress(OSError):  # otherwise it is reported again
                 path.replace(path.with_name(f"{path.name}{DAMAGED_FILE_SUFFIX}"))
             return JobRecord()

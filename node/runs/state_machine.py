@@ -45,11 +45,9 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
 OUTPUT_TOO_LARGE_REASON = (
-    f"its output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
+    f"the job's output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
 )
-MESSAGE_TOO_LARGE_REASON = (
-    f"its message has more than {MESSAGE_MAX // 1024} KiB: send a smaller one"
-)
+MESSAGE_TOO_LARGE_REASON = f"the message exceeds {MESSAGE_MAX // 1024} KiB: send a smaller one"
 
 
 class JobConfig(Struct, frozen=True, kw_only=True):
@@ -261,8 +259,7 @@ class _StateMachine(Struct, kw_only=True):
         updated = replace(run, state=state, attempts=note.attempts, due_at=due_at)
         self.record = self.record.with_run(updated)
         if due_at:
-            handled = max(self.record.handled, due_at)
-            self.record = replace(self.record, handled=handled)
+            self.record = replace(self.record, handled=max(self.record.handled, due_at))
 
     def adopt(self) -> None:
         """Adopt a run that has a container but is missing from the record.
@@ -348,7 +345,7 @@ class _StateMachine(Struct, kw_only=True):
         due = schedule.compute_schedule_status(job.run, handled, now.wall, job.node)
         if due.missed and not is_new:
             many = f"{due.missed}" if due.missed < schedule.MISSED_RUNS_MAX else "many"
-            self._emit(f"missed {many} of its scheduled runs", outcome="missed")
+            self._emit(f"the job missed {many} of its scheduled runs", outcome="missed")
         if due.missed or due.due_at is not None:
             self.record = replace(self.record, handled=due.handled)
         if due.due_at is None:
@@ -416,21 +413,16 @@ class _StateMachine(Struct, kw_only=True):
 
     def _emit_result(self, run: JobRun, outcome: str, text: str) -> None:
         """Emit the event for a finished attempt."""
+        text, code = f"{run.name} {text}", max(0, run.code)
         self._emit(
-            f"{run.name} {text}",
-            run=run.name,
-            outcome=outcome,
-            attempt=run.attempts,
-            code=max(0, run.code),
-            took=run.took,
+            text, run=run.name, outcome=outcome, attempt=run.attempts, code=code, took=run.took
         )
 
     def _emit(self, text: str, **parts: Unpack[DeviceEventFields]) -> None:
         self.events.append(JobEvent(text=text, parts=parts))
 
     def _record_end(self, run: JobRun) -> None:
-        ended_at = max(0.0, self.now.wall)
-        over = replace(run, ended_at=ended_at, since=self.now.since_boot)
+        over = replace(run, ended_at=max(0.0, self.now.wall), since=self.now.since_boot)
         self.record = self.record.with_run(over)
 
 

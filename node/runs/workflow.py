@@ -72,9 +72,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
     def _state(self, name: str) -> StepState:
         run = self.current_run_id(name)
         runs = self.records.get(name, JobRecord()).runs
-        past = next(
-            (each for each in runs if run and workflow_run_id_from_name(each.name) == run), None
-        )
+        past = next((e for e in runs if run and workflow_run_id_from_name(e.name) == run), None)
         if past is not None:
             if past.is_running_or_due:
                 return "open"
@@ -89,9 +87,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
     def _began_in(self, name: str, run: str) -> int:
         """Return the revision in which a run began; steps added later are skipped."""
         first = self.records.get(self.first_job_in_chain(name), JobRecord())
-        revisions = (
-            each.version for each in first.runs if workflow_run_id_from_name(each.name) == run
-        )
+        revisions = (e.version for e in first.runs if workflow_run_id_from_name(e.name) == run)
         return next(revisions, self.version)
 
 

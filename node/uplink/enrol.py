@@ -16,17 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import documents, files, sealing, tls
+from edge import documents, errors, files, sealing, tls
 from edge.documents import CertificateRequest, Member, Trust, Voucher
-from edge.errors import (
-    ConfigError,
-    EdgeError,
-    RequestError,
-    StoreError,
-    TrustError,
-    Unreachable,
-    WireError,
-)
+from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unreachable, WireError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
@@ -73,7 +65,9 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
     if name in NO_DEVICE:
         problem = f"cannot enrol as {name!r}: that name is reserved for the hub"
         raise ConfigError(f"{problem}; choose another with --name")
-    last: EdgeError = Unreachable("cannot enrol: no hub URL is configured and mDNS found no hub")
+    last: errors.EdgeError = Unreachable(
+        "cannot enrol: no hub URL is configured and mDNS found no hub"
+    )
     for url in hubs:
         try:
             _enrol_at(device, join, name, url)
@@ -120,7 +114,7 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     try:
         files.remove(secret)
     except StoreError as error:
-        advice = "remove it yourself: anyone with this join file can add devices"
+        advice = "delete the join file by hand, because anyone who has it can add devices"
         raise StoreError(f"{error}; {advice}") from error
     return True
 

@@ -102,11 +102,8 @@ class HubApi:
             with raw, client.connection_deadline(raw, REQUEST_TIMEOUT):
                 return self._exchange(raw, method, path, body, headers or {})
 
-        problem = f"cannot reach the hub at {self.url}"
-        with (
-            client.translate_network_errors(problem),
-            client.translate_certificate_errors(self.url),
-        ):
+        network_errors = client.translate_network_errors(f"cannot reach the hub at {self.url}")
+        with network_errors, client.translate_certificate_errors(self.url):
             *others, last = addresses.resolve(self._host, self._port)
             for address in others:  # a frozen hub accepts connections but never responds
                 try:
@@ -130,10 +127,8 @@ class HubApi:
                 self._check_certificate(secure.getpeercert() or {})
             connection = http.client.HTTPConnection(self._host, self._port)
             connection.sock = secure
-            content_type = {"Content-Type": "application/json"} if body else {}
-            response = client.send_request(
-                connection, method, path, body, {**content_type, **headers}
-            )
+            headers = {"Content-Type": "application/json", **headers} if body else dict(headers)
+            response = client.send_request(connection, method, path, body, headers)
             return response.status, client.read_body(response, RESPONSE_MAX, self.url)
 
 

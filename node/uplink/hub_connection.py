@@ -121,8 +121,7 @@ class HubConnection(Struct, kw_only=True):
         is on this machine, an externally reachable address is returned.
         """
         own = self._broker.local_address if self._broker is not None else ""
-        is_plain = not own or (":" not in own and addresses.is_usable_by_peers(own))
-        if is_plain:
+        if not own or (":" not in own and addresses.is_usable_by_peers(own)):
             return own
         return addresses.best_address_on_interface(netlink.read_network_state(), own)
 
@@ -289,8 +288,7 @@ class HubConnection(Struct, kw_only=True):
 
     async def publish_session_frame(self, frame: bytes) -> bool:
         """Publish one frame of a remote call (exec, logs…) to the operator."""
-        topic = topics.answer(self._fleet, self._name)
-        return await self._publish(topic, frame, retain=False)
+        return await self._publish(topics.answer(self._fleet, self._name), frame, retain=False)
 
     async def announce_offline(self) -> None:
         """Publish the offline status, so dashboards need not wait for the last will."""

@@ -40,9 +40,8 @@ def save_hub_proxy_address(folder: Path, url: str, ledger: Ledger) -> None:
 
 def saved_hub_proxy_address(folder: Path) -> tuple[tuple[str, int], ...]:
     """Return the broker proxy address of the neighbour used during enrolment, if any."""
-    host, _, port = (files.read(folder / HUB_PROXY_ADDRESS_FILE, at_most=300) or b"").partition(
-        b" "
-    )
+    content = files.read(folder / HUB_PROXY_ADDRESS_FILE, at_most=300) or b""
+    host, _, port = content.partition(b" ")
     return ((host.decode(), int(port) + 1),) if port.isdigit() else ()
 
 

@@ -53,9 +53,8 @@ def pack_document_batches(
     packed: list[bytes] = []
     size = 0
     for document in (e for stream in streams if stream in stored for e in envelopes(stream)):
-        if packed and (
-            size + len(document) > MAX_MESSAGE_BYTES or len(packed) >= MAX_DOCUMENTS_PER_MESSAGE
-        ):
+        is_full = len(packed) >= MAX_DOCUMENTS_PER_MESSAGE
+        if packed and (is_full or size + len(document) > MAX_MESSAGE_BYTES):
             yield envelope.bundle(packed)
             packed, size = [], 0
         packed.append(document)

@@ -93,18 +93,12 @@ class PeerEventTracker(Struct):
                 continue
             del self._awaited[slot]
             if slot in owned:
-                events.append(_served_event(slot, version, now - last_seen, parts))
+                events.append(_recovery(slot, version, now - last_seen, parts))
         return events
 
 
-def _served_event(
-    slot: Slot, version: int, seconds: float, parts: DeviceEventFields
-) -> FailoverEvent:
-    details: DeviceEventFields = {
-        **parts,
-        "version": version,
-        "cause": f"takeover {slot}",
-        "served_after": round(seconds, 2),
-    }
+def _recovery(slot: Slot, version: int, seconds: float, parts: DeviceEventFields) -> FailoverEvent:
+    details: DeviceEventFields = {**parts, "version": version, "cause": f"takeover {slot}"}
+    details["served_after"] = round(seconds, 2)
     text = f"serving again, {seconds:.1f} s after {parts['peer']}'s last heartbeat"
     return FailoverEvent(kind="served", subject=slot, text=text, parts=details)

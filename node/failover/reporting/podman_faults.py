@@ -33,9 +33,7 @@ def nodes_with_podman_faults(
     nodes: Mapping[str, NodeView], view: MeshView, own: Mapping[str, str]
 ) -> Mapping[str, NodeView]:
     """Return the site's devices with their Podman errors; ``own`` is this device's error."""
-    gossiped = {
-        device: decode(entries.get(GOSSIP_KEY, b"")) for device, entries in view.gossip.items()
-    }
+    gossiped = {device: decode(each.get(GOSSIP_KEY, b"")) for device, each in view.gossip.items()}
     faults = {device: each for device, each in {**gossiped, **own}.items() if each}
     if not faults:
         return nodes

@@ -131,11 +131,7 @@ class HeartbeatForwarder(Struct, kw_only=True):
 
     def is_due(self, view: MeshView, now: float) -> bool:
         """Return whether to forward heartbeats to the hub now; if so, record it as done."""
-        beats = {
-            device: each.heartbeat
-            for device, each in view.peers.items()
-            if each.heartbeat and not each.has_hub
-        }
+        beats = {d: e.heartbeat for d, e in view.peers.items() if e.heartbeat and not e.has_hub}
         is_early = now < self._forwarded_at + self.interval
         if beats == self._forwarded or is_early or not self._is_forwarder(view):
             return False

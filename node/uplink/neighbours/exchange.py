@@ -86,11 +86,8 @@ class DocumentSync:
             return b""
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
-            envelopes = self.agent.device.store.envelopes
-            self._served = (
-                key,
-                sync_server.build_document_batch(request, self.agent.ledger, envelopes),
-            )
+            ledger, envelopes = self.agent.ledger, self.agent.device.store.envelopes
+            self._served = (key, sync_server.build_document_batch(request, ledger, envelopes))
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:

@@ -18,7 +18,6 @@ from node.uplink.neighbours.messages import (
     ChunkRequest,
     CompareVersionsReply,
     CompareVersionsRequest,
-    DocumentVersions,
 )
 
 SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
@@ -38,19 +37,19 @@ class SyncClient(Struct, kw_only=True):
     """Fetches newer documents from neighbours; ``held`` returns each one's stored version."""
 
     rng: Random
-    held: Callable[[], DocumentVersions]
+    held: Callable[[], messages.DocumentVersions]
     wake_at: float = NO_DEADLINE
     """When to call `poll` next."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""
-    _asked: DocumentVersions = ()
+    _asked: messages.DocumentVersions = ()
     _asked_at: float = -NO_DEADLINE
     _ends_at: float = NO_DEADLINE
     _request: CompareVersionsRequest | ChunkRequest | None = None
     _tries: int = 0
     _number: int = 0
-    _pages: list[DocumentVersions] = field(default_factory=list)
+    _pages: list[messages.DocumentVersions] = field(default_factory=list)
     _wanted: list[str] = field(default_factory=list)
     _content: bytearray = field(default_factory=bytearray)
     _mark: bytes = b""
@@ -136,8 +135,7 @@ class SyncClient(Struct, kw_only=True):
         elif self._wanted:
             stream = self._wanted[0]
             above = dict(self._asked)[stream]
-            offset = len(self._content)
-            self._request = ChunkRequest(self._number, stream, above, offset)
+            self._request = ChunkRequest(self._number, stream, above, len(self._content))
         else:
             self._request = None
 

@@ -16,13 +16,8 @@ from edge.names import SiteName, deployment_of
 from edge.trust import Ledger
 from node.desired import inventory
 from node.uplink import recovery
-from node.uplink.neighbours.messages import (
-    CHUNK_BYTES,
-    DOCUMENT_BATCH_DIGEST_BYTES,
-    ChunkReply,
-    ChunkRequest,
-    DocumentVersions,
-)
+from node.uplink.neighbours import messages
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVersions
 
 ReadSignedDocuments = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
@@ -37,14 +32,10 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
     """
     site = ledger.site_of(ledger.me)
     streams = {*FLEET_WIDE_DOCUMENTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
-    streams |= {
-        each for each in ledger.heads if each.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS
-    }
-    if ledger.plan is not None:
-        streams |= {f"deployment/{each}" for each in _planned(ledger.plan)}
-        outdated = (
-            e for e in ledger.plan.members if not inventory.has_enrolment_records(e, ledger)
-        )
+    streams |= {e for e in ledger.heads if e.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS}
+    if (plan := ledger.plan) is not None:
+        streams |= {f"deployment/{each}" for each in _planned(plan)}
+        outdated = (e for e in plan.members if not inventory.has_enrolment_records(e, ledger))
         streams |= {f"member/{each.device}" for each in outdated}
     return tuple((each, _stored_counter(each, ledger, missing)) for each in sorted(streams))
 
@@ -77,9 +68,7 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
     return stream in FLEET_WIDE_DOCUMENTS or kind in {"member", "node"}
 
 
-def build_document_batch(
-    request: ChunkRequest, ledger: Ledger, envelopes: ReadSignedDocuments
-) -> bytes:
+def build_document_batch(request: ChunkRequest, ledger: Ledger, read: ReadSignedDocuments) -> bytes:
     """Pack a document's newer versions together with the documents needed to verify them.
 
     The batch is limited to the size of one broker message; the rest is sent in a later sync.
@@ -92,15 +81,15 @@ def build_document_batch(
 
     def wanted(stream: str) -> tuple[bytes, ...]:
         above = request.above if stream == request.stream else ()
-        return tuple(each for each in envelopes(stream) if _counter(each) > above)
+        return tuple(each for each in read(stream) if _counter(each) > above)
 
     return next(recovery.pack_document_batches(streams, ledger.heads, wanted), b"")
 
 
 def build_chunk_reply(request: ChunkRequest, content: bytes) -> ChunkReply:
     """Return the requested chunk of a batch of signed documents."""
-    mark = hashlib.blake2b(content, digest_size=DOCUMENT_BATCH_DIGEST_BYTES).digest()
-    data = content[request.offset : request.offset + CHUNK_BYTES]
+    mark = hashlib.blake2b(content, digest_size=messages.DOCUMENT_BATCH_DIGEST_BYTES).digest()
+    data = content[request.offset : request.offset + messages.CHUNK_BYTES]
     return ChunkReply(request.number, mark, data)
 
 
