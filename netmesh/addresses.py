@@ -31,9 +31,9 @@ class Interface(Struct, frozen=True, kw_only=True):
 
     index: int
     kind: str = ""
-    """``bridge``, ``veth``, ``wireguard`` …; "" for a physical interface."""
+    """The kernel's link kind, such as ``bridge`` or ``veth``; "" for a physical interface."""
     master: int = 0
-    """The index of the bridge it is a port of, 0 for none."""
+    """The index of the bridge that this interface is a port of; 0 for none."""
     is_up: bool = True
     has_carrier: bool = True
     is_point_to_point: bool = False
@@ -45,7 +45,7 @@ class InterfaceAddress(Struct, frozen=True, kw_only=True):
     address: str
     interface: int
     is_secondary: bool = False
-    """Whether it is temporary, deprecated, or a second address in its network."""
+    """Whether the address is temporary, deprecated, or a second one in its subnet."""
 
 
 class NetworkState(Struct, frozen=True, kw_only=True):
@@ -78,9 +78,9 @@ def addresses_by_preference(state: NetworkState) -> tuple[str, ...]:
 
 
 def external_addresses(state: NetworkState) -> tuple[str, ...]:
-    """Return `ranked_addresses` without those of container and guest networks.
+    """Return the machine's addresses, best first, without those of container and VM networks.
 
-    If that leaves none, all are returned, since the guests may be the intended peers.
+    If that leaves none, all are returned, since the containers or VMs may be the intended peers.
     """
     guests = {each.index for each in state.interfaces if _role(each, state) is InterfaceRole.GUEST}
     inside = {each.address for each in state.addresses if each.interface in guests}

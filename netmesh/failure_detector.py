@@ -27,14 +27,14 @@ TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
 SUSPECT_SCORE_THRESHOLD = 6.0  # nats: 1 in 400
 DEAD_SCORE_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
 DEAD_TIMEOUT_MIN = 0.8
-"""Seconds for which a busy small device may be unresponsive although it is healthy."""
+"""The least seconds of silence before a peer is declared dead; a busy one may pause so long."""
 DEAD_TIMEOUT_MAX = 1.2
-"""Seconds of silence required while no other device confirms the suspicion."""
+"""Seconds of silence before a peer is declared dead, if no other device also suspects it."""
 SUSPICION_CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
 PROBING_DURATION_MIN = 0.45  # seconds that this device must have probed without a reply
 PROBE_ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
 MISSES_REQUIRED: dict[NetworkPathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
-"""Unanswered probes required on each available path."""
+"""How many probes must go unanswered on each available path before a peer is declared dead."""
 EXTRA_TIMEOUT: dict[NetworkPathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
 HOPS: dict[NetworkPathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
 
@@ -78,12 +78,12 @@ class LinkQualityEstimate(Struct):
 
 
 class PeerFailureCheck(Struct, kw_only=True):
-    """The probing of one unresponsive device, until it replies or is declared dead."""
+    """The state of the intensive probing of an unresponsive peer, until it replies or is dead."""
 
     began_at: float
-    """When this check last saw the silence begin."""
+    """When the check started, or was last restarted because a datagram arrived from the peer."""
     probing_since: float
-    """When probing began."""
+    """When the intensive probing of the peer began; other traffic does not reset it."""
     loss: float
     """The share of probes that would be lost if the device were healthy."""
     gap: float
@@ -138,7 +138,10 @@ def is_dead(check: PeerFailureCheck, silent_for: float, now: float, extra: float
 
 
 def silence_before_dead(confirmations: int) -> float:
-    """Return the seconds of silence before a device is dead (Lifeguard, IV-B)."""
+    """Return the seconds of silence after which a peer is declared dead.
+
+    The more devices confirm the suspicion, the shorter the time (Lifeguard paper, section IV-B).
+    """
     share = math.log(confirmations + 1) / math.log(SUSPICION_CONFIRMATIONS + 1)
     span = DEAD_TIMEOUT_MAX - DEAD_TIMEOUT_MIN
     return max(DEAD_TIMEOUT_MIN, DEAD_TIMEOUT_MAX - span * share)

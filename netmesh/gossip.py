@@ -19,10 +19,10 @@ from netmesh.wire import Gossip, GossipEntry
 
 ENTRIES_PER_DEVICE_MAX = 256  # entries per device, including withdrawn ones
 ENTRY_RATE_LIMIT = RateLimit(burst=300.0, per_second=20.0)
-"""Gossip entries accepted per device."""
+"""The rate limit for gossip entries accepted from each device."""
 RETRANSMIT_FACTOR = 3  # each update is sent this many times log2 of the site's size
 HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
-"""Keys used by the mesh itself; the keys of replica slots contain a slash."""
+"""Gossip keys reserved for the mesh itself; unlike replica IDs, they contain no slash."""
 SIGNATURE_DOMAIN = b"tutti-rumour-v1"
 REPUBLISH_INTERVAL_MIN = 1.0  # seconds between responses to own stale entries
 
@@ -70,9 +70,9 @@ class GossipStore(Struct, kw_only=True):
     me: str
     cipher: Cipher
     sequence: int
-    """Of this device's last entry; starts at the clock, and jumps past stale ones."""
+    """The sequence number of this device's newest gossip entry; it starts from the clock."""
     devices: dict[bytes, str] = field(default_factory=dict)
-    """Device id hash → device id, for the whole roster including this device."""
+    """Device ID hash → device ID, for all devices of the site including this one."""
     feeds: dict[str, DeviceGossipEntries] = field(default_factory=dict)
     _pending: dict[tuple[bytes, str], _PendingGossip] = field(default_factory=dict)
     _next_supersede_at: float = float("-inf")
@@ -189,7 +189,7 @@ class GossipStore(Struct, kw_only=True):
         return self.cipher.verify_signature(device, message, entry.signature)
 
     def _supersede(self, entry: GossipEntry, now: float) -> None:
-        """Republish this device's entries above a stale one from before a restart."""
+        """Republish this device's gossip, to override an outdated entry from before its restart."""
         if now < self._next_supersede_at:
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN

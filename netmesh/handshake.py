@@ -23,7 +23,7 @@ class HandshakeSender(Struct, kw_only=True):
     rng: Random
     transport: MeshTransport
     neighbours: Mapping[str, Neighbour]
-    """In the order of device ids."""
+    """The site's other devices, sorted by device ID."""
 
     def retry_now(self, now: float) -> None:
         """Retry the handshake with all unreachable peers now, as a new path is available."""

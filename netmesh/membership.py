@@ -37,7 +37,7 @@ HEARTBEAT_FORWARDER_COUNT = 2  # hub-connected neighbours that get each heartbea
 ACK_COPIES_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
 SUSPICION_FANOUT = 8  # members that are sent a suspicion immediately
 GOSSIP_MISMATCH_GRACE, GOSSIP_SYNC_INTERVAL = 1.0, 3.0
-"""Seconds that digests may differ while gossip spreads, and seconds between syncs."""
+"""Seconds that a peer's gossip checksum may differ before a sync, and seconds between syncs."""
 SYNC_ENTRIES_MAX = 300  # gossip entries in the reply to one sync
 SUSPICION_PROBE_INTERVAL = 1.0  # seconds between probes caused by others
 
@@ -58,7 +58,7 @@ VIEW_CHANGED = ViewChanged()
 
 
 class LocalMember(Struct, frozen=True, kw_only=True):
-    """This device's id, and its first gossip sequence number (such as the clock)."""
+    """This device's ID, and the sequence number at which its gossip starts."""
 
     device: str
     sequence: int = 0
@@ -82,7 +82,7 @@ class Membership:
     started_at: float
     roster: SiteMemberList = field(default_factory=SiteMemberList)
     neighbours: dict[str, Neighbour] = field(default_factory=dict)
-    """Sorted by device id, so that random choices are reproducible."""
+    """The site's other devices, sorted by device ID so that random choices are reproducible."""
     gossip: GossipStore = field(init=False)
     transport: MeshTransport = field(init=False)
     prober: Prober = field(init=False)
@@ -185,7 +185,7 @@ class Membership:
         return self.announce(LEAVING_KEY, self.transport.session, now)
 
     def restart(self, now: float) -> list[MeshIoAction]:
-        """Announce that the daemon is only restarting; twice, in case one is lost."""
+        """Tell all peers that this daemon is only restarting; sent twice, in case one is lost."""
         self.transport.flags |= wire.FLAG_RESTARTING
         return [*self._broadcast((), now), *self._broadcast((), now)]
 
@@ -221,7 +221,7 @@ class Membership:
                 known.add_known_address(address)
 
     def _discount_pause(self, late: float, now: float) -> None:
-        """Keep a local pause from counting against other members."""
+        """Ensure that peers are not declared dead because this process itself was stalled."""
         self.prober.extend_deadlines_after_pause(late)
         if late > LONG_PAUSE_THRESHOLD:
             for neighbour in self.neighbours.values():
@@ -269,7 +269,7 @@ class Membership:
             sender.failure_check.is_suspect = False
 
     def _sync_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshIoAction]:
-        """Sync gossip with a member that started a session; it does the same."""
+        """Exchange gossip with a peer that has just connected or restarted."""
         own = self.gossip.entries_of_device(self.me.device)
         effects: list[MeshIoAction] = [*self.transport.send(sender, GossipOnly(), route)]
         effects += self.transport.send_gossip(sender, (each for each in own if each.body), now)
@@ -349,7 +349,7 @@ class Membership:
     def _check_suspicion(
         self, sender: Neighbour, suspect: Neighbour, gossip: Suspicion, now: float
     ) -> list[SendInstruction]:
-        """Probe a member that another suspects; a liar causes one check a second."""
+        """Probe a peer that another device suspects to be down, at most once a second."""
         if gossip.incarnation < suspect.incarnation or not suspect.is_reachable:
             return []
         sent: list[SendInstruction] = []
@@ -393,7 +393,7 @@ class Membership:
         return self._send_gossip(chosen, (suspicion,), now)
 
     def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendInstruction]:
-        """Sync with a member whose digest differs for longer than gossip takes."""
+        """Start a gossip sync with a peer whose gossip checksum has differed for too long."""
         if digest == self.gossip.digest:
             sender.differs_since = float("inf")
             return []

@@ -46,7 +46,7 @@ class MeshCallbacks(Struct, frozen=True, kw_only=True):
 
     on_change: Callable[[], None] = lambda: None
     on_messages: Callable[[MessageBatch], None] = lambda _messages: None
-    """Gets all messages that arrived together, so the consumer wakes only once."""
+    """Called with all messages that arrived together, so that the consumer wakes only once."""
     send_by_broker: Callable[[str, bytes], None] = lambda _device, _datagram: None
     on_error: Callable[[str], None] = lambda _text: None
 
@@ -58,10 +58,10 @@ class Mesh(Struct, kw_only=True):
     cipher: Cipher
     callbacks: MeshCallbacks
     address: Address = ("", 0)
-    """The listening address: "" is all addresses of both families, port 0 any."""
+    """The (host, port) to listen on; "" means all IPv4 and IPv6 addresses, and 0 any port."""
     rng: Random = field(default_factory=SystemRandom)
     view: MeshView = field(default_factory=lambda: MeshView(at=float("-inf")))
-    """The newest snapshot of the site."""
+    """The newest snapshot of the site's devices, their liveness and their gossip."""
     refused: Mapping[str, int] = field(default_factory=dict)
     """Counts of rejected datagrams, by reason."""
     _requests: deque[MeshRequest] = field(default_factory=lambda: deque(maxlen=QUEUED_REQUESTS_MAX))

@@ -18,7 +18,7 @@ from netmesh.view import NEVER_TIMESTAMP, Address, Peer, PeerRouteKind, PeerStat
 REPLAY_WINDOW = 64  # datagrams that may arrive out of order (RFC 6479)
 PAST_SESSIONS_MAX = 256  # ended sessions remembered per device, to reject them
 DATAGRAM_RATE_LIMIT = RateLimit(burst=300.0, per_second=150.0)
-"""Datagrams accepted per device."""
+"""The rate limit for datagrams accepted from each peer."""
 
 
 class PeerSession(Struct):
@@ -28,7 +28,7 @@ class PeerSession(Struct):
     """The peer's session id; b"" before the first contact."""
     highest: int = -1
     seen: int = 0
-    """One bit for each of the last `REPLAY_WINDOW` counters, the highest in bit 0."""
+    """A bitmap of the recently received datagram counters; bit 0 stands for the highest."""
     past: list[bytes] = field(default_factory=list)
     bucket: TokenBucket = field(default_factory=lambda: TokenBucket(DATAGRAM_RATE_LIMIT))
     """Limits the rate of the peer's datagrams."""
@@ -91,7 +91,7 @@ class Neighbour(Struct, kw_only=True):
     known_addresses: list[Address] = field(default_factory=list)
     suggested_addresses: list[Address] = field(default_factory=list)
     indirect_route: Route | None = None
-    """The route of the last reply that did not come directly."""
+    """The route (via a peer or the broker) of the neighbour's last reply, unless it was direct."""
     flags: int = 0
     incarnation: int = 0
     handshake_at: float = 0.0

@@ -29,22 +29,23 @@ the reply to an incoming one.
 TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
 PROBES_PER_INTERVAL = 2
 RTT_SAMPLE_INTERVAL = 2.0
-"""Seconds after which a neighbour is probed even if it was just seen, because only
-replies measure the round-trip time."""
+"""Seconds after which even an active neighbour is probed, to measure the round-trip time."""
 DIRECT_RETRY_INTERVAL = 2.0  # seconds, while an indirect route is in use
 INDIRECT_PROBES = 2  # neighbours asked to forward a probe, per round
 INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
-"""Every second round probes through neighbours, every third other addresses, etc."""
+"""A silent peer is also probed via neighbours, other addresses and the broker every N rounds."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
 LOCAL_HEALTH_SCORE_MAX = 8.0
 TIMEOUT_PER_LOCAL_HEALTH_SCORE = 0.15  # extra seconds of silence per point of bad local health
 ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
 """Seconds and probes without any reply, after which this device counts as isolated."""
 PEER_RESTART_GRACE_PERIOD = 15.0
-"""Seconds of silence allowed to a device that announced a daemon restart, during which
-its containers keep running. A slow board takes five."""
+"""Seconds for which a peer that announced a daemon restart may be silent.
+
+Its containers keep running meanwhile. A slow board restarts in five seconds.
+"""
 CONTACT_LOST_TIMEOUT = 0.75
-"""Seconds without a reply, during a failure check, after which contact counts as lost.
+"""Seconds without a reply to probes after which contact with a peer counts as lost.
 
 It is less than any peer needs to declare this device dead.
 """
@@ -60,18 +61,18 @@ class PendingProbe(Struct, kw_only=True):
 
 
 class Prober(Struct, kw_only=True):
-    """Tracks outstanding probes and local health (Lifeguard, section IV-A)."""
+    """Sends liveness probes, and tracks their replies and this device's own responsiveness."""
 
     rng: Random
     transport: MeshTransport
     neighbours: Mapping[str, Neighbour]
-    """In the order of device ids."""
+    """The site's other devices, sorted by device ID."""
     next_at: float
     has_broker: bool = False
     network: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
-    """The loss rate over all probes to healthy devices."""
+    """The packet loss and round-trip time, estimated over all probes to healthy devices."""
     health: float = 0.0
-    """0 is healthy; each point lengthens the failure timeout."""
+    """This device's overload score: 0 is healthy, and each point delays declaring peers dead."""
     pending: dict[int, PendingProbe] = field(default_factory=dict)
     """Probes that have not timed out yet."""
     overdue: dict[int, PendingProbe] = field(default_factory=dict)
@@ -91,7 +92,7 @@ class Prober(Struct, kw_only=True):
         return soonest
 
     def extend_deadlines_after_pause(self, seconds: float) -> None:
-        """Extend all deadlines by the length of a local pause."""
+        """Extend all probe deadlines by the time for which this process was stalled."""
         self.health = min(LOCAL_HEALTH_SCORE_MAX, self.health + 2)
         for probe in (*self.pending.values(), *self.overdue.values()):
             probe.due_at += seconds
@@ -115,7 +116,7 @@ class Prober(Struct, kw_only=True):
     def probe_if_nearly_due(self, now: float) -> list[SendInstruction]:
         """Send the next probes now if they are nearly due, to save a wake-up.
 
-        If they are overdue, leave them to the next tick, which must see how late it is.
+        Overdue probes are left to the next tick, which uses the delay to detect a stalled process.
         """
         if not self.next_at - PROBE_INTERVAL / 2 <= now < self.next_at:
             return []

@@ -29,7 +29,7 @@ class SendDatagram(msgspec.Struct, frozen=True, kw_only=True):
     datagram: bytes
     address: Address
     is_confirmed: bool = False
-    """Whether the device replies from there, so the kernel can skip ARP probes."""
+    """Whether the peer is known to reply from this address, so the kernel can skip ARP probes."""
 
 
 class SendViaMqttBroker(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class ReceivedDatagram(msgspec.Struct, frozen=True, kw_only=True):
     payload: Payload
     route: Route
     is_first: bool
-    """Whether it is the first datagram of the sender's session."""
+    """Whether this is the first datagram received since the sender (re)started its session."""
 
 
 @dataclass(slots=True, kw_only=True)

@@ -1,7 +1,6 @@
 """Immutable snapshots of the site mesh, for the failover logic.
 
-Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. `NEVER` is
-the time of something that has not happened yet.
+Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. Something that has not happened yet has the time `NEVER_TIMESTAMP`.
 """
 
 from collections.abc import Mapping
@@ -11,7 +10,7 @@ from typing import Literal
 from msgspec import Struct, field
 
 PeerState = Literal["unknown", "alive", "suspect", "dead", "leaving"]
-"""``unknown`` means in the roster, but not seen since this device started."""
+"""A peer's liveness; ``unknown`` means that it has not been seen since this device started."""
 PeerRouteKind = Literal["direct", "peer", "broker", ""]
 """How a peer was last reached; "" if it never was."""
 Address = tuple[str, int]
@@ -24,11 +23,11 @@ class SiteMemberEntry(Struct, frozen=True, kw_only=True):
     device: str
     name: str
     mesh: str
-    """X25519 public key that datagrams are encrypted with, base64url."""
+    """The member's X25519 public key for encrypting datagrams, in base64url."""
     sign: str
-    """Ed25519 public key that its gossip is signed with, base64url."""
+    """The member's Ed25519 public key for verifying its gossip, in base64url."""
     addresses: tuple[Address, ...] = ()
-    """Addresses to try first; only hints."""
+    """The addresses at which to try the member first; they may be outdated."""
 
 
 class SiteMemberList(Struct, frozen=True, kw_only=True):
@@ -39,29 +38,29 @@ class SiteMemberList(Struct, frozen=True, kw_only=True):
 
 
 class Peer(Struct, frozen=True, kw_only=True):
-    """One other member as this device sees it."""
+    """Another device of the site, with its liveness and route as seen from this device."""
 
     device: str
     name: str
     state: PeerState = "unknown"
     since: float = NEVER_TIMESTAMP
-    """When the state began."""
+    """When the peer entered its current state."""
     heard_at: float = NEVER_TIMESTAMP
-    """When its newest datagram arrived, on any path."""
+    """When the peer's newest datagram arrived, on any path."""
     answered_at: float = NEVER_TIMESTAMP
-    """When it last replied to a probe, which proves two-way contact."""
+    """When the peer last replied to a probe, which proves two-way contact."""
     lost_at: float = NEVER_TIMESTAMP
-    """When two-way contact was last missing for longer than a pause explains."""
+    """When two-way contact with the peer was last lost for more than a brief pause."""
     path: PeerRouteKind = ""
     address: Address | None = None
     has_hub: bool = False
-    """Whether it reports that it is connected to the hub."""
+    """Whether the peer reports that it is connected to the hub."""
     reason: str = ""
-    """A short message on why it is in that state."""
+    """A short explanation of the peer's current state, for users."""
     round_trip: float = 0.0
     """The smoothed round-trip time in seconds; 0.0 before the first reply."""
     heartbeat: bytes = b""
-    """Its newest signed heartbeat, to be forwarded to the hub; b"" for none."""
+    """The peer's newest signed heartbeat, to be forwarded to the hub; b"" if there is none."""
 
 
 class MeshView(Struct, frozen=True, kw_only=True):
@@ -74,5 +73,5 @@ class MeshView(Struct, frozen=True, kw_only=True):
 
     @property
     def reachable_count(self) -> int:
-        """Return how many peers are alive or only suspect."""
+        """Return how many peers are alive, or suspected to be down but not yet declared dead."""
         return sum(each.state in {"alive", "suspect"} for each in self.peers.values())

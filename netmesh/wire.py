@@ -41,7 +41,7 @@ class GossipEntry(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class Suspicion(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Gossip that a device is unresponsive; a higher incarnation refutes it."""
+    """Gossip that a device is unresponsive; the device refutes it by raising its incarnation."""
 
     about: IdHash
     incarnation: UInt32
@@ -51,11 +51,11 @@ Gossip = GossipEntry | Suspicion
 
 
 class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The handshake message that exchanges session ids; it alone needs no session."""
+    """The handshake message that exchanges session IDs; the only one that needs no session."""
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """A probe; answered by `Ack` on the same route, twice if ``is_suspect``."""
+    """A liveness probe. The receiver sends an `Ack` on the same route, twice if ``is_suspect``."""
 
     number: UInt32
     digest: Digest
@@ -78,13 +78,13 @@ class Forward(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Forwarded(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """A third device's datagram, forwarded by the sender."""
+    """A datagram from another device, which the sender relays on its behalf."""
 
     datagram: Annotated[bytes, Meta(max_length=FORWARDED_BYTES_MAX)]
 
 
 class AppMessage(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """An application message for the user of the mesh."""
+    """A message for the application above the mesh, such as a lease request."""
 
     body: Annotated[bytes, Meta(max_length=APP_MESSAGE_BYTES_MAX)]
 

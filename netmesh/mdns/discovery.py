@@ -47,10 +47,10 @@ class HubAnnouncement(Struct, frozen=True, kw_only=True):
 
     fleet: FleetName
     instance: str
-    """Distinguishes the hubs of a fleet; letters, digits and hyphens."""
+    """A name that distinguishes this hub from the fleet's others: letters, digits and hyphens."""
     port: int
     addresses: tuple[str, ...] = ()
-    """Where it listens; all addresses of this machine when empty."""
+    """The addresses on which the hub listens; empty means all addresses of this machine."""
 
     @property
     def name(self) -> str:

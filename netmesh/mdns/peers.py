@@ -57,7 +57,7 @@ class MdnsSearchSchedule(Struct, kw_only=True):
 
 
 def undiscovered_devices(view: MeshView, after: float = SEARCH_START_DELAY) -> frozenset[str]:
-    """Return the devices not found at known addresses, except those that left."""
+    """Return the peers that have been dead or never seen for at least ``after`` seconds."""
     missing = (each for each in view.peers.values() if each.state in {"unknown", "dead"})
     return frozenset(each.device for each in missing if view.at - each.since >= after)
 
@@ -118,7 +118,7 @@ class PeerDiscovery(Struct, kw_only=True):
             await _stop(process)
 
     async def _exchange(self, process: asyncio.subprocess.Process) -> None:
-        """Send the missing devices and read their addresses until the search ends."""
+        """Send the missing peers' IDs to the mDNS subprocess, and read the addresses it finds."""
         async with asyncio.TaskGroup() as group:
             reader = group.create_task(self._read_results(process))
             sent: frozenset[str] = frozenset()

@@ -19,7 +19,7 @@ from node.containers.replica import Replica
 def pause_outside_active_hours(
     replicas: Iterable[Replica], wall: float, running: AbstractSet[Slot], *, has_clock: bool
 ) -> tuple[Replica, ...]:
-    """Set each replica's pause reason; ``wall`` is seconds since the epoch."""
+    """Mark the replicas that are outside their active hours as paused; ``wall`` is Unix time."""
 
     def mark(replica: Replica) -> Replica:
         if replica.workload.hours is None:

@@ -37,7 +37,7 @@ from node.rollout.rollback import RollbackPolicy, apply_rollback_changes_only, r
 
 @dataclass(slots=True, kw_only=True)
 class Agent:
-    """A device's desired state; every change is on disk when a method returns."""
+    """Holds the replicas that this device should run, and saves each change to disk."""
 
     device: Device
     journal: Journal
@@ -47,11 +47,11 @@ class Agent:
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
     site_decision: SiteCoordinationResult = field(default_factory=SiteCoordinationResult)
-    """The latest failover decision of the site, which `decide` uses."""
+    """The site's latest failover decision, an input to the desired state."""
     observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
     given_up: set[str] = field(default_factory=set)
-    """Replicas that an operator removed from this device, until failover learns of it."""
+    """Replicas that an operator removed here, and that the failover loop must still release."""
     image_ids: ImageIdCache = field(init=False)
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
@@ -59,7 +59,7 @@ class Agent:
     deferred: AssignedReplicas = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
     disruptive_updates: AssignedReplicas = field(default_factory=dict)
-    """Revision changes that stop a replica, and so need an update permit."""
+    """Updates that stop a replica, and so must fit into the site's disruption budget."""
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
@@ -91,7 +91,7 @@ class Agent:
     def emit_event(
         self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
     ) -> None:
-        """Add an event to the log; a full disk is counted but does not raise."""
+        """Add an event to the event log; if the disk is full, count that instead of raising."""
         try:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
         except StoreError:
@@ -145,7 +145,7 @@ class Agent:
             self.device.store.prune(ledger, used)
 
     def _record_decision(self, decision: DesiredState) -> None:
-        """Log what a new desired state refused, and store all of it except the replica list."""
+        """Log the refused assignments of a new desired state, and remember its pending updates."""
         for refused in decision.refused:
             self.intake.count_rejected_assignment(refused)
             self.emit_event("refused", "assignment", refused.problem)
@@ -158,7 +158,7 @@ class Agent:
             self.site_decision = replace(self.site_decision, ownership=ownership)
 
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
-        """Return each replica at its rollback revision, plus the old side of any blue-green."""
+        """Return the replicas at the older revisions that a rollback may still need."""
         return rollback_targets(self.assigned, self.rollouts.bake.state)
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
@@ -172,7 +172,7 @@ class Agent:
                 self.emit_event("went back", slot, text)
 
     def hub_assigned_replica_ids(self) -> dict[Slot, int]:
-        """Return the valid replica IDs that the hub assigned here, with their takeover counts."""
+        """Map each valid replica that the hub assigned to this device to its takeover counter."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
         return {Slot(each.slot): each.term for each in replicas if each.slot in self._offered}
@@ -190,16 +190,13 @@ class Agent:
         return not self.receiver.needs_resend
 
     def handle_clock_jump(self) -> None:
-        """Log a wall clock jump, and re-request documents that the wrong time may have rejected."""
+        """Log a wall clock jump, and re-request documents that were perhaps wrongly rejected."""
         if seconds := self.detect_clock_jump():
             self.emit_event("clock", self.device.name, f"the clock jumped by {seconds:.0f} s")
             self.receiver.needs_resend = True
 
     def device_status(self) -> DeviceStatus:
-        """Return the device's site, labels (detected ones included) and scheduling state.
-
-        The result does not include failover decisions.
-        """
+        """Return this device's site, labels and scheduling state, without failover decisions."""
         cached, ledger = self._status_cache, self.ledger
         if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
             me, name = self.device.identity.device, self.device.name
@@ -242,7 +239,7 @@ class Agent:
         return next(iter(self._replicas((place,) if place else ())), None)
 
     def standby_replicas(self) -> tuple[Replica, ...]:
-        """Return the replicas to prepare: failover candidates and pending updates.
+        """Return the replicas whose images to pull in advance, for a failover or an update.
 
         Each has the revision that it would run on this device.
         """
@@ -313,7 +310,7 @@ class Agent:
         self._desired, self._standbys = None, None
 
     def active_deployments(self) -> tuple[str, ...]:
-        """Return the names of deployments not removed, including damaged ones."""
+        """Return the names of all existing deployments, even those that are corrupt on disk."""
         missing = (each.rpartition("/")[2] for each in self.device.store.missing)
         return (*self.ledger.deployments, *missing)
 
@@ -323,9 +320,9 @@ class Agent:
         return frozenset(slot for slot, key in needed.items() if key not in self.revisions)
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
-        """Return the replicas of deployments whose newest revision is damaged on disk.
+        """Return the replicas whose newest deployment revision is corrupt on disk.
 
-        They stay in `replicas_missing_revision` until the hub has resent the document.
+        Their containers are left unchanged until the hub has resent the deployment.
         """
         ledger, missing = self.ledger, self.device.store.missing
         if ledger.is_revoked(self.device.identity.device):

@@ -73,8 +73,8 @@ def apply_failover(
 ) -> ValidatedAssignment:
     """Add the replicas that this device took over by failover, and drop those it handed over.
 
-    Takeovers are also checked against the signed placement limits. A replica that the hub removed
-    from this device for a valid cause is not added back.
+    Takeovers are also checked against the deployment's signed placement rules. A replica that the
+    hub validly removed from this device is not added back.
     """
     ownership = rules.device.ownership
     places = {slot: each for slot, each in validated.places.items() if slot not in ownership.others}
@@ -114,7 +114,7 @@ def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPl
 def _accept_offered(
     valid: AssignedReplicas, offered: AssignedReplicas, rules: SignedPlacementLimits
 ) -> ValidatedAssignment:
-    """Accept the hub's replicas that meet the signed limits; refused ones keep their revision."""
+    """Accept the assigned replicas that obey the placement rules; leave the rest unchanged."""
     accepted: dict[str, ReplicaPlace] = {}
     deferred: dict[str, ReplicaPlace] = {}
     refused: list[Refused] = []
@@ -154,7 +154,7 @@ def _check_offer(
 def _still_valid(
     current: AssignedReplicas, rules: SignedPlacementLimits
 ) -> dict[str, ReplicaPlace]:
-    """Return the current replicas that are neither deleted nor outside their placement limits."""
+    """Return the replicas whose deployment still exists and still allows them on this device."""
     return {
         slot: place
         for slot, place in sorted(current.items())
@@ -174,7 +174,7 @@ def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool
 
 
 def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
-    """Return whether the hub may move this replica away."""
+    """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
     is_drained = rules.device.scheduling == "drained"
@@ -185,7 +185,7 @@ def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
 def _has_lost_service(
     place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedPlacementLimits
 ) -> bool:
-    """Return whether a job shares a volume with services of which none is on this device."""
+    """Return whether a job needs a service's volume, but no such service is on this device."""
     signed = rules.deployment_for_replica(place)
     job = limits.workload_of_replica(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):

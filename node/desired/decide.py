@@ -1,8 +1,8 @@
-"""Computes the device's desired state, as a pure function.
+"""Computes which replicas this device should run, as a pure function.
 
-It combines the operator's signed deployments (what may run), the hub's scheduling (where), failover
-(which device runs each movable replica) and rollout health checks (which revisions failed here).
-`node.desired.agent` saves the result before anything acts on it.
+The inputs are the operator's signed deployments, the hub's replica assignment, the site's failover
+decisions, and the revisions that failed their health checks on this device. `node.desired.agent`
+saves the result before anything acts on it.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,7 @@ from node.rollout.update_permits import RevisionChange, needs_disruption_permit
 
 
 class SiteCoordinationResult(Struct, frozen=True, kw_only=True):
-    """What the site's devices agreed: where replicas run, and which must wait or may update."""
+    """The decision of a site's devices on where replicas run, and which must wait or may update."""
 
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     waits: Mapping[str, str] = field(default_factory=dict)
@@ -27,11 +27,11 @@ class SiteCoordinationResult(Struct, frozen=True, kw_only=True):
     lapsed: frozenset[str] = frozenset()
     """Replicas whose lease has lapsed; they must stop immediately."""
     standby: Mapping[str, int] = field(default_factory=dict)
-    """Other devices' replicas that this one may take over, each with its next takeover counter."""
+    """Replicas that this device may take over → the takeover counter that it would use."""
     ended: Mapping[str, int] = field(default_factory=dict)
-    """For jobs: the last run that finished on the previous owner."""
+    """Job replica ID → the last run that finished on the job's previous device."""
     notes: Mapping[str, str] = field(default_factory=dict)
-    """For ``strict`` jobs under a lease: the last attempt started on any device."""
+    """Replica ID of an at-most-once job → the last attempt that any device started."""
     permits: frozenset[tuple[str, int]] = frozenset()
     """Replicas that may be stopped for an update now, each with its new revision."""
 
@@ -40,9 +40,9 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """Everything that the desired state is computed from."""
 
     places: AssignedReplicas
-    """The replicas currently assigned."""
+    """The replicas that are currently assigned to this device, by replica ID."""
     unreadable: AssignedReplicas
-    """Replicas of deployments whose newest document is damaged; they keep running."""
+    """Replicas whose newest deployment revision is corrupt on disk; they keep running."""
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
     site: SiteCoordinationResult
@@ -55,18 +55,18 @@ class DesiredState(Struct, frozen=True, kw_only=True):
     offered: frozenset[str]
     """Replicas assigned by the hub, before failover is applied."""
     given_up: frozenset[str]
-    """Replicas that failover gave this device and that an operator has removed."""
+    """Replicas that this device took over in a failover, but an operator has since removed."""
     deferred: AssignedReplicas
     """Revision changes that wait for their maintenance window."""
     disruptive_updates: AssignedReplicas
-    """Revision changes that stop a replica, and so need an update permit."""
+    """Updates that stop a replica, and so must fit into the site's disruption budget."""
     awaiting_permit: AssignedReplicas
-    """The disruptive updates without a permit yet; the old replicas keep running."""
+    """Updates that the disruption budget does not allow yet; the old replicas keep running."""
     refused: tuple[Refused, ...]
 
 
 def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
-    """Compute the desired state."""
+    """Return the replicas to run, after applying assignment, failover and rollback."""
     limits, site = inputs.rollback_policy.limits, inputs.site
     validated = assigned.apply_replica_assignment(inputs.places, inputs.assignment, limits)
     offered = frozenset(validated.places)

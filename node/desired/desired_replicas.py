@@ -1,8 +1,7 @@
-"""Builds the replicas to run from the hub's scheduling and the signed deployment revisions.
+"""Builds the list of replicas to run from the hub's assignment and the signed deployments.
 
-A replica is not started until all its secrets have arrived, because a partial
-configuration is worse than none. A running replica keeps running while a newer version
-of a secret is on its way.
+A replica is not started until all its secrets have arrived, because a partial configuration is
+worse than none. A running replica keeps running while a newer version of a secret is on its way.
 """
 
 import hashlib
@@ -102,10 +101,10 @@ def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
 def with_job_progress(
     replicas: Iterable[Replica], ended: Mapping[str, int], notes: Mapping[str, str]
 ) -> tuple[Replica, ...]:
-    """Add to each job the runs that other devices have finished or started.
+    """Annotate each job replica with the runs that other devices have finished or started.
 
-    ``ended`` comes from the devices that ran the job before, and ``notes`` from the quorum members
-    that grant its lease.
+    Both mappings are keyed by replica ID. ``ended`` has the last finished run, as reported by the
+    job's previous device. ``notes`` has the last started attempt, as stored by the lease quorum.
     """
     return tuple(_with_progress(e, ended.get(e.slot, 0), notes.get(e.slot)) for e in replicas)
 

@@ -1,8 +1,7 @@
 """A small on-disk cache of image IDs, for images signed only by manifest digest.
 
-An operator signs no image ID for an architecture that the fleet did not have yet. The
-first such device reads the ID from the manifest in the registry, and does so again if
-this file is lost.
+A deployment has no image ID for a CPU architecture that was not in the fleet when it was signed. A
+device of that architecture reads the ID from the registry's image manifest and caches it here.
 """
 
 from collections.abc import Iterable

@@ -1,8 +1,8 @@
 """Lists the signed documents that a device has, so that the hub does not resend them.
 
-Documents about other devices are omitted: in a site of a hundred devices they would triple every
-status report. The site's failover plan stands for them. That plan is listed only while all
-documents that it depends on are stored; otherwise the hub resends the plan and those documents.
+Documents about other devices are omitted: in a site of a hundred devices they would triple the size
+of every status report. Instead, the site's failover plan is listed only while all of them are
+stored. If the plan is not listed, the hub resends it together with those documents.
 """
 
 from collections.abc import Set as AbstractSet

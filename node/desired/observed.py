@@ -7,12 +7,12 @@ from node.containers.replica import Container
 
 
 class ObservedState(Struct, frozen=True, kw_only=True):
-    """The reconciler's latest observation; empty before the first one."""
+    """The containers and images that the reconciler last found on this device."""
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
     busy: frozenset[str] = frozenset()
-    """Replicas with an action in progress, or whose result has not been observed yet."""
+    """Replicas whose container action (start, stop …) is running or not yet observed."""
     statuses: tuple[ReplicaStatus, ...] = ()
 
     def last_finished_job_run(self, slot: str) -> int:

@@ -30,9 +30,9 @@ class DocumentReceiver:
     def receive(
         self, payload: bytes, revisions: Container[RevisionKey]
     ) -> tuple[VerifiedDocuments, bool] | None:
-        """Return a message's verified content and whether it held new documents.
+        """Verify and store a hub message's documents; return them, and whether any were new.
 
-        Returns None if storing failed. ``revisions`` are those the device has already.
+        Returns None if storing failed. ``revisions`` are the deployment revisions already stored.
         """
         received = self.intake.receive(payload, self.device.clock())
         for refused in received.refused:
@@ -60,9 +60,10 @@ class DocumentReceiver:
     def _missing(
         self, targets: Iterable[Accepted], stored: Container[RevisionKey]
     ) -> list[Accepted]:
-        """Return the received rollback target revisions that this device has not stored yet.
+        """Return the received rollback revisions that this device has not stored yet.
 
-        Skips deployments whose newest revision is damaged: their target is unknown.
+        A deployment is skipped if its newest revision is corrupt, because its rollback revision is
+        then unknown.
         """
         return [
             each

@@ -18,7 +18,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     replicas: Iterable[ReplicaStatus],
     neighbours: Iterable[Neighbour] = (),
 ) -> Report:
-    """Build a device's status report; ``counter`` is (boot, seq)."""
+    """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device, features = agent.device, (secret_files.SECRET_FILES_FEATURE,)
     return Report(
         fleet=device.ledger.fleet,

@@ -28,7 +28,7 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     co_located: tuple[Ask, ...] = ()
     """Workloads that must run on the same device."""
     follows: tuple[str, ...] = ()
-    """For a job: the services it shares a volume with. It runs only next to one."""
+    """For a job: the services whose volume it shares. It must run beside one of them."""
 
     @property
     def placement_request(self) -> Ask:
@@ -65,7 +65,7 @@ def devices_for_placement(ledger: Ledger, plan: Plan | None) -> dict[str, NodeVi
 
 
 def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableReplica]:
-    """Return those of ``slots`` that can fail over, with their workloads."""
+    """Return the replicas that can fail over, out of the given replica IDs."""
     result: dict[Slot, MovableReplica] = {}
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
@@ -86,7 +86,10 @@ def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable
 
 
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
-    """Return the services that a job is co-located with; none if one runs on every device."""
+    """Return the services whose volume a job shares, and that it follows in a failover.
+
+    There are none if the whole deployment moves together, or if one of them runs on every device.
+    """
     services = volumes.services_sharing_volume(deployment.workloads, job)
     if deployment.together or any(map(slot_kinds.is_per_device, services)):
         return ()
@@ -145,7 +148,7 @@ class SiteConfig(Struct, kw_only=True):
     _known: dict[str, MovableReplica | None] = field(default_factory=dict)
     _asked: frozenset[str] = frozenset()
     _movable: Mapping[Slot, MovableReplica] = field(default_factory=dict)
-    """The cached result for `_asked`; its identity changes only with its content."""
+    """The cached result of `filter_movable_replicas`; replaced only when its input changes."""
 
     def refresh(self) -> None:
         """Recompute the cached site configuration if any verified document has changed."""
@@ -178,14 +181,14 @@ class SiteConfig(Struct, kw_only=True):
         return self._movable
 
     def non_autoscaled_replicas(self, slots: Iterable[str]) -> Iterator[str]:
-        """Yield the replicas that can fail over and that do not exist only through autoscaling."""
+        """Yield the given replicas that can fail over, except those added by the autoscaler."""
         for slot in slots:
             entry = self.find_movable_replica(slot)
             if entry and not slot_kinds.is_autoscaled_replica(entry.workload, slot):
                 yield slot
 
     def find_movable_replica(self, slot: str) -> MovableReplica | None:
-        """Return a replica's workload, or None if the replica cannot fail over."""
+        """Return the replica with this ID and its workload, or None if it cannot fail over."""
         self.refresh()
         self._load((slot,))
         return self._known[slot]

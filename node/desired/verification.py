@@ -1,16 +1,13 @@
 """Verifies each signed document in a message from the hub.
 
-The broker and the hub may send anything, in any order, any number of times. The result is the
-accepted documents, and refusals counted by reason. The store of verified documents (the ledger) is
-updated in memory at once; the caller stores the documents before acting, and reloads the ledger if
-that fails.
-
-Other devices' status reports show whether a rollout is healthy. Those reports, and their signers'
-enrolment records and join tokens, are trusted for one message only; storing them would fill the
-disk.
-
-An older deployment revision is refused, unless the newest revision names it as its
-rollback target. It is then stored without changing the ledger.
+The broker and the hub may send anything, in any order, any number of times. Accepted documents are
+added at once to the `Ledger`, the in-memory set of verified documents. The caller must save them
+before acting, and reload the `Ledger` from disk if saving fails.
+|| Other devices' status reports show whether a rollout is healthy. Those reports, and their
+signers' enrolment records and join tokens, are trusted for one message only, because storing them
+would fill the disk.
+|| An older deployment revision is refused, unless the newest revision names it as its rollback
+target. It is then saved to disk, but does not replace the newest revision.
 """
 
 from collections import Counter
@@ -27,11 +24,11 @@ from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
 TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
-"""Document kinds that are trusted only within one message that carries status reports."""
+"""Document kinds that are verified but not stored, if the message contains status reports."""
 
 
 class VerifiedDocuments(Struct, frozen=True, kw_only=True):
-    """The documents of one message, sorted into new, already known and refused."""
+    """The signed documents of one hub message, sorted into new, already known and refused."""
 
     accepted: tuple[Accepted, ...] = ()
     known: tuple[Known, ...] = ()
@@ -39,18 +36,18 @@ class VerifiedDocuments(Struct, frozen=True, kw_only=True):
     rollback_targets: tuple[Accepted, ...] = ()
     """Older revisions needed for rollback; they are stored but do not replace the newest."""
     evidence: tuple[Report, ...] = ()
-    """Other devices' signed reports; never stored."""
+    """Other devices' signed status reports, which show a rollout's health; never stored."""
 
 
 class DocumentVerifier(Struct, kw_only=True):
-    """Verifies incoming documents; ``refusals`` counts by ``kind: reason``."""
+    """Verifies incoming signed documents, and counts the rejections by document kind and reason."""
 
     ledger: Ledger
     refusals: Counter[str] = field(default_factory=Counter)
     local_check: Callable[[Document], Refused | None] = lambda _: None
     """Returns a refusal if a new document is not allowed on this particular device."""
     rejected_revisions: dict[tuple[str, int], str] = field(default_factory=dict)
-    """(Deployment, revision) → why that local check rejected it."""
+    """(Deployment name, revision) → why `local_check` rejected that revision."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
@@ -80,7 +77,7 @@ class DocumentVerifier(Struct, kw_only=True):
         )
 
     def count_rejected_assignment(self, refused: Refused) -> None:
-        """Count a rejected replica assignment (see `node.desired.assigned`) in the statistics."""
+        """Count a rejected document or replica assignment in this device's statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
     def rejected_replica_statuses(
@@ -144,7 +141,7 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
 
     def _allow_rollback_target(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
-        """Verify an outdated revision again, in case it is the rollback target."""
+        """Accept a revision that was rejected as outdated, if it is the current rollback target."""
         cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
         if cause != ("deployment", "rolled-back"):
             return verdict
@@ -153,14 +150,17 @@ class DocumentVerifier(Struct, kw_only=True):
         return again if is_named else verdict
 
     def _is_rollback_target(self, document: Document) -> bool:
-        """Return whether a deployment's newest revision rolls back to this one."""
+        """Return whether a document is the revision that its deployment would roll back to."""
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
         return newest is not None and newest.version > document.version == newest.fallback
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
-        """Return False for this device's own status reports and new enrolment records."""
+        """Return whether a device accepts this kind of document from the network.
+
+        Its own status reports are refused, and so is a new enrolment record about itself.
+        """
         document = verdict.document
         if isinstance(document, Report):
             return document.device != self.ledger.me

@@ -1,7 +1,7 @@
-"""The volumes that this device reports, each with the replica that used it last.
+"""Lists this device's volumes for the hub, each with the replica that last used it.
 
-Podman knows which volumes exist, but not which replica used a named one. That is kept
-in a file of its own. Without the file, the hub infers the replica.
+Podman knows which volumes exist, but not which replica used a named volume, so that is stored in a
+separate file. If the file is missing, the hub infers the replica.
 """
 
 import asyncio
@@ -25,9 +25,9 @@ from node.device import checksum
 VOLUME_USAGE_FILE = "volume-users.json"
 MAX_INVENTORY_FILE_BYTES = MIB
 LIST_TIMEOUT = 5.0
-"""Seconds that Podman may delay a report."""
+"""Seconds to wait for Podman to list the volumes; the status report waits meanwhile."""
 MAX_INVENTORY_AGE = HOUR
-"""Seconds after which a volume that was removed by hand is noticed at the latest."""
+"""Seconds for which the volume list is cached, so a manual removal is noticed by then."""
 
 
 def volume_statuses(
@@ -66,7 +66,7 @@ def volume_statuses(
 
 
 class VolumeInventory:
-    """Lists volumes only when they may have changed: each listing starts Podman."""
+    """A cached list of this device's volumes; it is cached because each query starts Podman."""
 
     def __init__(
         self,

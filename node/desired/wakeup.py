@@ -6,19 +6,19 @@ from msgspec import Struct, field
 
 
 class Wakeup(Struct):
-    """Wakes the reconciler, either to replan or to observe the containers first."""
+    """Events that wake the reconciler and the failover, traffic and function loops."""
 
     needs_observation: bool = True
     site: asyncio.Event = field(default_factory=asyncio.Event)
     """Wakes the failover loop: documents or containers changed."""
     traffic: asyncio.Event = field(default_factory=asyncio.Event)
-    """Wakes the traffic loop after an observation, to update its routing."""
+    """Wakes the traffic loop to update its routes, after the containers were re-read."""
     functions: asyncio.Event = field(default_factory=asyncio.Event)
-    """Wakes the function triggers after an observation."""
+    """Wakes the loop that triggers functions, after the containers were re-read."""
     _event: asyncio.Event = field(default_factory=asyncio.Event)
 
     def request_container_refresh(self) -> None:
-        """Wake the reconciler to observe: containers or documents may have changed."""
+        """Wake the reconciler, and make it re-read the containers' state from Podman."""
         self.needs_observation = True
         self._event.set()
 
@@ -35,5 +35,5 @@ class Wakeup(Struct):
             self.needs_observation = True
 
     def clear(self) -> None:
-        """Start a reconcile pass; later wake-ups apply to the next pass."""
+        """Clear the wake-up flag at the start of a reconcile pass."""
         self._event.clear()

@@ -1,9 +1,8 @@
 """Small state files with a SHA-256 trailer line, to detect corruption.
 
-JSON with a flipped bit may still parse. A version counter of 7 instead of 3 would make the device
-reject every version up to 7, a last known time in the next century would reject everything signed
-until then, and a changed key seed would make it a different device. The checksum is not a
-signature: anyone who can write to the disk can forge it.
+JSON with a flipped bit may still parse, and a wrong version number, timestamp or key would make the
+device reject valid documents or lose its identity. The checksum is not a signature: anyone who can
+write to the disk can forge it.
 """
 
 import hashlib
@@ -19,7 +18,7 @@ TRAILER_BYTES = len(TRAILER_PREFIX) + DIGEST_LENGTH + len(TRAILER_SUFFIX)
 
 
 def write(path: Path, content: bytes) -> None:
-    """Write content and checksum durably; raises as `edge.files.write` does."""
+    """Write the content and its checksum to a file durably; raise `StoreError` on failure."""
     files.write(path, content + _trailer(content))
 
 

@@ -23,7 +23,7 @@ HOST_DEV_MOUNT = Path("/run/tutti-dev")
 DEV_SYMLINK_FOLDERS = frozenset({"block", "char", "disk"})
 """Folders in /dev that only hold aliases of disks, or names made of device numbers."""
 DeviceNumbers = dict[str, int]
-"""Name → device number (makedev(3)), which can change when a device is replugged."""
+"""Path in /dev → device number (makedev(3)), which can change when a device is replugged."""
 
 
 def host_dev_folder() -> Path:

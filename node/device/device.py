@@ -1,6 +1,6 @@
 """Opens a device's state folder, which holds its keys and verified signed documents.
 
-Every command starts with `open_device`. It generates the keys on the first start, and
+Every command starts with `open_device_state`. It generates the keys on the first start, and
 verifies every stored document again on later starts.
 """
 
@@ -79,7 +79,7 @@ class Device(Struct, frozen=True, kw_only=True):
         return trust.open_secret(document, me.seal, self.ledger)
 
     def decrypt_secrets(self, deployment: str, names: Iterable[str]) -> dict[str, bytes]:
-        """Decrypt a deployment's secrets, keyed by short name; raises as `open_secret` does."""
+        """Decrypt a deployment's secrets, keyed by short name; raise `TrustError` on failure."""
         return {name: self.decrypt_secret(f"{deployment}/{name}") for name in sorted(names)}
 
     def registry_credentials(
@@ -87,8 +87,8 @@ class Device(Struct, frozen=True, kw_only=True):
     ) -> RegistryAccess | None:
         """Return the registry login and settings for an image, or None if none are set.
 
-        ``image`` is the signed reference: ``registry.example:5000/shop/till``. ``scopes`` are the
-        permission scopes of the deployments that use the image.
+        ``image`` is the full reference, such as ``registry.example:5000/shop/till``. ``scopes`` are
+        the operator permission scopes of the deployments that use the image.
         """
         return access.select_access_for_scopes(image, scopes, self._access, self._login_scope)
 
@@ -104,11 +104,11 @@ class Device(Struct, frozen=True, kw_only=True):
             return None
 
     def verify_peer_certificate(self, certificate: object) -> None:
-        """Check a server's certificate against the latest signed time seen; raise `TrustError`.
+        """Check the validity dates of a server's certificate; raise `TrustError` if it has expired.
 
-        The wall clock is not used: with a dead RTC battery it may report 1970 or 2100,
-        which would cut the device off from the hub. This is safe because the device
-        only trusts signed documents.
+        The check uses the newest timestamp in any signed document. The wall clock may report 1970
+        or 2100 if the RTC battery is dead, which would cut the device off from the hub. This is
+        safe because the device only trusts signed documents.
         """
         if isinstance(certificate, dict):
             tls.check_validity(certificate, self.ledger.floor, self.ledger.floor)
@@ -184,7 +184,7 @@ def has_enrolled(folder: Path) -> bool:
 
 
 def _pin_fleet(folder: Path, join: JoinFile) -> None:
-    """Bind the state folder to the join file's fleet; after enrolment this cannot change."""
+    """Bind the state folder to the join file's fleet, which cannot change after enrolment."""
     pinned, offered = _anchor(folder), (join.fleet, join.root)
     if not has_enrolled(folder):
         if pinned != offered:

@@ -36,9 +36,9 @@ def why_pull_is_blocked(
 ) -> str:
     """Return why the image of ``workload`` cannot be pulled now, or "" if it can.
 
-    ``needed`` is the disk space for its image, or for ``image`` if it has several. The
-    memory limit may exceed the currently free memory, because the old revision releases
-    its share, but not the device's total.
+    ``needed`` is the disk space in bytes for ``image``, which defaults to the workload's main
+    image. The workload's memory limit is compared with the device's total memory, not its free
+    memory, because the old revision will release its share.
     """
     image = image or workload.image
     if disk_problem := disk_shortage_message(space, image, needed):

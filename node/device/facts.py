@@ -32,7 +32,7 @@ ARCHITECTURES = {
     "ppc64le": "ppc64le",
     "s390x": "s390x",
 }
-"""uname(2) machine → OCI architecture and variant, as `edge.ctl.registry` signs it."""
+"""Machine name from uname(2) → OCI architecture and variant."""
 ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 INT32_MAX = 2**31 - 1
@@ -52,7 +52,7 @@ IPV4_LOOPBACK_OCTET = 127  # the first byte of every IPv4 loopback address
 IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::1
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
-"""Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
+"""The start of the ephemeral port range, used by UDP clients and auto-bound sockets (ip(7))."""
 FIRST_PODMAN_WITH_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
 IsProgramInstalled = Callable[[str], object]

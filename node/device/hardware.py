@@ -15,9 +15,9 @@ DEV_PATH_PREFIX = "/dev/"
 CGROUP_CONTROLLERS = ("memory", "cpu", "pids")
 """The cgroup controllers that enforce a workload's resource limits."""
 DEVNAME_PREFIX = "DEVNAME="
-"""Starts the uevent line that holds a device's path below /dev."""
+"""The prefix of the line in a sysfs uevent file that holds a device's path below /dev."""
 ARPHRD_ETHER = "1"
-"""ARPHRD_ETHER (if_arp.h), which wireless interfaces report too."""
+"""The sysfs interface type for Ethernet (if_arp.h), which Wi-Fi interfaces report too."""
 PLACEHOLDER_SERIALS = frozenset(
     {
         "",

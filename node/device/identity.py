@@ -30,10 +30,11 @@ class _Seeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Identity(Struct, frozen=True, kw_only=True):
-    """The device's keys; ``tls`` is the 32-byte seed of its Ed25519 TLS key.
+    """The device's private keys, and their public halves.
 
-    ``mesh`` is the private X25519 key that encrypts mesh datagrams, and ``wireguard``
-    the key for tunnels to neighbours.
+    ``sign`` signs reports, ``seal`` decrypts secrets, ``mesh`` (X25519) encrypts datagrams to
+    neighbours, and ``wireguard`` is for tunnels. ``tls`` is the 32-byte seed of the Ed25519 TLS
+    key.
     """
 
     sign: sealing.SigningKey

@@ -21,21 +21,24 @@ from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails
 from edge.units import MIB
 
 MAX_EVENTS = 1_000
-"""Events kept; at about 150 bytes each the file stays under 200 KiB."""
+"""The number of events kept in the log; at about 150 bytes each it stays under 200 KiB."""
 MAX_EVENT_TEXT_LENGTH = 1_000
 MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
-"""Seconds in which duplicates are dropped, so a faulty hub cannot wear out flash."""
+"""Seconds in which duplicate events are dropped, so a faulty hub cannot wear out the flash."""
 EVENTS_PER_CURSOR_SAVE = 50
-"""Events sent between saves of the cursor; a power cut resends at most this many."""
-MAX_EVENTS_PER_KIND = 60
-"""Rate limit per `DEDUP_WINDOW`; further events are dropped, and counted elsewhere.
+"""The position of the last sent event is saved to disk after this many events.
 
-It applies per kind, so a flood of one kind does not hide the others.
+After a power cut, at most this many are sent again.
+"""
+MAX_EVENTS_PER_KIND = 60
+"""The most events of one kind that are logged per `DEDUP_WINDOW`; the rest are dropped.
+
+The limit applies per kind, so that a flood of one kind does not hide the others.
 """
 
 DELAYED_EVENT_THRESHOLD = 1.0
-"""Seconds of delay after which an event includes its age, so the hub can sort it."""
+"""An event that is sent this many seconds late includes its age, so the hub can sort it."""
 
 
 class Event(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
@@ -57,7 +60,7 @@ class Journal:
     sent: int = 0
     lines: int = 0
     saved_cursor: int = 0
-    """The value of ``sent`` that was last written to disk."""
+    """The sequence number of the last sent event, as last written to disk."""
 
     def add(
         self, kind: str, subject: str, text: str, at: float, **parts: Unpack[DeviceEventFields]
@@ -115,9 +118,10 @@ class Journal:
 
 
 def to_hub_event(event: Event, now: float, *, with_parts: bool) -> DeviceEvent:
-    """Convert a logged event for the hub, adding how long it was queued.
+    """Convert a logged event into the message for the hub, adding how long it was queued.
 
-    A hub of the first release rejects events with any extra field, including the age.
+    ``with_parts=False`` omits the age and all other extra fields, which hubs that run Tutti's first
+    release reject.
     """
     if not with_parts:
         return DeviceEvent(at=event.at, kind=event.kind, subject=event.subject, text=event.text)

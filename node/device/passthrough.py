@@ -16,7 +16,7 @@ from edge.placement.device_files import DeviceMapping
 
 
 class DeviceNode(Struct, frozen=True, kw_only=True):
-    """A character device."""
+    """The major and minor numbers and the owning group of a character device in /dev."""
 
     major: int
     minor: int
@@ -28,7 +28,7 @@ class ResolvedDevice(Struct, frozen=True, kw_only=True):
     """A host device, or a folder of devices, with symlinks resolved."""
 
     path: str
-    """The real path."""
+    """The host path in /dev, with symlinks resolved."""
     nodes: tuple[DeviceNode, ...]
     is_folder: bool = False
 
@@ -36,7 +36,7 @@ class ResolvedDevice(Struct, frozen=True, kw_only=True):
 ResolvedDevices = Mapping[str, ResolvedDevice | None]
 """Entry of `edge.model.Workload.devices` → the host device, or None if missing."""
 MOUNT_OPTIONS = ("rbind", "ro", "dev", "nosuid", "noexec")
-"""The folder is read-only, but its devices can still be written to."""
+"""Bind mount options for a /dev folder: it is read-only, but its devices stay writable."""
 
 
 def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices) -> dict[str, Any]:
@@ -72,7 +72,7 @@ def encode_device_numbers_label(resolved: ResolvedDevices) -> str:
 
 
 def device_paths_in_label(label: str) -> tuple[str, ...]:
-    """Return the device paths in a label made by `encode_label`."""
+    """Return the /dev paths in a container label of the form ``/dev/ttyUSB0=188:0 …``."""
     return tuple(each.rpartition("=")[0] for each in label.split())
 
 

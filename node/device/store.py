@@ -56,18 +56,19 @@ class StateStore:
         self.documents = folder / "documents"
         self.copies = folder / "copies"
         self.damaged: list[str] = []
-        """Files moved aside at the last `load`, for the event log."""
+        """Corrupt files that the last `load` moved to ``damaged/``, for the event log."""
         self.repaired: list[str] = []
         """Damaged files that the last `load` restored from their copies."""
         self.missing: set[str] = set()
-        """Streams whose counter is known but whose newest document is not."""
+        """Names of the documents whose newest version number is known, but whose file is lost."""
         self.new_secrets: set[str] = set()
-        """Secrets received since their deployment's last removal; they are not pruned."""
+        """Secrets that arrived after their deployment was last removed; not to be deleted."""
 
     def load(self, ledger: Ledger) -> None:
-        """Verify all stored signed documents and add them to the in-memory store ``ledger``.
+        """Verify all signed documents on disk and add them to ``ledger``, their in-memory index.
 
-        Raises `Damaged` if the fleet's signed key lists do not lead back to its root key.
+        Raises `Damaged` if the signatures on the fleet's key lists do not lead back to its root
+        key.
         """
         self.damaged, self.repaired, self.missing = [], [], set()
         self.new_secrets = set()  # they are resent on the next connection
@@ -102,7 +103,10 @@ class StateStore:
             self._write_heads(ledger)
 
     def document(self, stream: str) -> Document | None:
-        """Return the stored document with this name, or None; only for single-version kinds."""
+        """Return the stored document with this name, or None.
+
+        This works only for kinds of document of which a single version is kept.
+        """
         path = self.documents / f"{stream.replace('/', '+')}.json"
         data = files.read(path, at_most=envelope.ENVELOPE_MAX)
         if data is None:
@@ -150,7 +154,7 @@ class StateStore:
             self._remove_secrets(secrets, ledger)
 
     def lacks_deployment_secrets(self, document: Document) -> bool:
-        """Return whether a document is a deployment whose secrets this device has deleted."""
+        """Return whether ``document`` is a deployment whose secrets are no longer on this disk."""
         if not isinstance(document, Deployment):
             return False
         return any(each.startswith(f"secret/{document.name}/") for each in self.missing)
@@ -201,8 +205,8 @@ class StateStore:
     def next_boot_number(self, at_least_after: int = 0) -> int:
         """Increment the boot counter on disk and return its new value.
 
-        ``at_least_after`` is the hub's last value, which a restored disk may lag
-        behind.
+        The result exceeds ``at_least_after``, the last value that the hub saw. That matters if the
+        disk was restored from a backup.
         """
         path = self.folder / "boot"
         content = files.read(path, at_most=32) or b"0"
@@ -289,7 +293,7 @@ class StateStore:
         checksum.write(self.folder / "heads.json", content)
 
     def _restore_counters(self, ledger: Ledger) -> None:
-        """Restore the version counters of lost documents, so older versions stay rejected."""
+        """Load the saved version numbers of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
             content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES)
@@ -344,12 +348,9 @@ def _kind(path: Path) -> str:
 
 
 def _is_vital(path: Path, ledger: Ledger) -> bool:
-    """Return whether a document identifies or authorises this device, and so is stored twice.
-
-    The ledger's own device ID (``me``) is "" in tools and tests.
-    """
+    """Return whether a document identifies or authorises this device, and so is stored twice."""
     kind = _kind(path)
-    if kind in {"member", "node"} and ledger.me:
+    if kind in {"member", "node"} and ledger.me:  # the device ID is "" in tools and tests
         return path.name == f"{kind}+{ledger.me}.json"
     return kinds.STORED_KINDS[kind].is_vital
 

@@ -1,8 +1,8 @@
 """Detects wall clock jumps, after which rejected documents are requested again.
 
-Jumps are measured against the time since boot. A clock at 1970 rejects nothing, because
-`edge.trust` uses the latest signed time that it has seen instead. A clock in the next century
-treats every operator key as expired until NTP corrects it.
+Jumps are measured against the time since boot. A clock that is far ahead makes every operator key
+look expired until NTP corrects it. A clock that is behind is harmless, because `edge.trust` then
+uses the newest timestamp in any signed document instead.
 """
 
 from msgspec import Struct

@@ -16,10 +16,10 @@ from edge.names import SLOT, Counter, Slot
 from netmesh.view import MeshView
 
 ClaimedReplicaState = Literal["prepared", "starting", "running"]
-"""``prepared``: ready to start, but waiting for the lease of a ``strict`` replica."""
+"""A replica's gossiped state; ``prepared`` means ready to start, but waiting for its lease."""
 MAX_OWNERSHIP_CLAIM_BYTES = 64  # a real claim has about 30
 STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting", "running")
-"""A state is encoded as its index here."""
+"""The gossiped states of a replica; each is sent as its index in this tuple."""
 
 
 class _Body(msgspec.Struct, frozen=True, array_like=True):
@@ -41,9 +41,9 @@ class OwnershipClaim(Struct, frozen=True, kw_only=True):
     state: ClaimedReplicaState = "starting"
     is_healthy: bool = False
     running_for: float = 0.0
-    """Seconds for which its replica had run uninterrupted when the claim was made."""
+    """The replica's uninterrupted uptime in seconds, at the time of the announcement."""
     ended: int = 0
-    """For a job, its finished runs, as in `edge.model.ReplicaStatus`."""
+    """For a job: its last finished run (see `edge.model.ReplicaStatus.ended`)."""
 
     @property
     def is_running_or_starting(self) -> bool:
@@ -54,8 +54,8 @@ class OwnershipClaim(Struct, frozen=True, kw_only=True):
 def encode(claim: OwnershipClaim) -> bytes:
     """Encode a device's claim to run a replica as the body of a gossip entry.
 
-    The first release cannot read a claim with ``ended`` and would treat the replica as free. Only
-    jobs have that field, and that release does not run jobs.
+    The field ``ended`` is omitted if it is 0, because Tutti's first release cannot read it. Only
+    jobs set it, and that release does not run jobs.
     """
     state, running_for = STATES.index(claim.state), float(round(claim.running_for, 1))
     body = (claim.term, claim.version, state, claim.is_healthy, running_for)
@@ -94,7 +94,10 @@ class ReplicaOwnershipAnnouncer(Struct):
     def claims_to_gossip(
         self, view: MeshView, current: Mapping[Slot, OwnershipClaim]
     ) -> dict[Slot, bytes]:
-        """Return the claims to gossip, by replica ID; `OWNERSHIP_CLAIM_TOMBSTONE` removes one."""
+        """Return the replica ownership announcements to gossip now, by replica ID.
+
+        An empty body (`OWNERSHIP_CLAIM_TOMBSTONE`) withdraws an announcement.
+        """
         alive = frozenset(each.device for each in view.peers.values() if each.state == "alive")
         has_new_peer = bool(alive - self._recipients)
         gone = dict.fromkeys(sorted(self._sent.keys() - current.keys()), OWNERSHIP_CLAIM_TOMBSTONE)

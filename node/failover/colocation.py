@@ -19,7 +19,7 @@ from node.failover.owners import OwnershipTable, ReplicaOwner
 from node.failover.state_machine import FailoverStateMachine
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
-"""The first replica of each group → all its replicas, including the first."""
+"""Groups of replicas that must share a device, each keyed by its first replica's ID."""
 ValueT = TypeVar("ValueT")
 
 
@@ -57,10 +57,10 @@ def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot,
 
 
 def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None:
-    """Give a co-located group's first replica the owner of the group.
+    """Record the owner of a co-located group as the owner of its first replica.
 
-    Another revision may order the group differently. If an operator's order took one replica away
-    from a device, it took all of them.
+    The first replica may differ between revisions. If an operator removed any replica of the group
+    from its device, the whole group has no owner.
     """
     recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
     if not recorded:

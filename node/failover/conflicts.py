@@ -39,7 +39,10 @@ from node.failover.models import FailoverEvent, FailoverInput
 from node.failover.owners import OwnershipTable
 
 UPTIME_TIE_TOLERANCE_SECONDS = 2.0
-"""Seconds by which running times may differ and count as equal; claims lag a little."""
+"""Two copies of a replica count as equally old if their uptimes differ by at most this.
+
+The tolerance is needed because gossiped uptimes lag a little.
+"""
 
 
 class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
@@ -48,7 +51,7 @@ class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
     device: str
     term: int
     running_for: float
-    """In seconds; 0.0 while it is not running yet."""
+    """The replica's uptime on that device in seconds; 0.0 if it is not running yet."""
 
 
 def choose_winner(
@@ -67,9 +70,9 @@ def choose_winner(
 
 
 def break_tie(contenders: Iterable[CompetingReplicaOwner]) -> CompetingReplicaOwner:
-    """Choose by hash which device keeps a replica, if the ``rejoin`` policy leaves a dispute.
+    """Choose by hash which device keeps a duplicated replica, when the devices disagree.
 
-    That happens when a restored disk has lost the replica's original owner.
+    They can disagree if a disk was restored from a backup that lacks the replica's original owner.
     """
     return max(contenders, key=lambda each: _device_hash(each.device))
 
@@ -79,21 +82,21 @@ def _device_hash(device: str) -> bytes:
 
 
 TAKEOVER_RACE_WINDOW = 10.0
-"""Seconds after a takeover in which another device may prove to have taken the replica too.
+"""Seconds after a takeover in which another device's takeover counts as simultaneous.
 
-Claims can be lost, and the hub reassigns a revoked device's replicas.
+Such races happen when gossip is lost, or when the hub reassigns a revoked device's replicas.
 """
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
-"""How often a device raises its takeover counter in one conflict before a hash decides."""
+"""Rounds of a dispute over which device keeps a replica, after which a hash decides."""
 CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
-"""How often this device raises its takeover counter before it yields a replica.
+"""Rounds of a dispute over a replica, after which this device gives the replica up.
 
-The other device may not be allowed to yield.
+This ends the dispute if the rules forbid the other device to give it up.
 """
 MAX_OWNERSHIP_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
-"""How often this device raises its takeover counter against an unproven claim.
+"""The most rounds for which this device contests a peer's unjustified claim to a replica.
 
-Each raise is a disk write, and a lying device could otherwise cause them for ever.
+Each round is a disk write, and a malicious device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
 OwnershipClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
@@ -121,7 +124,7 @@ class ConflictResolver(Struct, kw_only=True):
     claimed: OwnershipClaimsByReplica
     now: float
     leased: frozenset[Slot] = frozenset()
-    """The ``strict`` replicas whose lease this device holds."""
+    """The at-most-once (``strict``) replicas whose lease this device holds."""
 
     def resolve(self) -> list[FailoverEvent]:
         """Apply the peers' valid ownership claims; return the resulting events."""
@@ -147,15 +150,15 @@ class ConflictResolver(Struct, kw_only=True):
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"replica now owned by {self.snapshot.peer_name(best.device)} in term {best.term}"
+        text = f"replica moved to {self.snapshot.peer_name(best.device)} (term {best.term})"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
         """Return whether the recorded owner of an at-most-once replica is out of date.
 
-        That owner took the replica without the lease, then yielded to a device whose claim was
-        missed or has a lower takeover counter. It has been reachable long enough to claim the
-        replica, and no failover plan is about to assign it.
+        It is if that device has been reachable for a while without claiming the replica, and the
+        failover plan does not name it. This happens after it failed to get the lease and gave the
+        replica up.
         """
         peer = self.snapshot.view.peers.get(owner)
         if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
@@ -166,10 +169,9 @@ class ConflictResolver(Struct, kw_only=True):
         return is_silent and is_reachable and not is_planned
 
     def _next_term(self, slot: Slot, holding: list[OwnershipClaim]) -> list[OwnershipClaim]:
-        """Return the claim to a replica, if exactly one reachable device claims it.
+        """Return the only reachable device's claim to a replica, with the next takeover counter.
 
-        The claim gets the takeover counter (term) that it would have after a takeover from the
-        recorded owner.
+        The list is empty unless exactly one reachable device claims the replica.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
         term = self.ownership.ownership_epoch(slot) + 1
@@ -192,7 +194,7 @@ class ConflictResolver(Struct, kw_only=True):
             return self._outbid(slot, rivals)
         movable = self.snapshot.movable[slot]
         if movable.workload.failover == "strict":
-            return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
+            return self._yield(slot, max(rivals, key=_by_term), "that device holds the lease")
         self._note_race(slot, rivals)
         stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
@@ -205,7 +207,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_GIVING_UP:
-            events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
+            events = self._yield(slot, max(rivals, key=_by_term), "that device cannot give it up")
             if events:
                 return events
         return self._raise(slot, rivals)
@@ -229,7 +231,7 @@ class ConflictResolver(Struct, kw_only=True):
         return choose_winner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
-        """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
+        """Keep a disputed replica by raising its takeover counter, a limited number of times."""
         rounds = self.ownership.conflict_round_count(slot, self.now)
         return [] if rounds >= MAX_OWNERSHIP_CONFLICT_ROUNDS else self._raise(slot, rivals)
 
@@ -255,7 +257,10 @@ class ConflictResolver(Struct, kw_only=True):
         return not is_running or (claim.is_healthy and not self._is_unproved(slot, claim))
 
     def _is_unproved(self, slot: Slot, claim: OwnershipClaim) -> bool:
-        """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
+        """Return whether a peer runs a healthy copy of a local replica without a valid reason.
+
+        Valid reasons include lost contact, a simultaneous takeover, and being the original owner.
+        """
         if not self.snapshot.local_state(slot).is_running or not claim.is_healthy:
             return False
         if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):

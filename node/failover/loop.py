@@ -46,15 +46,15 @@ from node.rollout.limits import ReplicaOwnership
 from node.rollout.update_permits import UpdatePermits
 
 InspectContainerCallback = Callable[[str], Awaitable[tuple[str, Path]]]
-"""Container → its full ID and its PID file."""
+"""A callback that takes a container's name and returns its full ID and its PID file."""
 IDLE_POLL_INTERVAL = 5.0
-"""Seconds between iterations when nothing happens; ranks and standbys change slowly."""
+"""Seconds between iterations of the failover loop when nothing happens."""
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
 MAX_INBOX_SIZE = 256
-"""Latest messages kept while the disk is failing; neighbours resend the rest."""
+"""The most neighbour messages queued while disk writes fail; dropped ones are resent."""
 LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
-"""Seconds by which a lease deadline must move before the guard's file is rewritten."""
+"""Seconds by which a lease deadline must move before the watchdog's lease file is rewritten."""
 
 
 class GossipMeshProtocol(GossipSender, Protocol):
@@ -86,11 +86,11 @@ class FailoverLoop:
     request_report: Callable[[], None]
     """Called when the hub should get a new report about the neighbours."""
     on_owner_change: Callable[[], None]
-    """Called when replica owners changed, to refresh the local status only."""
+    """Called when a replica's owner changed, so that the local status file is refreshed."""
     wakeup: asyncio.Event
-    """Set when documents, containers or neighbours may need another iteration."""
+    """Set when documents, containers or neighbours changed, to run the loop again."""
     on_takeover_likely: Callable[[], None] = lambda: None
-    """Called while a peer whose replicas this device may take over is suspected."""
+    """Called while a peer is possibly down and this device is a standby for its replicas."""
     forward_interval: float = site_view.HEARTBEAT_FORWARD_INTERVAL
     """Seconds between reports that only forward neighbours' heartbeats."""
     is_leaving: bool = False
@@ -112,7 +112,7 @@ class FailoverLoop:
     _sleep: asyncio.Timeout | None = None
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
-    """Replica → the PID file, container and deadline last written for the guard."""
+    """Replica ID → the PID file, container and deadline last given to the lease watchdog."""
 
     def __post_init__(self) -> None:
         """Restore the saved replica owners, lease votes and leases."""
@@ -149,7 +149,7 @@ class FailoverLoop:
                     break
 
     def _reschedule_sleep(self) -> None:
-        """Sleep until the next iteration or lease deadline; lease replies postpone the latter."""
+        """Move the loop's wake-up to the next iteration or lease deadline, whichever is first."""
         if self._sleep is not None and not self._sleep.expired():
             remaining = min(self._step_at, self.next_lease_deadline()) - self.clock()
             now = asyncio.get_running_loop().time()
@@ -171,7 +171,8 @@ class FailoverLoop:
     def maintain_leases(self) -> bool:
         """Answer lease requests and renew leases; return False if a full iteration is needed.
 
-        A quiet site wakes for little else, and a full iteration examines every replica.
+        Most wake-ups are only for leases, and this is cheaper than `step`, which examines every
+        replica.
         """
         now, leasing = self.clock(), self.failover.leasing
         self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
@@ -242,7 +243,7 @@ class FailoverLoop:
     ) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not.
 
-        An at-most-once (``strict``) replica needs its lease, and a running lease guard to kill it
+        An at-most-once (``strict``) replica needs its lease, and a running watchdog to kill it
         when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
         quorum must record first.
         """
@@ -438,7 +439,7 @@ class FailoverLoop:
         return True
 
     def _write_guard_files(self, outcome: FailoverOutcome) -> None:
-        """Update the lease guard's files for renewed leases, and remove finished ones."""
+        """Update the watchdog's files for renewed leases, and delete those of ended leases."""
         for slot, (pidfile, container, deadline) in sorted(self._guarded.items()):
             held = outcome.leases.get(slot)
             if held is None:
@@ -477,7 +478,7 @@ class FailoverLoop:
         return True
 
     def _restore_leases(self) -> None:
-        """Restore the leases of running containers from the lease guard's files."""
+        """Restore the leases of running containers from the lease watchdog's files."""
         restored: list[Lease] = []
         lengths: dict[Slot, float] = {}
         for slot, guarded in self.leases.read_all().items():

@@ -21,13 +21,13 @@ class LocalReplicaState(Struct, frozen=True, kw_only=True):
     """Whether a process is running, or actions that may start one are in progress."""
     is_healthy: bool = False
     running_for: float = 0.0
-    """Seconds of uninterrupted running."""
+    """The container's uninterrupted uptime, in seconds."""
     is_prepared: bool = False
-    """Whether it could start at once, because its image and secrets are here."""
+    """Whether the replica could start at once, because its image and secrets are here."""
     version: int = 0
     """The revision that runs, or would run, here."""
     ended: int = 0
-    """For a job, its finished runs here, as in `edge.model.ReplicaStatus`."""
+    """For a job: its last finished run on this device (see `edge.model.ReplicaStatus.ended`)."""
 
 
 class FailoverInput(Struct, frozen=True, kw_only=True):
@@ -37,15 +37,15 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     movable: Mapping[Slot, MovableReplica]
     """Every failover-enabled replica of this site or assigned to this device."""
     nodes: Mapping[str, NodeView]
-    """The site's devices, including this one, as placement sees them, by device id."""
+    """The scheduler's view of the site's devices, including this one, by device ID."""
     listed: frozenset[str] = frozenset()
-    """The unrevoked devices in the site failover plan; some may still be unknown here."""
+    """The unrevoked devices in the site's failover plan, even if their documents are missing."""
     planned: Mapping[Slot, tuple[str, int]] = field(default_factory=dict)
     """Each replica's owner and takeover counter, according to the site's failover plan."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
     """Each replica's revision, according to the site failover plan."""
     has_plan: bool = False
-    """Whether there is a site failover plan; if so, unlisted replicas are not of this site."""
+    """Whether the site has a failover plan; if so, only the replicas in it fail over here."""
     assigned: Mapping[Slot, int] = field(default_factory=dict)
     """The replicas that the hub assigned to this device, with their takeover counters."""
     local: Mapping[Slot, LocalReplicaState] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     def is_unhealthy_with_podman_down(self, me: str, slot: Slot) -> bool:
         """Return whether a local replica is unhealthy while Podman is not working.
 
-        An at-most-once (``strict``) replica never counts as stuck: an interrupted start may have
+        Always False for an at-most-once (``strict``) replica, because an interrupted start may have
         launched its container.
         """
         node, movable = self.nodes.get(me), self.movable.get(slot)
@@ -101,13 +101,13 @@ class FailoverOutcome(Struct, frozen=True, kw_only=True):
     standby: tuple[Slot, ...] = ()
     """Other devices' replicas whose images should be pulled in advance."""
     unschedulable: Mapping[Slot, str] = field(default_factory=dict)
-    """Replicas with no owner that no device can take, with the reason."""
+    """Replica ID → why no device can take it over from its failed device."""
     claims: Mapping[Slot, OwnershipClaim] = field(default_factory=dict)
-    """The claims to gossip, by replica."""
+    """This device's announcements of the replicas that it runs, to gossip, by replica ID."""
     messages: tuple[tuple[str, LeaseMessage], ...] = ()
     leases: Mapping[Slot, Lease] = field(default_factory=dict)
     notes: Mapping[Slot, str] = field(default_factory=dict)
-    """The latest job run that the lease quorum recorded under each of these leases."""
+    """Replica ID of a leased job → the last run that its previous lease holder started."""
     events: tuple[FailoverEvent, ...] = ()
     wake_at: float | None = None
-    """When to step again even if nothing happens; leases have their own deadlines."""
+    """When to run the state machine again if nothing happens; lease deadlines are separate."""

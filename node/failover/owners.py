@@ -16,7 +16,7 @@ from edge.trust.versions import VERSION_JUMP_MAX
 from edge.units import MIB
 
 OWNERSHIP_CONFLICT_WINDOW = 10.0
-"""Maximum seconds between two raises of a takeover counter that count as one conflict."""
+"""Seconds without a new round, after which a dispute over a replica's owner counts as over."""
 STATE_FILE_MAX = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
@@ -39,7 +39,7 @@ class SavedFailoverState(
 
     owners: dict[Slot, ReplicaOwner] = {}
     promised: dict[SlotName, tuple[Counter, Short]] = {}
-    """Replica → the highest takeover counter this device voted for, and for which device."""
+    """Replica ID → (highest takeover counter, device) that this device granted a lease for."""
     notes: dict[SlotName, tuple[Counter, Counter, Text]] = {}
     """Replica → the latest job run that this device recorded as a lease quorum member."""
     longest: Seconds = 0.0
@@ -67,15 +67,15 @@ class OwnershipTable(Struct):
     owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     since: dict[Slot, float] = field(default_factory=dict)
     rivals: dict[Slot, set[str]] = field(default_factory=dict)
-    """Devices that took a replica at the same time as this one."""
+    """Replica ID → the other devices that took it over at the same time as this device."""
     raised: dict[Slot, tuple[int, float]] = field(default_factory=dict)
-    """How many times in a row this device raised a replica's term, and when last."""
+    """Replica ID → (count, last time) of this device's rounds in an ownership dispute."""
 
     versions: dict[Slot, int] = field(default_factory=dict)
-    """The revision that each replica's owner claimed; kept after the owner is gone."""
+    """Replica ID → the revision that its owner last announced, even if that owner is gone."""
 
     ended: dict[Slot, int] = field(default_factory=dict)
-    """For jobs, the finished runs that the owner claimed; kept after it is gone."""
+    """Job replica ID → the last finished run that its owner announced, even if it is gone."""
 
     def copy(self) -> "OwnershipTable":
         """Return a copy of the ownership table, to revert to if saving fails."""
@@ -89,7 +89,7 @@ class OwnershipTable(Struct):
     def last_revision_by_replica(
         self, slots: Iterable[Slot], planned: Mapping[Slot, int]
     ) -> dict[Slot, int]:
-        """Return the revision each replica last ran, preferring peers' claims to the hub's."""
+        """Return the revision that each replica last ran, from gossip or else the failover plan."""
         revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
@@ -104,7 +104,7 @@ class OwnershipTable(Struct):
         return owner.device if owner else ""
 
     def update_owner(self, slot: Slot, device: str, term: int) -> bool:
-        """Record a replica's new owner if its takeover counter is higher; return whether so."""
+        """Record a replica's new owner if its takeover counter is higher; else return False."""
         if term <= self.ownership_epoch(slot) or not self.is_plausible_epoch(slot, term):
             return False
         before = self.owners.get(slot)

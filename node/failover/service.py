@@ -30,11 +30,14 @@ from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
 METERED_HEARTBEAT_FORWARD_QUOTA = 40
-"""On a metered uplink, heartbeat-forwarding reports allowed per regular report."""
+"""The most extra reports that forward neighbours' heartbeats, per regular status report.
+
+This limits the traffic on a metered uplink, where regular reports are rare.
+"""
 USES_HUB_PROXY_GOSSIP_KEY = "passed-on"
-"""Gossip key of devices that reach the broker by proxy, and so cannot be proxies."""
+"""Gossip key of devices that reach the broker through a neighbour, and so cannot be proxies."""
 MAX_QUEUED_DATAGRAMS = 64
-"""Datagrams that may queue for the broker: about what one device sends in 5 s."""
+"""The most mesh datagrams queued for the MQTT broker: about what one device sends in 5 s."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -48,9 +51,9 @@ class FailoverService:
     report_due: asyncio.Event
     status_due: asyncio.Event
     accept_documents: Callable[[bytes], None]
-    """Accepts a bundle of documents from any source."""
+    """Called with each batch of signed documents that was fetched from a neighbour."""
     mesh: Mesh = field(init=False)
-    """Created at once, because the broker link uses it; it listens after `open`."""
+    """The site's gossip mesh. It exists from the start, but listens only after `open`."""
     failover_loop: FailoverLoop = field(init=False)
     exchange: DocumentSync = field(init=False)
     """Shares the hub's documents with neighbours while the hub is unreachable."""
@@ -109,13 +112,13 @@ class FailoverService:
         self.report_due.set()
 
     def close(self) -> None:
-        """Stop the mesh thread; local replicas keep running and keep their owner."""
+        """Stop the mesh thread; local replicas keep running and do not fail over."""
         if not self.failover_loop.is_leaving:
             self.mesh.restart()
         self.mesh.stop()
 
     async def run(self, link: HubConnection) -> None:
-        """Run failover, discovery and forwarding via the broker until cancelled."""
+        """Run failover, peer discovery and the relay of mesh traffic via MQTT, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self.failover_loop.run())
             group.create_task(self._drain_outbox(link))
@@ -194,12 +197,12 @@ class FailoverService:
         self._changed.set()
 
     def _dispatch(self, messages: MessageBatch) -> None:
-        """Route neighbours' messages to the document exchange or to failover."""
+        """Pass each neighbour's message to document sync or else to the failover loop."""
         if rest := tuple(each for each in messages if not self.exchange.handle_message(*each)):
             self.failover_loop.receive(rest)
 
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:
-        """Record whether the broker, and so the hub, is reachable, and how."""
+        """Record whether the broker is reachable; ``is_passed_on`` means through a proxy."""
         self.mesh.set_hub_connectivity(hub=is_connected, broker=is_connected)
         if is_passed_on != self._is_proxied:
             self._is_proxied = is_passed_on

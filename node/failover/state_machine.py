@@ -24,28 +24,33 @@ from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMess
 from node.lease.protocol import LeaseMessage, Voter
 
 STARTUP_WAIT = 3.0
-"""Seconds after start-up for which an ``available`` replica waits for the neighbours'
-claims, since one of them may be running it by now."""
+"""The longest time, in seconds, that replicas wait to start after the daemon starts.
+
+The device first checks whether a neighbour has taken them over in the meantime.
+"""
 GOSSIP_PROPAGATION_DELAY = 0.4
-"""Seconds that a neighbour must be reachable before a missing claim means anything.
+"""Seconds after a neighbour becomes reachable, by which its gossip has normally arrived.
 
 Gossip follows the first contact within a round trip or two.
 """
 NEVER_SEEN_PEER_TIMEOUT = 10.0
-"""Seconds, from start-up or its first listing in the plan, until a peer that was never
-seen counts as down. A whole site boots within that after a power cut."""
-UNCLAIMED_REPLICA_TIMEOUT = 15.0
-"""Seconds that a live owner may leave its replica unclaimed before it is taken over.
+"""Seconds after which a peer that has never been seen counts as down.
 
-That happens if two devices yielded to each other, or an assignment never arrived.
+They count from start-up, or from when the peer joined the site. After a power cut, a whole site
+boots within this time.
+"""
+UNCLAIMED_REPLICA_TIMEOUT = 15.0
+"""Seconds after which a replica fails over if its live owner does not announce running it.
+
+That happens if two devices gave the replica up to each other, or an assignment never arrived.
 """
 REPLICA_RECLAIM_DELAY = 3.0
-"""Seconds for which another device must claim this device's ``strict`` replica.
+"""Seconds for which a peer must claim a local at-most-once replica before it is handed back.
 
-When a peer returns, its old claims are still around for a moment.
+The delay is needed because a returning peer's outdated claims are visible for a moment.
 """
 LEASE_BACKOFF = 0.7
-"""Seconds of back-off after a failed lease request, per position in the quorum list."""
+"""Seconds to wait after a denied lease, multiplied by this device's index in the quorum."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,11 +66,11 @@ class FailoverStateMachine:
     """When each replica was first seen without an owner."""
     _unschedulable: dict[Slot, str] = field(default_factory=dict)
     _reclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when another device has claimed a ``strict`` replica that this one took."""
+    """Replica ID → since when a peer has claimed an at-most-once replica that this device took."""
     _unclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when each replica's owner has been alive without claiming it."""
+    """Replica ID → since when its owner has been alive without announcing that it runs it."""
     _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
-    """The input of the last standby computation, and its result."""
+    """The cached list of replicas that this device is a standby for, after its cache key."""
     _is_isolated: bool = False
     _is_synced: bool = False
 
@@ -85,11 +90,11 @@ class FailoverStateMachine:
     def receive(
         self, device: str, message: LeaseMessage, now: float
     ) -> list[RecipientAndLeaseMessage]:
-        """Handle a lease message; the caller must store `saved` before sending the reply."""
+        """Handle a peer's lease message; save `persistent_state` before sending the reply."""
         return self.leasing.receive(device, message, now)
 
     def release_replica(self, slot: Slot) -> None:
-        """Release a replica that an operator's order took from this device."""
+        """Give up ownership of a replica that an operator has removed from this device."""
         owner = self.ownership.owners.get(slot)
         if owner is not None and owner.device == self.me:
             self.ownership.owners[slot] = ReplicaOwner(device="", term=owner.term)
@@ -177,10 +182,9 @@ class FailoverStateMachine:
         return events + resolver.resolve()
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether another device has kept claiming an at-most-once replica.
+        """Return whether a peer has claimed a local at-most-once replica long enough to get it.
 
-        It was unreachable for less than its lease, is not drained, and the hub did not assign the
-        replica to this device.
+        The claim does not count if the peer is drained, or if the hub assigned the replica here.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)

@@ -1,7 +1,7 @@
 """Stores the failover state: replica owners on disk, and lease votes on a tmpfs.
 
-Owners and their takeover counters (terms) survive a reboot. The votes (promises) survive only a
-daemon restart, so after a reboot this device abstains from voting.
+Replica owners survive a reboot. Lease votes survive only a daemon restart, so after a reboot this
+device abstains from voting until its earlier votes have expired.
 """
 
 from collections.abc import Mapping

@@ -1,11 +1,11 @@
-"""Decides which device takes over a failed device's replica; all survivors agree.
+"""Decides which device takes over a failed device's replica.
 
-There is no election: candidates are sorted by `edge.placement.takeover_order`. Rank 0 acts at once.
-Rank r acts after r steps, and only if no lower rank has claimed the replica by then.
-
-The isolation guard limits split brain. A device that reaches less than half of its site, including
-itself, is probably the isolated one, and takes over nothing. With exactly half it waits an extra
-delay, so that the other half goes first if it is in a better position.
+There is no election: every device computes the same order (`edge.placement.takeover_order`). The
+first device acts at once. Each later one waits a little longer, and acts only if no earlier one has
+claimed the replica by then.
+|| To limit split brain, a device that reaches less than half of its site, including itself, takes
+over nothing: it is probably the isolated one. With exactly half it waits an extra delay, so that a
+better connected device can go first.
 """
 
 from collections.abc import Iterable, Mapping
@@ -21,14 +21,14 @@ from netmesh.view import MeshView
 from node.desired.site_config import MovableReplica
 
 TAKEOVER_DELAY_PER_RANK = 0.6
-"""Seconds that each candidate in the takeover order waits for the previous one.
+"""Seconds that each device in the takeover order waits for the one before it to act.
 
-A claim crosses a LAN in milliseconds, and under packet loss it arrives at the second attempt.
+A takeover announcement crosses a LAN in milliseconds; this leaves time for one retransmission.
 """
 EVEN_PARTITION_TAKEOVER_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
 STANDBY_DEVICE_COUNT = 2
-"""How many devices pull a replica's images in advance."""
+"""How many standby devices pull a replica's images in advance, to be ready for a failover."""
 NetworkPartitionState = Literal["free", "half", "held"]
 
 
@@ -40,7 +40,10 @@ class TakeoverRanking(Struct, frozen=True, kw_only=True):
 
 
 def network_partition_state(view: MeshView) -> NetworkPartitionState:
-    """Return whether this device reaches enough of its site to take over replicas."""
+    """Return whether this device reaches enough of its site to take over replicas.
+
+    The result is "free" for a majority, "half" for exactly half, and "held" for a minority.
+    """
     staying = [each for each in view.peers.values() if each.state != "leaving"]
     site_size = len(staying) + 1
     reached = sum(each.state in {"alive", "suspect"} for each in staying) + 1

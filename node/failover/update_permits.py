@@ -1,6 +1,6 @@
-"""Asks neighbours for a permit before a replica stops for an update, and answers theirs.
+"""Exchanges permission to stop replicas for updates with neighbours (disruption budget).
 
-Neighbours count a replica as down as soon as its permit is granted, before it stops. The rules are
+Neighbours count a replica as down as soon as its update is allowed, before it stops. The rules are
 in `node.rollout.update_permits`.
 """
 
@@ -34,7 +34,7 @@ class GossipSender(Protocol):
 
 
 class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
-    """The state of the site, as input for requesting permits to stop replicas for updates."""
+    """The site's devices and replica owners, needed to ask for permission to update replicas."""
 
     view: MeshView
     site_config: SiteConfig
@@ -42,17 +42,17 @@ class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
 
 
 class DisruptionPermitResult(Struct, frozen=True, kw_only=True):
-    """The result of one round of requesting and granting permits to update replicas."""
+    """The replicas that the site's disruption budget now allows this device to update."""
 
     permits: frozenset[tuple[str, int]]
     """The replicas that may stop now, each with the revision that replaces it."""
     waits_changed: bool = False
-    """Whether the reasons for waiting have changed."""
+    """Whether the reason why any replica's update is waiting has changed."""
     wake_at: float | None = None
 
 
 class DisruptionPermitExchange(Struct, kw_only=True):
-    """Asks neighbours for permits to stop replicas, once replacements are ready."""
+    """Asks neighbours for permission to stop a replica, once its new revision is ready to start."""
 
     agent: Agent
     mesh: GossipSender
@@ -76,7 +76,7 @@ class DisruptionPermitExchange(Struct, kw_only=True):
     def step(
         self, inputs: DisruptionPermitInput, messages: list[PeerMessage], now: float
     ) -> DisruptionPermitResult:
-        """Request permits to update this device's replicas, and answer neighbours' requests."""
+        """Ask for permission to update local replicas, and answer the neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
         updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
         ready = dict(update for update in updates if self.agent.is_update_ready(*update))

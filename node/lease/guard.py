@@ -30,7 +30,7 @@ WAIT_TIMEOUT = 3.0
 HEARTBEAT_MAX_AGE = 5.0
 """Seconds until the watchdog counts as hung; it writes a heartbeat at least every 2.5 s."""
 HEARTBEAT_CLOCK_SKEW_TOLERANCE = 0.1
-"""Seconds by which a heartbeat may be later than a `now` read just before."""
+"""Seconds by which the watchdog's heartbeat may lie in the future and still be valid."""
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
 # higher priority, because a busy CPU must not lead to two running copies.
 WATCHDOG_LAUNCH_SCRIPT = 'nice -n -10 "$@" &'
@@ -51,9 +51,9 @@ def watchdog_command(run: Path) -> tuple[str, ...]:
 
 
 class LeaseGuard:
-    """Manages the watchdog (guard) that kills containers whose lease expired, and its files.
+    """Manages the watchdog process that kills containers whose lease expired, and its files.
 
-    If the guard is its own systemd unit, the daemon does not start it.
+    If the watchdog runs as its own systemd service, the daemon does not start it.
     """
 
     def __init__(self, run: Path, *, is_unit: bool = False) -> None:

@@ -33,7 +33,7 @@ class LeaseManager(Struct, kw_only=True):
     holders: dict[Slot, LeaseHolder] = field(default_factory=dict)
     _wanted: Mapping[Slot, DesiredLease] = field(default_factory=dict)
     _changed_at: float = float("-inf")
-    """When this device learned of a new voter list, or read one at start-up."""
+    """When this device learned of a new list of quorum members, or read one at start-up."""
 
     def set_voters(self, document: Voters | None, now: float) -> bool:
         """Adopt a list of lease quorum members if it is newer; return whether it was."""
@@ -96,10 +96,9 @@ class LeaseManager(Struct, kw_only=True):
         return {slot: lease for slot, lease in leases if lease is not None}
 
     def previous_job_runs(self, now: float) -> dict[Slot, str]:
-        """Return, for each held lease, what its previous holder last started, where known.
+        """Return, for each lease held here, the job run that its previous holder last started.
 
-        This record (the note) is "" if there was none. This device's own job runs are on its own
-        disk.
+        The value is "" if there was none, and the entry is omitted while that is unknown.
         """
         runs = {slot: self.holders[slot].previous_holder_job_run for slot in self.held_leases(now)}
         return {slot: run for slot, run in runs.items() if run is not None}
@@ -128,11 +127,11 @@ class LeaseManager(Struct, kw_only=True):
         return any(each.denied for each in rounds if each)
 
     def conflicting_holder(self, slot: Slot) -> tuple[str, int] | None:
-        """Return the device and takeover counter that lease denials name as a replica's holder.
+        """Return the device and takeover counter that the quorum named when it denied a lease.
 
-        This device is returned only if the denials name no other: then it forgot a takeover. An
-        abstaining quorum member is ignored, because it only knows the holder from before its
-        reboot.
+        This device itself is returned only if no other is named, which means that it lost its
+        record of a takeover. Abstaining quorum members are ignored, because their information
+        predates their reboot.
         """
         holder = self.holders.get(slot)
         current = holder.open_round or holder.failed_round if holder else None

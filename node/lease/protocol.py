@@ -32,21 +32,23 @@ from msgspec.structs import replace
 from edge.names import Counter, Short, Slot
 
 KILL_BEFORE_EXPIRY_SECONDS = 1.5
-"""Seconds between the guard's SIGKILL and the end of the lease.
+"""The lease watchdog kills a container this many seconds before its lease expires.
 
-The guard may sleep for 0.5 s of that, and the rest is for the kernel.
+The watchdog may sleep for 0.5 s of that, and the kernel gets the rest to end the process.
 """
 RENEW_AFTER_LEASE_FRACTION = 0.4
-"""Renew after this fraction of the time until the kill; the rest allows for retries."""
+"""The fraction of a lease's usable time after which it is renewed; the rest is for retries."""
 RESEND_INTERVAL = 0.5
 """Seconds until an unanswered request is sent again."""
 ASK_ALL_VOTERS_BELOW_SECONDS = 3.0
-"""With at least this many seconds until the kill, a renewal first asks only as many
-voters as it needs, rotating through them."""
+"""With fewer seconds than this left on a lease, a renewal asks all quorum members at once.
+
+Otherwise it first asks only as many as a majority needs, rotating through them.
+"""
 DENIED_RETRY_DELAY = 1.0
 """Seconds before a denied request is retried."""
 CLOCK_DRIFT_MARGIN = 0.02
-"""Seconds to wait after a promise ends before asking, because clocks drift."""
+"""Extra seconds to wait after another device's lease should have expired, for clock drift."""
 LEASE_MIN, LEASE_MAX = 3.0, 3600.0
 MAX_MESSAGE_BYTES = 768  # bytes
 MAX_JOB_RUN_NAME_LENGTH = 256
@@ -79,10 +81,10 @@ class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     term: Counter
     lease: Annotated[float, Meta(ge=LEASE_MIN, le=LEASE_MAX)]
     voters: Counter
-    """The version of the voter list that the requester uses."""
+    """The version of the list of quorum members that the requester uses."""
     round: Counter
     note: LastJobRunRecord = NO_JOB_RUN_RECORD
-    """The note to record with the promise."""
+    """The job run that the quorum member should record together with its vote."""
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
@@ -92,13 +94,14 @@ class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     term: Counter
     round: Counter
     note: LastJobRunRecord = NO_JOB_RUN_RECORD
-    """The newest note this voter has; voters on earlier releases have none."""
+    """The newest job run that this quorum member has recorded; older releases send none."""
 
 
 class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
-    """A refused lease request; ``device`` and ``term`` identify the conflicting holder.
+    """A quorum member's refusal of a lease request.
 
-    ``left`` is the seconds until it could be granted, or 0.0 if that is unknown.
+    ``device`` and ``term`` (takeover counter) identify the conflicting holder. ``left`` is the
+    seconds until the lease could be granted, or 0.0 if that is unknown.
     """
 
     slot: ReplicaIdText
@@ -110,9 +113,9 @@ class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
 
 
 class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
-    """Gives up a lease: cancels the votes (promises) of this request round and earlier ones.
+    """A message that gives up a lease, cancelling the votes of this and earlier request rounds.
 
-    The round number stops a delayed release from cancelling a newer promise.
+    The round number stops a delayed message from cancelling a newer vote.
     """
 
     slot: ReplicaIdText
@@ -148,15 +151,16 @@ class LeaseVote(Struct, frozen=True, kw_only=True):
 
 
 class Voter(Struct, kw_only=True):
-    """One device's role in the lease quorum. Save its state before sending any reply.
+    """This device as a member of the lease quorum, which grants or denies lease requests.
 
-    ``terms`` survives reboots: the highest takeover counter promised for each replica, and to which
-    device. ``promises`` may be lost in a reboot, after which the voter must `abstain`.
+    Save its state before sending any reply. ``terms`` survives reboots: it has the highest takeover
+    counter granted for each replica, and the device that got it. ``promises`` (the current votes)
+    may be lost in a reboot, after which the caller must call `suspend_voting`.
     """
 
     me: str
     version: int = 0
-    """The version of the voter list; 0 if there is none."""
+    """The version of the list of quorum members; 0 if there is none."""
     voters: frozenset[str] = frozenset()
     planned: frozenset[str] | None = None
     """The replicas in the latest site failover plan; None if there is no plan."""
@@ -165,9 +169,9 @@ class Voter(Struct, kw_only=True):
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
     promises: dict[str, LeaseVote] = field(default_factory=dict)
     notes: dict[str, LastJobRunRecord] = field(default_factory=dict)
-    """The latest note recorded for each replica; survives reboots."""
+    """Replica ID → the latest job run recorded for it; survives reboots."""
     abstains_since: float = float("-inf")
-    """When this voter lost its memory or adopted a new voter list."""
+    """When voting was suspended, after a reboot or a change of the quorum members."""
 
     def suspend_voting(self, now: float) -> None:
         """Grant no new leases for one lease duration, because earlier grants are unknown."""
@@ -199,7 +203,7 @@ class Voter(Struct, kw_only=True):
     def _denial_duration(
         self, message: LeaseRequest, why: DenialReason, other: LeaseVote | None, now: float
     ) -> float:
-        """Return how long a lease will be denied, as far as this quorum member knows."""
+        """Return the seconds until a denied lease could be granted; 0.0 if that is unknown."""
         if other is not None:
             return min(other.until - now, LEASE_MAX)
         if why != "abstaining":
@@ -207,7 +211,7 @@ class Voter(Struct, kw_only=True):
         return min(self.abstains_since + max(self.longest_lease, message.lease) - now, LEASE_MAX)
 
     def _promise(self, message: LeaseRequest, device: str, now: float) -> None:
-        """Promise a replica's lease to a device; a delayed request never shortens a promise."""
+        """Record a vote for a device's lease; a delayed request never shortens an earlier vote."""
         held = self.promises.get(message.slot)
         if held is None or held.device != device:
             held = LeaseVote(device=device, term=0, until=now)
@@ -281,7 +285,7 @@ class _Round(Struct, frozen=True, kw_only=True):
     granted: frozenset[str] = frozenset()
     denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
     notes: Mapping[str, LastJobRunRecord] = field(default_factory=dict)
-    """The note returned by each voter that granted."""
+    """The recorded job run that each quorum member returned with its vote."""
 
 
 class LeaseHolder(Struct, kw_only=True):
@@ -295,24 +299,23 @@ class LeaseHolder(Struct, kw_only=True):
     """The end of the current lease; in the past if none is held."""
     open_round: _Round | None = None
     next_round_at: float = float("-inf")
-    """When the next round begins."""
+    """When to send the next round of lease requests."""
     not_before: float = float("-inf")
-    """When the first round may begin, after a change of the voter list."""
+    """The earliest time for the first lease request, after the quorum members changed."""
     backoff: float = 0.0
-    """Extra seconds to wait after a denial, so that two requesters do not block each
-    other in lockstep."""
+    """Extra seconds to wait after a denial, so that two devices do not keep colliding."""
     failed_round: _Round | None = None
-    """The previous round, if it failed; its denials name the conflicting holder."""
+    """The previous round of lease requests, if it failed; its denials name the lease holder."""
     round_to_release: _Round | None = None
-    """A failed round whose promises should be released."""
+    """A round of lease requests that won no majority, and whose votes must be released."""
     note: LastJobRunRecord = NO_JOB_RUN_RECORD
-    """The note that this holder wants recorded."""
+    """The job run that this device wants the quorum to record."""
     newest_note: LastJobRunRecord | None = None
-    """The newest note among a majority; None before the first lease."""
+    """The newest job run that a majority of the quorum returned; None before the first lease."""
     _rounds: int = 0
 
     def record_note(self, text: str) -> None:
-        """Ask the quorum to record a job run (note); `is_note_recorded` has the result."""
+        """Ask the quorum to record a job run; poll `is_note_recorded` for the result."""
         last = max(self.newest_note or NO_JOB_RUN_RECORD, self.note)
         serial = last.serial + 1 if last.term == self.term else 1
         self.note = LastJobRunRecord(self.term, serial, text)
@@ -334,7 +337,7 @@ class LeaseHolder(Struct, kw_only=True):
         return (self.lease - KILL_BEFORE_EXPIRY_SECONDS) * RENEW_AFTER_LEASE_FRACTION
 
     def valid_lease(self, now: float) -> Lease | None:
-        """Return the lease if it is held and its kill deadline has not passed, else None."""
+        """Return the lease, or None if it is not held or is too close to expiry to be used."""
         lease = Lease(slot=self.slot, term=self.term, until=self.until)
         return lease if now < lease.container_kill_time else None
 
@@ -443,7 +446,7 @@ class LeaseHolder(Struct, kw_only=True):
                 self.round_to_release = current
 
     def _collect_notes(self, current: _Round, voters: frozenset[str]) -> None:
-        """Merge the quorum's job notes; this device's counts only once a majority has it."""
+        """Keep the newest job run that the quorum returned; ours counts once a majority has it."""
         notes = [note for voter, note in current.notes.items() if voter in voters]
         newest = max(notes, default=NO_JOB_RUN_RECORD)
         is_ours = newest == self.note
@@ -452,10 +455,10 @@ class LeaseHolder(Struct, kw_only=True):
 
     @staticmethod
     def _retry_delay(failed: _Round, voters: frozenset[str]) -> float:
-        """Return the delay until a majority can grant the lease, capped at the retry delay.
+        """Return the seconds until a majority can grant the lease, at most `DENIED_RETRY_DELAY`.
 
-        Without this, a takeover would wait out a pause that began long before the old lease ended.
-        A lying voter can only change when the request is sent.
+        This lets a takeover start as soon as the old lease ends. A malicious quorum member can only
+        change when the next request is sent.
         """
         needed = _quorum(voters) - len(failed.granted & voters)
         waits = sorted(each.left for each in failed.denied.values() if each.left > 0)

@@ -49,7 +49,7 @@ class BakingRevision(
     version: Counter
     starts: Counter = 0
     has_begun: bool = False
-    """Whether its container was ever started; until then restarts do not count."""
+    """Whether the revision's container was ever started; earlier daemon restarts do not count."""
 
 
 class BakeState(
@@ -60,19 +60,19 @@ class BakeState(
 
     watched: dict[SlotName, BakingRevision] = {}
     proved: dict[SlotName, Counter] = {}
-    """The last revision that stayed healthy for the required period."""
+    """Replica ID → the last revision that stayed healthy for the required period."""
     bad: dict[Short, Failure] = {}
-    """Failed revisions, by `failure_key`."""
+    """The revisions that failed on this device, keyed by replica ID and revision."""
     lines: dict[Short, str] = {}
     """The failures' last log lines in plain text; shown only on the device."""
     before: dict[SlotName, Counter] = {}
-    """The revision that ran before the one whose health is now being watched."""
+    """Replica ID → the revision that ran before the update that is now being watched."""
     elders: dict[SlotName, BlueReplica] = {}
     """The old (blue) replicas of blue-green rollouts."""
 
 
 class BakeCriteria(Struct, frozen=True, kw_only=True):
-    """How long a new revision must stay healthy, and its deadline to become so, in seconds."""
+    """How many seconds a new revision must stay healthy, and may take to become healthy."""
 
     version: int
     healthy_for: float
@@ -86,14 +86,14 @@ class HealthSample(Struct, frozen=True, kw_only=True):
     slot: str
     version: int
     has_begun: bool
-    """Whether a start of its container was attempted."""
+    """Whether the device has tried to start the replica's container."""
     is_healthy: bool
     is_unhealthy: bool
-    """Whether its health check failed; a starting replica is neither."""
+    """Whether the replica's health check failed; False while the replica is still starting."""
     failures: int
     reason: str
     consecutive_failures: int = 0
-    """Exits and failed starts since its last stable run."""
+    """The number of exits and failed starts since the replica last ran stably."""
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
@@ -101,7 +101,7 @@ class BakeResults(Struct, frozen=True, kw_only=True):
 
     passed: tuple[str, ...] = ()
     failing: Mapping[str, str] = field(default_factory=dict)
-    """Repeated until the failure is recorded, which first needs the container's log."""
+    """Replica ID → why its revision failed; repeated until the caller records the failure."""
 
 
 class _Timer(Struct, frozen=True, kw_only=True):
@@ -115,7 +115,7 @@ class BakeTracker(Struct):
 
     state: BakeState = field(default_factory=BakeState)
     criteria: Mapping[str, BakeCriteria] = field(default_factory=dict)
-    """By replica, from the last call of `set_slots`."""
+    """Replica ID → how long its new revision must stay healthy, and its deadline."""
     _timers: dict[str, _Timer] = field(default_factory=dict)
 
     @property
@@ -317,7 +317,7 @@ class BakeTracker(Struct):
 
 
 NO_BAKE_TIME = BakeCriteria(version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False)
-"""The criteria of a replica whose deployment has no rollout."""
+"""The placeholder health criteria for a deployment without a ``[rollout]`` section."""
 
 
 def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteria:

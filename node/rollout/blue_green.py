@@ -27,9 +27,9 @@ from edge.names import Counter, Seconds
 from edge.rollout import order, strategies
 
 MIN_REMOVAL_TIMER_SAVE_INTERVAL = 60.0
-"""Seconds between saves of the elapsed time, to limit flash wear."""
+"""The least seconds between saves of an old replica's removal timer, to limit flash wear."""
 MAX_REMOVAL_TIMER_SAVES = 8
-"""Saves of the elapsed time during one `keep_for` period, however long it is."""
+"""The most times that an old replica's removal timer is saved, however long it runs."""
 
 
 class BlueReplica(
@@ -39,13 +39,13 @@ class BlueReplica(
     """The stored state of the old (blue) replica in a blue-green rollout."""
 
     beside: Counter
-    """The new (green) revision."""
+    """The new (green) revision that the old replica runs beside."""
     version: Counter = 0
-    """The blue revision; 0 if it was removed or never existed."""
+    """The old (blue) revision; 0 if it was removed or never existed."""
     since: Seconds | None = None
-    """The CLOCK_BOOTTIME of the last checkpoint; None until the promotion."""
+    """When the removal timer was last saved (CLOCK_BOOTTIME); None until the promotion."""
     counted: Seconds = 0.0
-    """Seconds between the promotion and ``since``."""
+    """Seconds that the removal timer had run when it was last saved."""
 
     @property
     def is_removal_timer_running(self) -> bool:
@@ -54,7 +54,7 @@ class BlueReplica(
 
 
 BlueReplicas = Mapping[str, BlueReplica]
-"""By replica."""
+"""The old (blue) replicas of blue-green rollouts, by replica ID."""
 
 
 class GreenRevision(Struct, frozen=True, kw_only=True):
@@ -67,7 +67,7 @@ class GreenRevision(Struct, frozen=True, kw_only=True):
     """The rollback revision, or 0 if it cannot run for this replica."""
     is_promoted: bool = False
     was_promoted: bool = False
-    """Whether the previous revision was promoted."""
+    """Whether the revision that the replica ran until now had been promoted to get traffic."""
 
 
 def keeps_old_replica(deployment: Deployment, workload: Workload) -> bool:

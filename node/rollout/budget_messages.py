@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from edge.names import Counter, Name
 
 GOSSIP_KEY_PREFIX = "switch:"
-"""Precedes the deployment's name in a gossip key; replica keys contain a slash."""
+"""The prefix of the gossip key for a deployment's update state; its name follows."""
 MAX_UPDATE_INTENT_BYTES = 32  # bytes of a body; a real one has about 10
 MAX_MESSAGE_BYTES = 128  # bytes; a deployment's name has at most 63
 ReplicaCount = Annotated[int, Meta(ge=0, le=1024)]
@@ -30,11 +30,11 @@ class ReplicaUpdateIntent(Struct, frozen=True, kw_only=True):
     """What a device gossips about a deployment: replicas down, and whether it wants to stop one."""
 
     fixed: int = 0
-    """Replicas that no neighbour can take over; they are down if the device is."""
+    """The number of the device's replicas that cannot fail over."""
     down: int = 0
-    """Replicas that are not healthy, or about to be stopped."""
+    """The number of the device's replicas that are unhealthy or about to be stopped."""
     ticket: int = 0
-    """Identifies the current wait to stop a replica; 0 if it is not waiting."""
+    """The ID of the device's pending request to stop a replica; 0 if there is none."""
 
 
 class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
@@ -43,7 +43,7 @@ class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag=
     deployment: Name
     ticket: Counter
     round: Counter
-    """Echoed in the reply."""
+    """The request's sequence number, which the reply echoes."""
 
 
 class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
@@ -53,7 +53,7 @@ class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="a
     ticket: Counter
     round: Counter
     replicas: ReplicaCount
-    """How many replicas it runs."""
+    """How many replicas of the deployment the replying device runs."""
     taken: ReplicaCount
 
 

@@ -39,7 +39,7 @@ class CrashLoopTracker(Struct):
 
 
 def is_crash_looping(sample: HealthSample) -> bool:
-    """Return whether a replica has failed too often in a row to count as starting."""
+    """Return whether a replica is unhealthy and has crashed several times in a row."""
     return not sample.is_healthy and sample.consecutive_failures >= CRASH_LOOP_THRESHOLD
 
 

@@ -34,14 +34,17 @@ from node.rollout.budget_messages import (
 )
 
 BUDGET_REPLY_TTL = 3.0
-"""Seconds that a reply is valid, counted from when the request was sent."""
+"""Seconds for which a neighbour's reply is valid, counted from when the request was sent."""
 KEEP_RUNNING_PROMISE_TTL = 4.0
-"""Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
+"""Seconds for which a device stops no more replicas, after promising that to a neighbour.
+
+It exceeds `BUDGET_REPLY_TTL`, to allow for network delay and clock drift.
+"""
 MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL = 0.3, 2.0
-"""Seconds between requests, which grow with the time spent waiting."""
+"""Limits of the seconds between requests to stop a replica; the interval grows over time."""
 REPLY_RENEW_BEFORE_EXPIRY = 1.5  # seconds before expiry at which a reply is requested again
 SILENT_PEER_GRACE_PERIOD = 3.0
-"""Seconds after which a silent device with no known replicas counts as having none."""
+"""Seconds for which a peer that does not reply is assumed to run at least one replica."""
 STARTUP_GRACE = 10.0
 """Seconds after startup in which a never-seen device is assumed to have a replica.
 
@@ -63,7 +66,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     name: str
     is_reachable: bool = True
     since: float = NEVER_TIMESTAMP
-    """When it became unreachable; `NEVER` if it was not seen since startup."""
+    """When the peer became unreachable; `NEVER_TIMESTAMP` if it was not seen since startup."""
     intent: ReplicaUpdateIntent | None = None
     movable_replicas: int = 0
     """How many failover replicas the peer runs, according to the failover plan and gossip."""
@@ -80,7 +83,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
 
 
 class BudgetInput(Struct, frozen=True, kw_only=True):
-    """The input for one deployment's disruption budget; only ``others`` is costly to compute."""
+    """The replica counts and limits from which one deployment's disruption budget is computed."""
 
     wants_update: bool = False
     """Whether a local replica is ready to be stopped for a newer revision."""
@@ -88,11 +91,11 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
     fixed: int = 0
     """How many of the local replicas cannot fail over."""
     down: int = 0
-    """Local replicas that are unhealthy or updating, except the one to be stopped."""
+    """How many local replicas are unhealthy or updating, not counting the one to be stopped."""
     is_down: bool = False
     """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, BudgetPeer] = field(default_factory=dict)
-    """By device id."""
+    """The site's other devices, by device ID."""
     limit: Limit = DEFAULT_MAX_UNAVAILABLE
     is_one_per_site: bool = False
     timeout: float = 600.0
@@ -119,7 +122,7 @@ class _Promise(Struct, frozen=True):
     taken: int
     until: float
     round: int
-    """Our own request round at the time of the promise."""
+    """The number of this device's latest request when it made the promise."""
 
 
 class _Reply(Struct, frozen=True):
@@ -151,17 +154,17 @@ class DisruptionBudget(Struct, kw_only=True):
     _issued: int = 0
     _round: int = 0
     _sent: dict[int, float] = field(default_factory=dict)
-    """Round → send time, for rounds whose replies are still valid."""
+    """Request number → send time, for the requests whose replies are still valid."""
     _asks_at: float = NEVER_TIMESTAMP
     _asking_since: float | None = None
     _answers: dict[str, _Reply] = field(default_factory=dict)
     _counts_from: dict[str, int] = field(default_factory=dict)
-    """Device → first round whose reply counts, after we yielded to that device."""
+    """Peer → the first request whose reply counts, after we let that peer update first."""
     _promises: dict[str, _Promise] = field(default_factory=dict)
     _silent: dict[str, float] = field(default_factory=dict)
-    """Device → since when it has not replied."""
+    """Peer's device ID → since when it has left our requests unanswered."""
     _ahead: dict[str, float] = field(default_factory=dict)
-    """Device → since when it has been waiting ahead of us."""
+    """Peer's device ID → since when it has been ahead of this device in the update queue."""
 
     def step(self, inputs: BudgetInput, inbox: Inbox, now: float) -> BudgetDecision:
         """Process received messages, and decide whether a replica may be stopped."""
@@ -185,7 +188,7 @@ class DisruptionBudget(Struct, kw_only=True):
         )
 
     def has_no_pending_permits(self, now: float) -> bool:
-        """Return whether this state machine can be discarded without loss."""
+        """Return whether this device has no open request to stop a replica, and no open promise."""
         return not self.ticket and all(now >= each.until for each in self._promises.values())
 
     def _update_queue(self, inputs: BudgetInput, now: float) -> None:
@@ -239,10 +242,10 @@ class DisruptionBudget(Struct, kw_only=True):
     def _reply_to(
         self, inputs: BudgetInput, device: str, ask: DisruptionBudgetRequest, now: float
     ) -> DisruptionBudgetReply | None:
-        """Promise a peer to stop no more replicas; return None if the peer must wait for us.
+        """Answer a peer's request to stop a replica; return None if this device updates first.
 
-        Only a peer that gossips its wish to update gets a reply, because withdrawing that gossip
-        entry ends the promise.
+        The reply is a promise to stop no more replicas here. A peer gets it only while it gossips
+        its wish to update, because withdrawing that gossip ends the promise.
         """
         other = inputs.others.get(device)
         if other is None or other.intent is None or other.intent.ticket != ask.ticket:
@@ -333,7 +336,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return _Weight(other.name, count, count, why)
 
     def _ask(self, inputs: BudgetInput, now: float) -> list[PeerMessage]:
-        """Return the due requests for permission to stop a replica, if this device may be next."""
+        """Return the requests to send to peers for permission to stop a replica, if any are due."""
         if not self._is_our_turn(inputs, now):
             self._asking_since = None
             self._silent.clear()

@@ -17,9 +17,9 @@ MAX_REASON_LENGTH = 300  # characters
 MAX_LOG_LINES = 40
 MAX_LOG_BYTES = 4096  # bytes of the last lines of a failing container
 MAX_FAILURES_WITH_LOGS = 8
-"""Failures that keep their log lines, all of which must fit into one report."""
+"""The most failures that keep their log lines, so that all fit into one status report."""
 MAX_REPORTED_FAILURES = 64
-"""Failures in a report (`edge.documents.Report.failures`)."""
+"""The most failed revisions listed in one status report to the hub."""
 
 
 class FailureLog(Struct, frozen=True, kw_only=True):

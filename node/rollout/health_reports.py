@@ -15,7 +15,7 @@ from edge.trust.evidence import BAD_MAX, PROOFS_MAX, Seen
 
 MAX_TRACKED_DEPLOYMENTS = 64
 MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
-"""Per revision: enough for what a hub sends at once, plus earlier batches."""
+"""The most devices whose health report is kept per revision: four batches from the hub."""
 
 
 class PeerHealthReports(Struct):

@@ -26,9 +26,9 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """Which device runs each replica that can fail over, as decided by `node.failover`."""
 
     ours: Mapping[str, int] = field(default_factory=dict)
-    """Replicas of this device, with their takeover counters."""
+    """Replica ID → takeover counter, for the replicas that this device owns."""
     others: frozenset[str] = frozenset()
-    """Replicas of other devices."""
+    """The IDs of the replicas that other devices own."""
     versions: Mapping[str, int] = field(default_factory=dict)
     """The revision that each replica last ran on its previous owner, if known."""
 
@@ -53,7 +53,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     is_ready: bool = True
     is_revoked: bool = False
     planned: frozenset[str] = frozenset()
-    """Replicas in the hub's plan for its site."""
+    """The IDs of the replicas in the failover plan of this device's site."""
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 

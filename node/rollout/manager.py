@@ -1,8 +1,8 @@
 """The device's rollout manager: saves the health state of new revisions and emits events.
 
-A new revision starts only after that state is on disk. A rollback goes ahead even if the write
-fails, because the failed revision may have filled the disk. At worst, that revision is tried once
-more after a restart.
+A new revision starts only after its health state is on disk. A rollback goes ahead even if the
+write fails, because the failed revision may have filled the disk. At worst, that revision is tried
+once more after a restart.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -33,7 +33,7 @@ EmitEvent = Callable[[str, str, str], None]
 
 
 class RolloutManager(Struct, kw_only=True):
-    """Runs one device's part of the rollouts of its deployments."""
+    """Tracks the health of new revisions on this device, and expires old blue-green replicas."""
 
     device: Device
     emit_event: EmitEvent
@@ -190,12 +190,12 @@ class RolloutManager(Struct, kw_only=True):
         return self.device.ledger
 
     def _time(self) -> float | None:
-        """Return the wall clock time, or None if it is earlier than the latest signed time seen."""
+        """Return the wall clock time, or None if it predates a signed document and so is wrong."""
         at = self.device.clock()
         return at if at >= self._ledger.floor else None
 
     def _is_promoted(self, slot: str, blue: BlueReplica) -> bool:
-        """Return whether an old blue-green replica's removal timer runs; it never stops again."""
+        """Return whether the new side of a blue-green rollout is promoted and proved healthy."""
         if not blue.version or blue.is_removal_timer_running:
             return blue.is_removal_timer_running
         is_promoted = rollback.is_promoted(self._ledger.controls, deployment_of(slot), blue.beside)
@@ -212,7 +212,7 @@ class RolloutManager(Struct, kw_only=True):
         return signed.rollout.keep_for
 
     def _superseded(self, name: str, version: int) -> Deployment | None:
-        """Load a revision that still runs here although a newer one exists."""
+        """Load an older deployment revision from disk; return None if it is missing or corrupt."""
         with suppress(EdgeError):  # damaged; it is requested from the hub elsewhere
             return self.device.store.deployment(name, version)
         return None

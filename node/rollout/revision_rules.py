@@ -1,20 +1,19 @@
 """Decides whether a replica may run the revision that the hub assigned.
 
-Rules (docs/adr/0011-rollouts.md); N is the newest stored revision, and F its rollback
-target:
-
-- N is allowed if there is no rollout or no F, or if N is already running.
-- Otherwise N needs this device's rollout wave to be open: it is the first wave, N passed in the
-  previous wave, or the operator promoted that far (later orders for N keep that promotion). N is
-  never allowed after it failed here or was aborted. A running replica is updated only during the
-  maintenance window.
-- A revision that was admitted before is allowed again if the saved replica list was damaged, so
+Rules (docs/adr/0011-rollouts.md):
+|| - The revision that the replica already runs is always allowed.
+- The newest revision is allowed if it has no rollout settings or no rollback target. Otherwise this
+  device's rollout wave must be open: it is the first wave, the revision passed in the previous
+  wave, or an operator promoted it that far. A running replica also waits for the maintenance
+  window.
+- The newest revision is refused after it failed on this device or was aborted.
+- The rollback target is allowed. If the replica runs the newest revision, that one must first have
+  failed here, been aborted, or failed elsewhere in a rollout that is set to roll back.
+- A revision that was accepted before is allowed again if the saved replica list was damaged, so
   that the replica does not stop for lack of other devices' health reports.
 - A revision that failed for this replica may still be assigned, because the hub may not know yet.
   `node.rollout.rollback` decides what runs instead.
-- F is allowed unless the replica is at N. A rollback from N needs a cause: N failed here,
-  it failed elsewhere and the rollout says to roll back, or it was aborted.
-- The current revision is always allowed, and everything else is refused.
+- Everything else is refused.
 """
 
 from collections.abc import Mapping
@@ -31,7 +30,7 @@ from edge.trust import evidence
 from node.rollout.health_reports import PeerHealthReports
 
 SignedDeploymentRevisions = Mapping[tuple[str, int], Deployment]
-"""Signed deployments by name and revision: newest, rollback targets and running."""
+"""(Name, revision) → deployment, for the newest, running and rollback revisions."""
 
 
 class RolloutGates(Struct, frozen=True, kw_only=True):
@@ -39,15 +38,15 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
 
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     controls: Mapping[str, Control] = field(default_factory=dict)
-    """The operator's newest rollout order (promote, abort) for each deployment."""
+    """The operator's latest rollout command (promote or abort), by deployment name."""
     failed_revisions: frozenset[tuple[str, int]] = frozenset()
     """(Deployment, revision) of each revision that failed on this device."""
     admitted: frozenset[tuple[str, int]] = frozenset()
-    """(Replica, revision) of each revision that was admitted before."""
+    """(Replica ID, revision) of each update that this device has already accepted."""
     failed_slots: frozenset[tuple[str, int]] = frozenset()
-    """(Replica, revision) of each failure."""
+    """(Replica ID, revision) of each update that failed on this device."""
     at: float | None = None
-    """Seconds since the epoch; None if the device's clock is not set."""
+    """The current time in seconds since the epoch; None if the device's clock is not set."""
 
     def is_aborted(self, newest: Deployment) -> bool:
         """Return whether the operator's latest signed rollout command aborts this revision."""
@@ -55,7 +54,7 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
         return order is not None and (order.target, order.action) == (newest.version, "abort")
 
     def has_revision_failed(self, newest: Deployment) -> bool:
-        """Return whether there is a cause to roll back from a revision."""
+        """Return whether a revision must be rolled back, because it failed or was aborted."""
         key = (newest.name, newest.version)
         if key in self.failed_revisions or self.is_aborted(newest):
             return True
@@ -65,11 +64,11 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
 
 
 class RevisionDecision(Struct, frozen=True, kw_only=True):
-    """Whether a revision may run here: now, later, or not at all (``problem``)."""
+    """Whether a revision may run on this device now, later, or never (``problem`` says why)."""
 
     problem: str = ""
     is_deferred: bool = False
-    """It may run once its maintenance window opens; the old one runs until then."""
+    """Whether the update waits for its maintenance window, while the old revision runs on."""
 
 
 REVISION_ALLOWED = RevisionDecision()
@@ -109,8 +108,9 @@ def revision_for_failover(
 ) -> int:
     """Return the revision to run when taking over a replica from a neighbour.
 
-    That is ``last_revision`` (0 if unknown) if it is stored and allowed here. Otherwise
-    it is the rollback target or, for availability, the newest revision.
+    It is the rollback target if the replica last ran that revision, or if the newest revision is
+    not allowed here yet. Otherwise, or if the rollback target is not stored, it is the newest
+    revision.
     """
     can_go_back = (newest.name, newest.fallback) in revisions
     if not can_go_back or newest.rollout is None:

@@ -40,7 +40,7 @@ def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[Replic
 def apply_rollback_changes_only(
     places: AssignedReplicas, current: AssignedReplicas, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
-    """Return the current replicas, applying only changes that move off a failed revision."""
+    """Return the ``current`` replicas, taking from ``places`` only those whose revision failed."""
     return {
         slot: places[slot] if slot in places and bake.has_failed(slot, place.version) else place
         for slot, place in current.items()

@@ -38,11 +38,11 @@ from node.rollout.disruption_budget import (
 )
 
 DEFAULT_PEER_TIMEOUT = 600.0
-"""Seconds to wait for a device if there is no rollout; equal to a rollout's default."""
+"""Seconds for which a stuck device may block updates, if the manifest has no ``[rollout]``."""
 UNUSED_PERMIT_TTL = 10.0
-"""Seconds after which an unused grant is released."""
+"""Seconds after which an unused permission to stop a replica is released."""
 PERMIT_RETRY_DELAY = 60.0
-"""Seconds before a released grant is requested again."""
+"""Seconds before a permission to stop a replica that went unused is requested again."""
 WAITING_FOR_PERMIT_STATUS = "waiting for neighbours: requesting permission to update"
 REACHABLE_STATES = frozenset({"alive", "suspect"})
 
@@ -52,15 +52,15 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
 
     deployment: str
     version: int
-    """The revision that it should run now."""
+    """The revision that the replica should run now."""
     healthy_revision: int = 0
-    """The revision that is healthy, or 0."""
+    """The revision at which the replica is healthy, or 0."""
     can_move: bool = False
-    """Whether neighbours may take it over."""
+    """Whether the replica can fail over to a neighbour."""
 
     @property
     def is_up_to_date(self) -> bool:
-        """Return whether it is healthy at the revision that it should run."""
+        """Return whether the replica is healthy at the revision that it should run."""
         return self.healthy_revision == self.version
 
 
@@ -82,7 +82,7 @@ class UpdatePermitDecision(Struct, frozen=True, kw_only=True):
     granted: Mapping[Slot, int] = field(default_factory=dict)
     """Replica ID → the new revision for which the replica may be stopped."""
     waits: Mapping[Slot, str] = field(default_factory=dict)
-    """Replica ID → why the replica must keep running."""
+    """Replica ID → why its update must wait."""
     intents: Mapping[str, bytes] = field(default_factory=dict)
     """Gossip entries to publish, by key."""
     messages: tuple[PeerMessage, ...] = ()
@@ -150,7 +150,7 @@ class UpdatePermits(Struct, kw_only=True):
         return self.outcome
 
     def _track_grants(self, inputs: UpdatePermitInput, now: float) -> None:
-        """Release the permits of finished updates, and note which replicas are down."""
+        """Release the disruption budget of finished updates, and note which replicas are down."""
         replicas = inputs.replicas
         for slot, grant in list(self._granted.items()):
             if (remaining := self._renew_grant(slot, grant, inputs, now)) is None:
@@ -164,7 +164,7 @@ class UpdatePermits(Struct, kw_only=True):
     def _renew_grant(
         self, slot: Slot, grant: _Grant, inputs: UpdatePermitInput, now: float
     ) -> _Grant | None:
-        """Return an update permit while its replica still counts as down, or else None."""
+        """Return the permission to stop a replica if it is still needed, or else None."""
         replica = inputs.replicas.get(slot)
         if replica is None:
             return None
@@ -300,7 +300,7 @@ class RevisionChange(Struct, frozen=True, kw_only=True):
     """Whether the current revision has failed on this device."""
     starts_first: bool = False
     is_running_as_blue: bool = False
-    """Whether the proposed revision is already running as the blue replica."""
+    """Whether the proposed revision already runs, as the old side of a blue-green rollout."""
 
 
 def needs_disruption_permit(change: RevisionChange) -> bool:

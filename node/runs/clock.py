@@ -3,7 +3,7 @@
 from pathlib import Path
 
 MAX_NTP_WAIT_SECONDS = 300.0
-"""Seconds after boot after which the clock is trusted even without NTP."""
+"""The uptime in seconds from which the clock is trusted even without NTP."""
 TIMEX_STRUCT_BYTES = 512
 """At least the size of `struct timex` on every architecture."""
 ADJTIMEX_NOT_PERMITTED, ADJTIMEX_TIME_ERROR = -1, 5

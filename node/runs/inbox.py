@@ -20,7 +20,7 @@ MAX_QUEUED_MESSAGES, MAX_QUEUED_BYTES = 1_000, 16 * MIB
 MAX_FAILED_MESSAGES_KEPT = 100
 FAILED_MESSAGES_FOLDER = "failed"
 MAX_TOPIC_BYTES = 65_535
-"""Bytes; MQTT's limit."""
+"""The longest topic that MQTT allows."""
 
 
 class QueuedMessage(Struct, frozen=True, kw_only=True):
@@ -30,7 +30,7 @@ class QueuedMessage(Struct, frozen=True, kw_only=True):
     topic: str
     """The MQTT topic; "" for an HTTP request or a remote call."""
     payload: bytes
-    """Truncated to one byte over the limit if the message is too large."""
+    """The message body. An oversized one is cut to one byte over the limit, to mark it."""
 
     @property
     def is_too_large(self) -> bool:
@@ -46,7 +46,7 @@ class FunctionInbox:
         self._folder = folder
         self._failed = folder / FAILED_MESSAGES_FOLDER
         self.is_new = not folder.exists()
-        """Whether the function has not subscribed yet since it was deployed."""
+        """True until the function first subscribes to its MQTT topic after being deployed."""
         files.remove_temporary_files(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
@@ -77,7 +77,7 @@ class FunctionInbox:
         return message is not None and message.is_too_large
 
     def put(self, topic: str, payload: bytes) -> int:
-        """Store a message and return its number; raise `StoreError`."""
+        """Queue a message on disk and return its number; raise `StoreError` on failure."""
         if self.is_full:
             raise StoreError(f"the function's queue is full ({len(self._waiting)} messages)")
         number = self._last + 1
@@ -88,7 +88,7 @@ class FunctionInbox:
         return number
 
     def read(self, number: int) -> QueuedMessage | None:
-        """Return a message, None for one that is gone."""
+        """Return the message with this sequence number, or None if it was deleted."""
         limit = MAX_TOPIC_BYTES + len("\n") + MESSAGE_MAX + 1
         for folder in (self._folder, self._failed):
             content = files.read(folder / _name(number), at_most=limit)

@@ -15,13 +15,13 @@ from node.runs.record import JobRecord, JobRun
 from node.runs.state_machine import JobConfig, JobStateMachineInput
 
 EXIT_POLL_INTERVAL = 0.25
-"""Seconds between observations until Podman reports a process's exit."""
+"""Seconds between queries to Podman while waiting for a job's exit status."""
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
 DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
 STATUS_BY_STEP_STATE = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 IdleJobStatus = tuple[ReplicaState, bool, str]
-"""State, whether it is healthy, and the reason to show."""
+"""The status of a job that is not running: (state, is healthy, reason to show)."""
 
 
 class JobState(Struct, frozen=True, kw_only=True):
@@ -30,13 +30,13 @@ class JobState(Struct, frozen=True, kw_only=True):
     attempt: JobAttempt | None = None
     """The attempt that is due or running, or None."""
     has_started: bool = False
-    """Whether its start is on disk, so that it must not be started again."""
+    """Whether the attempt's start is already saved, so that it must not be started again."""
     stop_reason: str = ""
-    """Why it must be stopped, or ""."""
+    """Why the job's container must be stopped, or ""."""
     is_immediate: bool = False
-    """Whether to kill it rather than stop it gracefully."""
+    """Whether to kill the job's container rather than stop it gracefully."""
     state: ReplicaState = "ready"
-    """The state to report if nothing has to be started or pulled."""
+    """The job's state to report, unless a container start or an image pull is pending."""
     is_healthy: bool = False
     reason: str = ""
     ended: int = 0
@@ -177,7 +177,10 @@ def _waiting_status(
 
 
 def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
-    """Return the run that determines a job's status: the latest, or the current revision's."""
+    """Return the run that determines a job's status.
+
+    That is the current revision's run for a run-once job, and otherwise the latest run.
+    """
     if job.runs_once_per_revision and job.step is None:
         name = state_machine.revision_run_name(job.name, job.version)
         return next((each for each in record.runs if each.name == name), None)

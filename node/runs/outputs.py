@@ -1,7 +1,7 @@
 """Enforces the size limit on job outputs, and syncs finished outputs to disk.
 
-Ordinary file systems have no folder quota, so sizes are polled while a job runs.
-Syncing happens in a thread, because 64 MiB can take an SD card longer than a lease.
+Ordinary file systems have no folder quota, so sizes are polled while a job runs. Syncing happens in
+a thread, because writing 64 MiB to an SD card would block the daemon long enough to lose a lease.
 """
 
 import asyncio
@@ -15,9 +15,9 @@ from node.containers.config import run_files
 from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 
 SIZE_POLL_INTERVAL = 0.2
-"""Seconds; an SD card writes up to 10 MB in that time."""
+"""Seconds between size checks of job output folders; an SD card writes up to 10 MB meanwhile."""
 SIZE_SCAN_PAUSE_FACTOR = 20.0
-"""Pause after a measurement, in multiples of its duration; many files take long."""
+"""After a size check, pause for this multiple of its duration, to limit the CPU load."""
 
 
 class JobOutputs(Struct, kw_only=True):

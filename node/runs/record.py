@@ -14,11 +14,11 @@ from edge.names import Counter, Seconds, Short, Text
 RunState = Literal["due", "running", "done", "failed", "interrupted"]
 UNFINISHED_RUN_STATES = frozenset({"due", "running"})
 MAX_RUNS_KEPT = 20
-"""Runs kept per job."""
+"""The number of runs kept in each job's history."""
 MAX_MESSAGE_NUMBER_DIGITS = 12
-"""The most digits in a message number."""
+"""The most digits in the sequence number of a message that triggers a job."""
 MAX_JOB_RECORD_BYTES = 256 * 1024
-"""Bytes; a record has about 4 KiB."""
+"""The size limit of a job's history file; a typical one has about 4 KiB."""
 
 
 class JobRun(
@@ -28,27 +28,27 @@ class JobRun(
     """One run of a job, recorded from the time that it becomes due."""
 
     name: Short
-    """``night/backup@2026-12-18T02:00Z``, the same in every attempt."""
+    """The run's name, shared by all its attempts: ``night/backup@2026-12-18T02:00Z``."""
     version: Counter
-    """The revision in which its last attempt started."""
+    """The deployment revision in which the run's last attempt started."""
     state: RunState = "due"
     due_at: Seconds = 0.0
-    """Its scheduled time in seconds since the epoch; 0 for other triggers."""
+    """The run's scheduled time in seconds since the epoch; 0 if it was not scheduled."""
     letter: Counter = 0
-    """The number of the message that triggered it, or 0."""
+    """The sequence number of the queued message that triggered the run, or 0."""
     attempts: Counter = 0
-    """The number of starts, each saved beforehand."""
+    """How many times the run was started; the count is saved before each start."""
     began_at: Seconds = 0.0
-    """The last start, in seconds since the epoch by the device's clock."""
+    """When the last attempt started, in seconds since the epoch by the device's clock."""
     ended_at: Seconds = 0.0
     since: Seconds = 0.0
-    """The last change, in seconds since boot; meaningless after a reboot."""
+    """When the run's state last changed, in seconds since boot; meaningless after a reboot."""
     took: Seconds = 0.0
-    """Seconds that its last attempt ran."""
+    """The duration of the run's last attempt, in seconds."""
     code: Annotated[int, Meta(ge=-1, le=255)] = -1
     """The last exit code; -1 if unknown."""
     reason: Text = ""
-    """Why its last attempt failed, or is to be stopped."""
+    """Why the run's last attempt failed, or why it must be stopped."""
 
     @property
     def is_running_or_due(self) -> bool:
@@ -66,7 +66,7 @@ class JobRecord(
     handled: Seconds = 0.0
     """The latest scheduled time that was processed, in seconds since the epoch."""
     ended: Counter = 0
-    """Its newest finished run, as in `edge.model.ReplicaStatus`."""
+    """The job's last finished run, identified by its scheduled time or its revision."""
     done_at: Seconds = 0.0
     """When a run last succeeded on this device."""
 

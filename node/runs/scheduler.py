@@ -52,7 +52,7 @@ WRITE_RETRY_INTERVAL = 10.0
 """Seconds between retries after a failed write."""
 DAMAGED_FILE_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
 BOOT_ID_FILE_SUFFIX = ".boot"
-"""A file next to a step's record, with the boot ID of its last attempt."""
+"""The suffix of the file that stores the kernel's boot ID for a workflow step's last attempt."""
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 
 
@@ -62,35 +62,35 @@ class JobScheduler(Struct, kw_only=True):
     folder: Path
     node: str
     outputs_folder: str
-    """The folder of the outputs that workflow steps pass on."""
+    """The folder in which workflow steps leave their output for later steps."""
     wall: Callable[[], float]
-    """Seconds since the epoch, by the device's clock."""
+    """Returns seconds since the epoch, by the device's clock."""
     floor: Callable[[], float]
-    """Returns the time floor: a time that has certainly passed."""
+    """Returns a time that has certainly passed, to detect a clock that is not set."""
     clock: Callable[[], float]
-    """Seconds since boot."""
+    """Returns seconds since boot."""
     emit_event: JobEventEmitter
     wake_reconciler: Callable[[], None]
     record_note: Callable[[Slot, str], None]
-    """Asks the site's voters to record the progress of a ``strict`` job."""
+    """Asks the site's lease quorum to record the progress of an at-most-once job."""
     troubles: dict[Slot, str] = field(default_factory=dict)
-    """Slot → why the function cannot receive messages."""
+    """Replica ID of a function → why it cannot receive messages."""
     states: dict[str, JobState] = field(default_factory=dict)
-    """By slot, as of the last `advance`."""
+    """Each job's state by replica ID, as of the last call of `advance`."""
     outputs: JobOutputs = field(default_factory=JobOutputs)
     boot: str = field(default_factory=lambda: files.read_small_file_or_empty(BOOT_ID_PATH))
     """The kernel's ID of the current boot."""
     _jobs: dict[Slot, JobConfig] = field(default_factory=dict)
     _needed: frozenset[str] = frozenset()
-    """Jobs whose output a step reads, by name."""
+    """The names of the jobs whose output a later workflow step reads."""
     _swept_for: set[str] | None = None
     """The set of deployments for which the last cleanup found nothing to delete."""
     _records: dict[Slot, JobRecord] = field(default_factory=dict)
     _inboxes: dict[Slot, FunctionInbox] = field(default_factory=dict)
     _refused: set[Slot] = field(default_factory=set)
-    """Jobs whose record could not be written."""
+    """The jobs whose run history could not be written to disk."""
     _gone: dict[str, float] = field(default_factory=dict)
-    """Slot → since when its process has been gone while Podman reports it running."""
+    """Replica ID → since when its process has been gone while Podman reports it running."""
 
     def advance(
         self,

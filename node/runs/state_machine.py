@@ -3,7 +3,7 @@
 Rules:
 
 - A run has one trigger: a new revision, its schedule, a manual call or a message.
-- A start is on disk before the process exists (`mark_started`). So a run never starts
+- A start is on disk before the process exists (`record_attempt_started`). So a run never starts
   more than ``retries + 1`` times, despite crashes and power cuts.
 - Exit code 0 is success. Any other code, a timeout or an interruption is a failure, and
   is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
@@ -14,7 +14,7 @@ Rules:
 - Messages run one after another, about one per second, as each costs a process and
   flash writes. A message that is too large fails without a start.
 
-This module is pure: `advance` returns the record to save before acting on it.
+This module is pure: `advance_job` returns the record to save before acting on it.
 """
 
 from typing import Unpack
@@ -36,12 +36,12 @@ MAX_BACKOFF_DOUBLINGS = 10  # past the longest pause; keeps the power small
 EXIT_REPORT_TIMEOUT = 2.0
 """Seconds to wait for Podman to report a process's exit."""
 MAX_CLOCK_BACKWARD_JUMP = 3600.0
-"""Seconds that the clock may go back without repeating a scheduled run.
+"""Seconds that the clock may jump back without a scheduled job running twice.
 
 After a larger jump, the old time is considered wrong and the schedule restarts.
 """
 PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
-"""Seconds between the end of a message's run and the next one."""
+"""Seconds that a function waits after one message before it processes the next."""
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
 OUTPUT_TOO_LARGE_REASON = (
@@ -54,30 +54,30 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """The settings of a job on this device, and the inputs that can trigger its next run."""
 
     name: str
-    """``night/backup``."""
+    """The job's full name, ``deployment/workload``, such as ``night/backup``."""
     node: str
     version: int
     run: Run
     issued_at: float = 0.0
-    """When its revision was signed; earlier scheduled times are not run."""
+    """When the job's revision was signed; runs scheduled before then are skipped."""
     ended: int = 0
-    """The last run that finished elsewhere, as in `ReplicaStatus.ended`."""
+    """The job's last run that finished on another device (see `ReplicaStatus.ended`)."""
     first: Run | None = None
     """For a workflow step: the trigger of the workflow's first job."""
     is_strict: bool = False
     note: str | None = None
-    """For a ``strict`` job: the voters' latest note; None until it is known."""
+    """For an at-most-once job: its last attempt according to the lease quorum; None if unknown."""
     next_message: int = 0
-    """The number of the next message, or 0."""
+    """The sequence number of the next queued message that triggers the job, or 0."""
     is_message_too_large: bool = False
     trouble: str = ""
-    """Why it cannot receive messages, as a message for users."""
+    """Why the job cannot receive trigger messages, as text for users."""
     step: StepState | None = None
     """For a workflow step: its state in the current run."""
     workflow_run: str = ""
-    """The ID of that run: the part of its name after the ``@``."""
+    """The ID of the current workflow run: the part of a run's name after the ``@``."""
     has_pending_steps: bool = False
-    """Whether later steps of its last run are still pending or running."""
+    """Whether workflow steps that follow this job are still pending or running."""
 
     @property
     def runs_once_per_revision(self) -> bool:
@@ -94,15 +94,15 @@ class JobStateMachineInput(Struct, frozen=True, kw_only=True):
     has_clock: bool = True
     """Whether the wall clock is synchronised."""
     container: Container | None = None
-    """The container of its newest attempt."""
+    """The container of the job's newest attempt."""
     is_busy: bool = False
-    """Whether an action on it is in progress or not yet observed."""
+    """Whether a start or stop of the job's container is in progress or not yet observed."""
     gone_for: float = 0.0
-    """Seconds for which its process has been gone while Podman reports it running."""
+    """Seconds for which the job's process has been gone while Podman reports it running."""
     problem: str = ""
-    """Why it could not be started."""
+    """Why the job's container could not be started."""
     output_bytes: int = 0
-    """The size of its last attempt's output so far."""
+    """The size of the output that the job's latest attempt has written so far."""
 
 
 class JobEvent(Struct, frozen=True, kw_only=True):
@@ -218,7 +218,7 @@ def current_attempt(record: JobRecord, since_boot: float) -> JobAttempt | None:
 
 
 class _StateMachine(Struct, kw_only=True):
-    """One step of the state machine: the changing record and its events."""
+    """Applies one update to a job's run history, and collects the resulting events."""
 
     record: JobRecord
     job: JobConfig

@@ -18,7 +18,7 @@ PENDING_STEP_STATES = frozenset({"waiting", "due", "open"})
 
 
 class Workflow(Struct, frozen=True, kw_only=True):
-    """The jobs of a deployment on this device, by the names of their workloads."""
+    """The dependency graph and run histories of a deployment's jobs, keyed by workload name."""
 
     needs: Mapping[str, tuple[Dependency, ...]]
     """Each step's dependencies; a job without an entry starts the workflow."""
@@ -85,7 +85,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
         return "due" if is_wanted and not is_late else "passed over"
 
     def _began_in(self, name: str, run: str) -> int:
-        """Return the revision in which a run began; steps added later are skipped."""
+        """Return the deployment revision in which a workflow run began."""
         first = self.records.get(self.first_job_in_chain(name), JobRecord())
         revisions = (e.version for e in first.runs if workflow_run_id_from_name(e.name) == run)
         return next(revisions, self.version)

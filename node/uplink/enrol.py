@@ -29,9 +29,9 @@ from node.uplink.https import HubApi
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
 CERTIFICATE_SERIAL_FILE = "certificate.serial"
 SERIAL_SKIP_ON_CONFLICT = 900
-"""How far to skip if the hub has seen a higher serial, as after a disk restore.
+"""How much to raise the certificate request's serial number if the hub has seen a higher one.
 
-It stays below what `edge.trust.versions` rejects as a jump.
+That happens after a disk restore. The hub rejects much larger jumps (`edge.trust.versions`).
 """
 MAX_CERT_SERIAL_RETRIES = 8
 
@@ -60,7 +60,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
     """
     set_minimum_document_versions(device.ledger, join)
     if not is_name(name):
-        problem = f"cannot enrol as {name!r}: a name is {NAME_RULE}"
+        problem = f"cannot enrol as {name!r}: a name must have {NAME_RULE}"
         raise ConfigError(f"{problem}; choose another with --name")
     if name in NO_DEVICE:
         problem = f"cannot enrol as {name!r}: that name is reserved for the hub"
@@ -91,7 +91,10 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
 
 
 def _find_trust(device: Device, url: str) -> None:
-    """Fetch the fleet's signed key list from an unverified server, whose refusal is not final."""
+    """Fetch the fleet's signed key list from a server that is not authenticated yet.
+
+    Its errors are raised as `TrustError`, so that the caller goes on to the next hub.
+    """
     try:
         fetch_trusted_keys(device, HubApi(url, tls.unverified_context()))
     except (RequestError, WireError) as error:
@@ -99,12 +102,11 @@ def _find_trust(device: Device, url: str) -> None:
 
 
 def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
-    """Delete a used join file, unless it is another fleet's; return whether it did.
+    """Delete a used join file, unless it is another fleet's; return whether it was deleted.
 
-    The file is not overwritten first, because flash would write to another block. A leaked file is
-    limited by its join token's permissions and expiry.
-
-    Raises `StoreError` if it cannot be deleted.
+    The file is not overwritten first, because flash storage would keep the old block anyway. Its
+    join token's permissions and expiry limit the harm of a leak. Raises `StoreError` if it cannot
+    be deleted.
     """
     if join is None or (join.fleet, join.root) != (ledger.fleet, ledger.anchor):
         return False
@@ -202,10 +204,10 @@ def _verified_hub(device: Device, url: str) -> HubApi:
 
 
 def _expected_name(url: str, trust: Trust) -> str:
-    """Return the host name to expect in the hub's certificate: always that of a known hub.
+    """Return the host name to expect in the hub's certificate.
 
-    A URL with another host belongs to a neighbour that proxies the hub, or is an address local to
-    this network.
+    If the URL does not name a known hub, it is a neighbour's proxy or a LAN address, and the first
+    known hub's name is expected.
     """
     hosts = [urlsplit(hub.url).hostname or "" for hub in trust.hubs]
     own = urlsplit(url).hostname or ""

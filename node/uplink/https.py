@@ -20,11 +20,11 @@ from edge.errors import RequestError
 from edge.web import addresses, client
 
 IDLE_TIMEOUT = 10.0
-"""Seconds without data; a small board needs about one for the TLS handshake."""
+"""Seconds without data until a request fails; a small board's TLS handshake takes about 1 s."""
 REQUEST_TIMEOUT = 60.0
-"""Total seconds for one request.
+"""The total seconds allowed for one HTTPS request to the hub.
 
-Enrolment makes two, and the supervisor's watchdog allows three minutes.
+The two requests of an enrolment must fit into the systemd watchdog's three minutes.
 """
 RESPONSE_MAX = 2 * envelope.BUNDLE_MAX
 DEFAULT_PORT = 8443

@@ -35,7 +35,7 @@ from node.uplink import recovery
 
 BROKER_PORT = 8883
 MQTT_SETTINGS_RELOAD_INTERVAL = 10.0
-"""Seconds until the certificate and the hub's address are read again."""
+"""Seconds between attempts to load the MQTT settings (certificate and broker address)."""
 BROKER_ROUTE_SWITCH_TIMEOUT = 15.0
 """Seconds without a connection before another route to the broker is tried."""
 DIRECT_CONNECT_RETRY_INTERVAL = 3600.0
@@ -45,9 +45,9 @@ SHUTDOWN_TIMEOUT = 2.0
 EVENT_BATCH_SIZE = 100
 """Events sent after a reconnect before the next report goes out."""
 HUB_SCHEMA_VERSION_TIMEOUT = 10.0
-"""Seconds to wait for a hub's schema notice after its first document.
+"""Seconds to wait for a hub to announce its schema version, after its first document.
 
-Later hubs send it first, so one that sends none must be of the first release.
+A hub that announces none is assumed to run Tutti's first release.
 """
 
 
@@ -83,20 +83,20 @@ class HubConnection(Struct, kw_only=True):
     reconnected: asyncio.Event = field(default_factory=asyncio.Event)
     """Set on every new connection, because earlier messages may be lost."""
     hub_boot_number: int = 0
-    """The hub's last boot number for this device, if a restored disk is behind it."""
+    """This device's boot counter as the hub last saw it; sent if the disk's counter is lower."""
     clock_offset: float | None = None
-    """Seconds that the hub's clock was ahead of ours at its last beacon."""
+    """Seconds that the hub's clock was ahead of this device's, at its last time broadcast."""
     notice_timeout: float = HUB_SCHEMA_VERSION_TIMEOUT
     _renewed: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when a new certificate allows another connection attempt."""
     _asked: tuple[str, ...] = ()
-    """Streams that the hub lost and has requested."""
+    """The names of the signed documents that the hub has lost and requested from this device."""
     _reads: schemas.Notice = field(
         default_factory=lambda: schemas.Notice(
             schema=schemas.FIRST_SCHEMA, hub=schemas.newest_schema()
         )
     )
-    """The schema versions that the fleet (on this connection) and the hub can read."""
+    """The document schema versions that the whole fleet and the hub can read."""
     _reads_parts: bool | None = None
     """Whether the hub accepts structured event fields; None until that is known.
 
@@ -109,7 +109,7 @@ class HubConnection(Struct, kw_only=True):
     _proxy: tuple[str, int] | None = None
     """The neighbour used as a hub proxy; None for a direct connection."""
     _tried: int = 0
-    """How many proxies have been tried."""
+    """How many neighbours have been tried as a proxy to the broker."""
     _since: float = 0.0
     """When the connection last went up or down, or changed its route."""
 
@@ -195,9 +195,10 @@ class HubConnection(Struct, kw_only=True):
 
     @property
     def needs_reconnect(self) -> bool:
-        """Return whether the fleet's signed hub list changed, or another route should be tried.
+        """Return whether to reconnect, because the hub list changed or another route is due.
 
-        While the broker is unreachable, direct attempts alternate with each proxy.
+        While the broker is unreachable, direct attempts alternate with attempts through each
+        neighbour's proxy.
         """
         trust = self.agent.ledger.trust
         is_newer = trust is not None and trust.version != self._trust
@@ -240,9 +241,9 @@ class HubConnection(Struct, kw_only=True):
         return await self._publish(topics.report(self._fleet, self._name), data, retain=True)
 
     async def send_telemetry(self, leaf: str, payload: bytes) -> bool:
-        """Publish metrics; return False if they should be buffered for later.
+        """Publish metrics; return False if the broker is offline and they should be buffered.
 
-        A broker that refuses them belongs to an older hub, so they are dropped.
+        Metrics that the broker rejects are dropped, because that means the hub is too old for them.
         """
         if self._broker is None:
             return False
@@ -291,7 +292,7 @@ class HubConnection(Struct, kw_only=True):
         return await self._publish(topics.answer(self._fleet, self._name), frame, retain=False)
 
     async def announce_offline(self) -> None:
-        """Publish the offline status, so dashboards need not wait for the last will."""
+        """Publish the offline status, so dashboards need not wait for the MQTT last will."""
         with suppress(TimeoutError):
             async with asyncio.timeout(SHUTDOWN_TIMEOUT):
                 await self._publish(self._status_topic, _encode_status("offline"), retain=True)

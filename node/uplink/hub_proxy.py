@@ -18,7 +18,7 @@ from node.desired.agent import Agent
 from node.uplink import https, hub_connection
 
 MAX_CONNECTIONS = 128
-"""Two per neighbour, for a site in which only this device has an uplink."""
+"""The most proxied connections: two per neighbour, if only this device has an uplink."""
 CONNECT_TIMEOUT = 5.0  # seconds
 CHUNK_BYTES = 64 * 1024  # bytes
 ResolveUpstreamAddress = Callable[[HubSite], tuple[str, int]]

@@ -15,7 +15,7 @@ from edge.trust.versions import VERSION_JUMP_MAX
 MAX_REQUESTED_DOCUMENTS = 256  # per request
 MAX_MESSAGE_BYTES = envelope.BUNDLE_MAX - 8 * 1024
 MAX_DOCUMENTS_PER_MESSAGE = min(envelope.BUNDLE_COUNT_MAX, envelope.BUNDLE_SIGNATURES_MAX // 4)
-"""Documents per message, assuming at most four signatures each on average."""
+"""The most documents resent in one MQTT message, assuming four signatures per document."""
 DOCUMENT_SEPARATOR_BYTES = 1
 
 

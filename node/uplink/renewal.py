@@ -25,9 +25,12 @@ RENEW_AT_LIFETIME_FRACTION = 2 / 3
 CHECK_INTERVAL = 3600.0
 """Seconds between checks of the certificate's dates."""
 BROKER_REDISCOVERY_TIMEOUT = 60.0
-"""Seconds without the broker before searching for it; a hub restart takes two."""
+"""Seconds for which the broker must be unreachable before the device searches for the hub."""
 INITIAL_RETRY_DELAY = 15.0
-"""Seconds before a retry; doubles, as the device itself may be what is refused."""
+"""Seconds before the first retry of a certificate renewal.
+
+The delay doubles each time, because the broker may be refusing this device permanently.
+"""
 
 
 class CertificateRenewer(Struct, kw_only=True):

@@ -47,7 +47,7 @@ def _takeover_cause(inputs: FailoverInput, device: str) -> str:
 
 
 def _dead_after(peer: Peer) -> float:
-    """Return how long a peer was silent before it was declared dead; 0.0 if unseen."""
+    """Return the seconds a peer was silent until declared dead; 0.0 if alive or never seen."""
     if peer.state != "dead" or peer.heard_at == NEVER_TIMESTAMP:
         return 0.0
     return round(max(0.01, peer.since - peer.heard_at), 2)
@@ -58,7 +58,7 @@ class PeerEventTracker(Struct):
 
     _states: dict[str, str] = field(default_factory=dict)
     _awaited: dict[Slot, tuple[float, DeviceEventFields]] = field(default_factory=dict)
-    """Taken-over replica → its old owner's last heartbeat, and the takeover's details."""
+    """Replica taken over → the time of its old device's last heartbeat, and event details."""
 
     def peer_state_change_events(self, view: MeshView) -> list[FailoverEvent]:
         """Return an event for each peer whose state changed since the last call."""

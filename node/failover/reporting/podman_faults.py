@@ -1,8 +1,7 @@
-"""Gossips that Podman is not working here, so that neighbours choose another standby.
+"""Gossips that Podman is broken on this device, so that failover picks another device.
 
-The fault is a placement filter for takeovers, like any other fact about a device. A
-neighbour on the first release ignores it; any resulting conflict is resolved as usual
-(`node.failover.conflicts`).
+Neighbours that run Tutti's first release ignore this gossip. If two devices then take over the same
+replica, `node.failover.conflicts` resolves it.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,7 +31,10 @@ def decode(body: bytes) -> str:
 def nodes_with_podman_faults(
     nodes: Mapping[str, NodeView], view: MeshView, own: Mapping[str, str]
 ) -> Mapping[str, NodeView]:
-    """Return the site's devices with their Podman errors; ``own`` is this device's error."""
+    """Return the site's devices, each annotated with its gossiped Podman error.
+
+    ``own`` maps this device's ID to its own error.
+    """
     gossiped = {device: decode(each.get(GOSSIP_KEY, b"")) for device, each in view.gossip.items()}
     faults = {device: each for device, each in {**gossiped, **own}.items() if each}
     if not faults:

@@ -1,8 +1,7 @@
-"""Describes this device's site, for its report to the hub and for its local status.
+"""Describes this device's neighbours, for its report to the hub and for ``edge-node status``.
 
-If a neighbour is cut off from the hub, its heartbeats are forwarded in other devices'
-reports. Every device picks the same two connected devices for that, since more reports
-would add nothing.
+If a neighbour is cut off from the hub, other devices forward its heartbeats in their reports. Two
+devices per site do that, and all devices agree on which two.
 """
 
 from collections.abc import Mapping
@@ -21,9 +20,9 @@ from node.lease.protocol import Lease
 
 MAX_REASON_LENGTH = 200  # characters of a neighbour's reason in a report
 MAX_NEIGHBOURS_PER_REPORT = 100
-"""Neighbours per report (`edge.documents.Report`).
+"""The most neighbours listed in one status report to the hub.
 
-Beyond that, healthy ones that reach the hub themselves are omitted first.
+If there are more, healthy ones that reach the hub themselves are omitted first.
 """
 
 
@@ -66,10 +65,10 @@ def replica_status_rows(
     view: MeshView,
     now: float,
 ) -> list[dict[str, Any]]:
-    """Return a status row for each replica that can fail over; ``names`` maps ids to names.
+    """Return a status row for each replica that can fail over.
 
-    The takeover counter (term) shown is the one that the owning device claims. The recorded one may
-    be higher, after a claim that lost, because the next takeover must exceed that too.
+    ``names`` maps device IDs to names. Each row shows the takeover counter that the replica's owner
+    announces, which may be lower than the highest counter recorded here.
     """
     return [
         {
@@ -113,12 +112,12 @@ def _lease_remaining(lease: Lease | None, now: float) -> float | None:
 
 HEARTBEAT_FORWARDERS_PER_SITE = 2
 HEARTBEAT_FORWARD_INTERVAL = 15.0
-"""Seconds between reports sent only to forward heartbeats.
+"""Seconds between reports that are sent only to forward neighbours' heartbeats to the hub.
 
-A heartbeat is made every 10 s, and the hub trusts one for 45 s.
+A neighbour signs a heartbeat every 10 s, and the hub accepts each for 45 s.
 """
 PEER_ROUTE_DEBOUNCE_INTERVALS = 4
-"""Intervals for which an indirect route must stay the same before it is reported."""
+"""Report intervals for which an indirect route to a peer must be stable to be reported."""
 
 
 class HeartbeatForwarder(Struct, kw_only=True):
@@ -144,10 +143,10 @@ class HeartbeatForwarder(Struct, kw_only=True):
 
 
 class IndirectPeerReportTimer(Struct, kw_only=True):
-    """Decides when to report peers that are reachable only through other devices.
+    """Decides when to report to the hub the peers that are reachable only indirectly.
 
-    On a lossy network those routes change constantly, so only stable ones are reported.
-    If a report happened to include a suspicion, its end is reported too.
+    On a lossy network those routes change constantly, so only stable ones are reported. A report is
+    also due when a peer that was reported as possibly down turns out to be alive.
     """
 
     interval: float = HEARTBEAT_FORWARD_INTERVAL

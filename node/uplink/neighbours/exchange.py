@@ -35,7 +35,7 @@ class SyncTransport(Protocol):
 
 @dataclass(slots=True, kw_only=True)
 class DocumentSync:
-    """Fetches and serves documents over the mesh; ``clock`` is CLOCK_BOOTTIME."""
+    """Exchanges signed documents with neighbours over the mesh; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
     mesh: SyncTransport
@@ -106,7 +106,7 @@ class DocumentSync:
             self._wake()
 
     def _wake(self) -> None:
-        """Schedule the next request, unless it is rescheduled in the meantime."""
+        """Set a timer for the next sync request; it does nothing if the request is rescheduled."""
         at = self._client.wake_at
 
         def poll() -> None:

@@ -39,7 +39,7 @@ class CompareVersionsReply(msgspec.Struct, frozen=True, array_like=True, tag="ne
 
 
 class ChunkRequest(msgspec.Struct, frozen=True, array_like=True, tag="read"):
-    """Requests one chunk, by byte offset, of the versions of a document newer than ours."""
+    """Asks a neighbour for one chunk of a document's newer versions, starting at a byte offset."""
 
     number: Counter
     stream: DocumentName

@@ -1,8 +1,8 @@
-"""The pure state machine that fetches newer documents from one neighbour at a time.
+"""The pure state machine that fetches newer signed documents from one neighbour at a time.
 
-One request is open at a time, and is repeated until it is answered. A neighbour that
-does not answer, such as one of the first release, is skipped for a while. Fetched
-documents are verified like those from the broker.
+One request is open at a time, and is repeated until it is answered. A neighbour that does not
+answer, perhaps because it runs an older release, is skipped for a while. Fetched documents are
+verified like those from the broker.
 """
 
 from collections.abc import Callable, Iterable
@@ -21,25 +21,28 @@ from node.uplink.neighbours.messages import (
 )
 
 SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
-"""Seconds between idle rounds. They also run with a hub, which may be outdated."""
+"""Seconds between document syncs with a neighbour, without and with a hub connection.
+
+Devices sync even while connected, because the hub may have outdated documents.
+"""
 SYNC_ROUND_TIMEOUT = 300.0
-"""Seconds allowed for one neighbour; another may be faster or more honest."""
+"""Seconds after which a sync with one neighbour is abandoned, so that another can be tried."""
 REPLY_TIMEOUT = 1.0
 """Seconds before a request is repeated."""
 MAX_TRIES = 4
 REQUEST_INTERVAL = 0.02
-"""Seconds between requests; a peer accepts 150 datagrams/s, heartbeats included."""
+"""Seconds between sync requests, to stay below a peer's limit of 150 datagrams per second."""
 NO_DEADLINE = float("inf")
 OutgoingRequest = tuple[str, CompareVersionsRequest | ChunkRequest]
 
 
 class SyncClient(Struct, kw_only=True):
-    """Fetches newer documents from neighbours; ``held`` returns each one's stored version."""
+    """Fetches newer signed documents from neighbours; ``held`` lists the versions stored here."""
 
     rng: Random
     held: Callable[[], messages.DocumentVersions]
     wake_at: float = NO_DEADLINE
-    """When to call `poll` next."""
+    """When to call `next_request_to_send` again."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""

@@ -106,7 +106,11 @@ def _stored_counter(stream: str, ledger: Ledger, missing: AbstractSet[str]) -> t
 
 
 def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
-    """Return whether a neighbour may fetch a deployment: deleted, movable or runnable there."""
+    """Return whether a neighbour may fetch a deployment.
+
+    It may if the deployment was deleted, is in the site's failover plan, or can run on the
+    neighbour.
+    """
     deployment = ledger.deployments.get(name)
     if deployment is None:
         return ledger.has_ended(name)
