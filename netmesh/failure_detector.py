@@ -20,9 +20,9 @@ NetworkPathKind = Literal["direct", "peer", "broker"]
 
 LOSS_RATE_MIN = 0.05
 LOSS_RATE_MAX = 0.75
-LOSS_AVERAGE_WEIGHT = 1 / 12  # of the newest probe in the moving average
+LOSS_SMOOTHING_FACTOR = 1 / 12  # of the newest probe in the moving average
 RTT_WEIGHT, RTT_DEVIATION_WEIGHT = 1 / 8, 1 / 4  # RFC 6298
-INITIAL_TIMEOUT = 0.3  # seconds, before any round trip was measured
+INITIAL_PROBE_TIMEOUT = 0.3  # seconds, before any round trip was measured
 TIMEOUT_MIN, TIMEOUT_MAX = 0.05, 2.0
 SUSPECT_SCORE_THRESHOLD = 6.0  # nats: 1 in 400
 DEAD_SCORE_THRESHOLD = 20.0  # nats: 1 in 500,000,000, while probes fail independently
@@ -31,12 +31,12 @@ DEAD_TIMEOUT_MIN = 0.8
 DEAD_TIMEOUT_MAX = 1.2
 """Seconds of silence before a peer is declared dead, if no other device also suspects it."""
 SUSPICION_CONFIRMATIONS = 2  # needed to reduce the dead timeout to its minimum
-PROBING_DURATION_MIN = 0.45  # seconds that this device must have probed without a reply
+MIN_PROBE_TIME_BEFORE_DEAD = 0.45  # seconds that this device must have probed without a reply
 PROBE_ROUND_INTERVAL_MIN = 0.06  # seconds between two rounds of probes
-MISSES_REQUIRED: dict[NetworkPathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
+MIN_MISSED_PROBES_BY_PATH: dict[NetworkPathKind, int] = {"direct": 3, "peer": 3, "broker": 2}
 """How many probes must go unanswered on each available path before a peer is declared dead."""
-EXTRA_TIMEOUT: dict[NetworkPathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
-HOPS: dict[NetworkPathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
+EXTRA_TIMEOUT_BY_PATH: dict[NetworkPathKind, float] = {"direct": 0.0, "peer": 0.0, "broker": 0.25}
+HOPS_BY_PATH: dict[NetworkPathKind, int] = {"direct": 1, "peer": 2, "broker": 2}
 
 
 class LinkQualityEstimate(Struct):
@@ -67,13 +67,13 @@ class LinkQualityEstimate(Struct):
     def timeout(self, via: NetworkPathKind = "direct") -> float:
         """Return the probe timeout on a path, in seconds."""
         if not self.rtt:
-            return INITIAL_TIMEOUT + EXTRA_TIMEOUT[via]
+            return INITIAL_PROBE_TIMEOUT + EXTRA_TIMEOUT_BY_PATH[via]
         base = self.rtt + 4 * self.rtt_deviation
-        scaled = min(max(base, TIMEOUT_MIN), TIMEOUT_MAX) * HOPS[via]
-        return scaled + EXTRA_TIMEOUT[via]
+        scaled = min(max(base, TIMEOUT_MIN), TIMEOUT_MAX) * HOPS_BY_PATH[via]
+        return scaled + EXTRA_TIMEOUT_BY_PATH[via]
 
     def _count(self, lost: float) -> None:
-        self.loss += LOSS_AVERAGE_WEIGHT * (lost - self.loss)
+        self.loss += LOSS_SMOOTHING_FACTOR * (lost - self.loss)
         self.loss = min(max(self.loss, LOSS_RATE_MIN), LOSS_RATE_MAX)
 
 
@@ -113,7 +113,7 @@ class PeerFailureCheck(Struct, kw_only=True):
         """Return the failure score: -ln(probability that packet loss explains the misses)."""
         total = 0.0
         for via, count in self.unanswered.items():
-            lost = 1 - (1 - self.loss) ** HOPS[via]
+            lost = 1 - (1 - self.loss) ** HOPS_BY_PATH[via]
             total -= count * math.log(lost)
         return total
 
@@ -131,13 +131,13 @@ def is_dead(check: PeerFailureCheck, silent_for: float, now: float, extra: float
     """
     probed_for = now - check.began_at
     return (
-        silent_for >= silence_before_dead(len(check.confirmed_by)) + extra
-        and probed_for >= PROBING_DURATION_MIN + extra
+        silent_for >= dead_peer_timeout(len(check.confirmed_by)) + extra
+        and probed_for >= MIN_PROBE_TIME_BEFORE_DEAD + extra
         and check.suspicion_score >= DEAD_SCORE_THRESHOLD
     )
 
 
-def silence_before_dead(confirmations: int) -> float:
+def dead_peer_timeout(confirmations: int) -> float:
     """Return the seconds of silence after which a peer is declared dead.
 
     The more devices confirm the suspicion, the shorter the time (Lifeguard paper, section IV-B).
@@ -149,10 +149,10 @@ def silence_before_dead(confirmations: int) -> float:
 
 def has_enough_missed_probes(check: PeerFailureCheck, paths: frozenset[NetworkPathKind]) -> bool:
     """Return whether enough probes went unanswered on every available path."""
-    return all(check.unanswered.get(via, 0) >= MISSES_REQUIRED[via] for via in paths)
+    return all(check.unanswered.get(via, 0) >= MIN_MISSED_PROBES_BY_PATH[via] for via in paths)
 
 
-def describe_failure_evidence(check: PeerFailureCheck, silent_for: float) -> str:
+def describe_missed_probes(check: PeerFailureCheck, silent_for: float) -> str:
     """Describe why a device is considered dead or suspect."""
     labels: dict[NetworkPathKind, str] = {
         "direct": "directly",

@@ -89,7 +89,7 @@ class GossipStore(Struct, kw_only=True):
         about = wire.hash_device_id(self.me)
         message = _message(about, key, self.sequence, body)
         entry = GossipEntry(about, key, self.sequence, body, self.cipher.sign(message))
-        feed = self.get_or_create_entries(self.me)
+        feed = self.device_entries(self.me)
         if key not in feed.entries:
             feed.make_room_for_entry()
         feed.put(entry)
@@ -101,7 +101,7 @@ class GossipStore(Struct, kw_only=True):
         device = self.devices.get(entry.about)
         if device is None:
             return False
-        feed = self.get_or_create_entries(device)
+        feed = self.device_entries(device)
         known = feed.entries.get(entry.key)
         if known is not None and known.sequence >= entry.sequence:
             return False
@@ -116,7 +116,7 @@ class GossipStore(Struct, kw_only=True):
         self.queue_for_piggybacking(entry)
         return True
 
-    def get_or_create_entries(self, device: str) -> DeviceGossipEntries:
+    def device_entries(self, device: str) -> DeviceGossipEntries:
         """Return a device's collection of gossip entries, creating it if necessary."""
         return self.feeds.setdefault(device, DeviceGossipEntries())
 
@@ -145,13 +145,13 @@ class GossipStore(Struct, kw_only=True):
 
     def values_of_device(self, device: str) -> Mapping[str, bytes]:
         """Return a device's current gossip values, by key."""
-        entries = self.get_or_create_entries(device).entries.values()
+        entries = self.device_entries(device).entries.values()
         internal = {HEARTBEAT_KEY, LEAVING_KEY}
         return {each.key: each.body for each in entries if each.body and each.key not in internal}
 
     def current_entry(self, device: str, key: str) -> GossipEntry | None:
         """Return a device's entry for a key, unless it is withdrawn."""
-        entry = self.get_or_create_entries(device).entries.get(key)
+        entry = self.device_entries(device).entries.get(key)
         return entry if entry and entry.body else None
 
     @property
@@ -164,24 +164,20 @@ class GossipStore(Struct, kw_only=True):
 
     def paged_device_checksums(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
         """Yield a checksum of each device's gossip entries, in pages that fit one datagram."""
-        listed = [
-            (h, self.get_or_create_entries(d).digest) for h, d in sorted(self.devices.items())
-        ]
+        listed = [(h, self.device_entries(d).digest) for h, d in sorted(self.devices.items())]
         for start in range(0, len(listed), wire.SYNC_DIGESTS_MAX):
             yield tuple(listed[start : start + wire.SYNC_DIGESTS_MAX])
 
-    def entries_differing_from_peer(
-        self, listed: Iterable[tuple[bytes, int]]
-    ) -> Iterator[GossipEntry]:
+    def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
         """Yield the gossip entries of each device whose checksum differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
-            if device is not None and self.get_or_create_entries(device).digest != digest:
+            if device is not None and self.device_entries(device).digest != digest:
                 yield from self.entries_of_device(device)
 
     def entries_of_device(self, device: str) -> Iterator[GossipEntry]:
         """Yield all entries of a device, the newest first."""
-        entries = self.get_or_create_entries(device).entries.values()
+        entries = self.device_entries(device).entries.values()
         yield from sorted(entries, key=lambda each: -each.sequence)
 
     def _is_signed(self, device: str, entry: GossipEntry) -> bool:
@@ -194,7 +190,7 @@ class GossipStore(Struct, kw_only=True):
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
-        own = self.get_or_create_entries(self.me).entries
+        own = self.device_entries(self.me).entries
         for key in sorted({*own, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 

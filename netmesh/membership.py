@@ -293,7 +293,7 @@ class Membership:
             case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case wire.SyncRequest():
-                entries = list(self.gossip.entries_differing_from_peer(body.feeds))
+                entries = list(self.gossip.differing_entries(body.feeds))
                 effects += self.transport.send_gossip(sender, entries[:SYNC_ENTRIES_MAX], now)
             case _:
                 pass  # `Hello` and `GossipOnly`: the contact has been recorded already
@@ -371,7 +371,7 @@ class Membership:
             silence = min(now - neighbour.heard_at, now - self.started_at)
             if self.prober.is_dead(neighbour, now):
                 neighbour.set_state(
-                    "dead", failure_detector.describe_failure_evidence(check, silence), now
+                    "dead", failure_detector.describe_missed_probes(check, silence), now
                 )
                 neighbour.lost_at = neighbour.handshake_at = now
                 neighbour.failure_check = None
@@ -379,7 +379,7 @@ class Membership:
             elif not check.is_suspect and failure_detector.is_suspect(check):
                 check.is_suspect = True
                 neighbour.set_state(
-                    "suspect", failure_detector.describe_failure_evidence(check, silence), now
+                    "suspect", failure_detector.describe_missed_probes(check, silence), now
                 )
                 effects += [*self._spread_suspicion(neighbour, now), VIEW_CHANGED]
         return effects

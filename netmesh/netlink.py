@@ -17,12 +17,12 @@ RTM_GETLINK, RTM_GETADDR, RTM_GETROUTE = 18, 22, 26
 DUMP_FLAGS = 0x301  # NLM_F_REQUEST | NLM_F_DUMP
 NLMSG_ERROR, NLMSG_DONE = 2, 3
 NLMSG_HEADER, ATTRIBUTE_HEADER = struct.Struct("=IHHII"), struct.Struct("=HH")
-IFINFOMSG = struct.Struct("=BxHiII")  # family, type, index, flags, change
-IFADDRMSG = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
-RTMSG = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
+IFINFOMSG_STRUCT = struct.Struct("=BxHiII")  # family, type, index, flags, change
+IFADDRMSG_STRUCT = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index
+RTMSG_STRUCT = struct.Struct("=BBBBBBBBI")  # family, destination's bits, …, type, flags
 BUFFER_BYTES = 64 * 1024  # the kernel replies in chunks of at most 32 KiB
-TIMEOUT = 5.0  # seconds; the kernel replies at once
-UINT32 = struct.Struct("=I")
+NETLINK_TIMEOUT = 5.0  # seconds; the kernel replies at once
+UINT32_STRUCT = struct.Struct("=I")
 
 IFF_UP, IFF_POINTOPOINT, IFF_RUNNING = 0x1, 0x10, 0x40
 IFLA_MASTER, IFLA_LINKINFO, IFLA_INFO_KIND = 10, 18, 1
@@ -45,8 +45,8 @@ def read_network_state() -> NetworkState:
 
 def _interfaces() -> Iterator[Interface]:
     for message in _dump(RTM_GETLINK):
-        _, _, index, flags, _ = IFINFOMSG.unpack_from(message)
-        attributes = dict(_attributes(message[IFINFOMSG.size :]))
+        _, _, index, flags, _ = IFINFOMSG_STRUCT.unpack_from(message)
+        attributes = dict(_attributes(message[IFINFOMSG_STRUCT.size :]))
         info = dict(_attributes(attributes.get(IFLA_LINKINFO, b"")))
         yield Interface(
             index=index,
@@ -60,8 +60,8 @@ def _interfaces() -> Iterator[Interface]:
 
 def _addresses() -> Iterator[InterfaceAddress]:
     for message in _dump(RTM_GETADDR):
-        family, _, flags, _, index = IFADDRMSG.unpack_from(message)
-        attributes = dict(_attributes(message[IFADDRMSG.size :]))
+        family, _, flags, _, index = IFADDRMSG_STRUCT.unpack_from(message)
+        attributes = dict(_attributes(message[IFADDRMSG_STRUCT.size :]))
         packed = attributes.get(IFA_LOCAL) or attributes.get(IFA_ADDRESS)
         if packed and family in ADDRESS_FAMILIES and not flags & IFA_F_UNUSABLE:
             yield InterfaceAddress(
@@ -73,18 +73,20 @@ def _addresses() -> Iterator[InterfaceAddress]:
 
 def _gateways() -> Iterator[int]:
     for message in _dump(RTM_GETROUTE):
-        family, bits, *_, kind, _ = RTMSG.unpack_from(message)
+        family, bits, *_, kind, _ = RTMSG_STRUCT.unpack_from(message)
         if family in ADDRESS_FAMILIES and not bits and kind == RTN_UNICAST:
-            attributes = dict(_attributes(message[RTMSG.size :]))
+            attributes = dict(_attributes(message[RTMSG_STRUCT.size :]))
             yield _number(attributes.get(RTA_OIF))
 
 
 def _dump(message_type: int) -> Iterator[bytes]:
     """Yield the body of each message in the kernel's reply."""
-    header = NLMSG_HEADER.pack(NLMSG_HEADER.size + IFINFOMSG.size, message_type, DUMP_FLAGS, 1, 0)
+    header = NLMSG_HEADER.pack(
+        NLMSG_HEADER.size + IFINFOMSG_STRUCT.size, message_type, DUMP_FLAGS, 1, 0
+    )
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as kernel:
-        kernel.settimeout(TIMEOUT)
-        kernel.send(header + bytes(IFINFOMSG.size))
+        kernel.settimeout(NETLINK_TIMEOUT)
+        kernel.send(header + bytes(IFINFOMSG_STRUCT.size))
         while True:
             reply = kernel.recv(BUFFER_BYTES)
             while reply:
@@ -107,7 +109,7 @@ def _attributes(content: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _number(packed: bytes | None) -> int:
-    return int(UINT32.unpack(packed)[0]) if packed else 0
+    return int(UINT32_STRUCT.unpack(packed)[0]) if packed else 0
 
 
 def _aligned(length: int) -> int:

@@ -31,12 +31,12 @@ PROBES_PER_INTERVAL = 2
 RTT_SAMPLE_INTERVAL = 2.0
 """Seconds after which even an active neighbour is probed, to measure the round-trip time."""
 DIRECT_RETRY_INTERVAL = 2.0  # seconds, while an indirect route is in use
-INDIRECT_PROBES = 2  # neighbours asked to forward a probe, per round
+INDIRECT_PROBE_COUNT = 2  # neighbours asked to forward a probe, per round
 INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
 """A silent peer is also probed via neighbours, other addresses and the broker every N rounds."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
-LOCAL_HEALTH_SCORE_MAX = 8.0
-TIMEOUT_PER_LOCAL_HEALTH_SCORE = 0.15  # extra seconds of silence per point of bad local health
+OVERLOAD_SCORE_MAX = 8.0
+TIMEOUT_PER_OVERLOAD_POINT = 0.15  # extra seconds of silence per point of bad local health
 ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
 """Seconds and probes without any reply, after which this device counts as isolated."""
 PEER_RESTART_GRACE_PERIOD = 15.0
@@ -93,7 +93,7 @@ class Prober(Struct, kw_only=True):
 
     def extend_deadlines_after_pause(self, seconds: float) -> None:
         """Extend all probe deadlines by the time for which this process was stalled."""
-        self.health = min(LOCAL_HEALTH_SCORE_MAX, self.health + 2)
+        self.health = min(OVERLOAD_SCORE_MAX, self.health + 2)
         for probe in (*self.pending.values(), *self.overdue.values()):
             probe.due_at += seconds
         for neighbour in self.neighbours.values():
@@ -198,7 +198,7 @@ class Prober(Struct, kw_only=True):
         is_restarting = target.flags & wire.FLAG_RESTARTING
         if check is None or (is_restarting and silent_for < PEER_RESTART_GRACE_PERIOD):
             return False
-        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_LOCAL_HEALTH_SCORE
+        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_OVERLOAD_POINT
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
         return is_silent and failure_detector.has_enough_missed_probes(check, self._paths(target))
 
@@ -219,7 +219,7 @@ class Prober(Struct, kw_only=True):
             target.failure_check.record_missed_probe(probe.route.via)
             probed_for = now - target.failure_check.probing_since
             is_lost = now - target.answered_at >= CONTACT_LOST_TIMEOUT
-            if is_lost and probed_for >= failure_detector.PROBING_DURATION_MIN:
+            if is_lost and probed_for >= failure_detector.MIN_PROBE_TIME_BEFORE_DEAD:
                 target.lost_at = now
         if probe.route.via == "direct":
             target.estimate.record_missed_probe()
@@ -242,7 +242,7 @@ class Prober(Struct, kw_only=True):
         sent = self.probe(target, target.direct_route, now)
         if number % INDIRECT_ROUNDS == 0:
             forwarders = self._forwarders(target)
-            for device in self.rng.sample(forwarders, min(INDIRECT_PROBES, len(forwarders))):
+            for device in self.rng.sample(forwarders, min(INDIRECT_PROBE_COUNT, len(forwarders))):
                 sent += self.probe(target, Route(via="peer", device=device), now)
         if number % OTHER_ADDRESS_ROUNDS == 1:
             for address in target.known_addresses[:3]:

@@ -35,7 +35,7 @@ QUERY_INTERVAL_MIN, QUERY_INTERVAL_MAX = 1.0, 30.0  # seconds between rounds, do
 RESOLVE_TIMEOUT_MS = 2000  # zeroconf uses milliseconds
 ADDRESS_POLL_INTERVAL = 1.0  # seconds, while the machine has no address
 MEMORY_MAX = 96 * 1024 * 1024  # bytes; limits what a flood of records can fill
-NICENESS = 10  # a failover in progress has priority
+PROCESS_NICENESS = 10  # a failover in progress has priority
 
 
 def candidate_addresses(
@@ -146,7 +146,7 @@ def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:
 def main() -> None:
     """Run the browser; the arguments are the fleet, the device id and the port."""
     with suppress(OSError):  # the unit's syscall filter may forbid it, and sets its own
-        os.nice(NICENESS)
+        os.nice(PROCESS_NICENESS)
     with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_MAX, MEMORY_MAX))
     fleet, device, port = sys.argv[1:4]

@@ -22,7 +22,7 @@ from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas
-from node.desired.decide import DesiredState, DesiredStateInput, SiteCoordinationResult
+from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
@@ -30,9 +30,9 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.rollout.bake_time import BakeResults, HealthSample
-from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
-from node.rollout.rollback import RollbackPolicy, apply_rollback_changes_only, rollback_targets
+from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
 
 @dataclass(slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class Agent:
     receiver: DocumentReceiver = field(init=False)
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
-    site_decision: SiteCoordinationResult = field(default_factory=SiteCoordinationResult)
+    site_decision: FailoverDecision = field(default_factory=FailoverDecision)
     """The site's latest failover decision, an input to the desired state."""
     observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
@@ -135,7 +135,7 @@ class Agent:
             self.device.store.write_assigned_replicas(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            places = apply_rollback_changes_only(decision.places, self.assigned, self.rollouts.bake)
+            places = apply_only_rollbacks(decision.places, self.assigned, self.rollouts.bake)
             self._set_assigned(places)
             return
         self.deferred = decision.deferred
@@ -147,7 +147,7 @@ class Agent:
     def _record_decision(self, decision: DesiredState) -> None:
         """Log the refused assignments of a new desired state, and remember its pending updates."""
         for refused in decision.refused:
-            self.intake.count_rejected_assignment(refused)
+            self.intake.count_rejection(refused)
             self.emit_event("refused", "assignment", refused.problem)
         self._offered = decision.offered
         self.disruptive_updates = decision.disruptive_updates
@@ -208,7 +208,7 @@ class Agent:
         """Build the rollback policy from placement limits, failover state and health results."""
         ownership, gates = self.site_decision.ownership, self.rollouts.revision_change_conditions()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
-        limits = SignedPlacementLimits(
+        limits = PlacementRules(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
@@ -229,8 +229,8 @@ class Agent:
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
         site = self.site_decision
-        places = self._rollback_policy().allowed_old_replica_ids(self.assigned)
-        replicas = desired_replicas.mark_as_blue_green_old(self._replicas(places))
+        places = self._rollback_policy().allowed_old_replicas(self.assigned)
+        replicas = desired_replicas.mark_as_old_in_blue_green(self._replicas(places))
         return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
@@ -280,7 +280,7 @@ class Agent:
 
     def evaluate_rollout_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
-        results = self.rollouts.evaluate_revision_health(samples, now)
+        results = self.rollouts.evaluate_health(samples, now)
         if results.passed:
             self._clear_cache()
         return results

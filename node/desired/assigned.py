@@ -27,7 +27,7 @@ from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_rules
-from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
 
 class ValidatedAssignment(Struct, frozen=True, kw_only=True):
@@ -40,7 +40,7 @@ class ValidatedAssignment(Struct, frozen=True, kw_only=True):
 
 
 def apply_replica_assignment(
-    current: AssignedReplicas, assignment: Assignment | None, rules: SignedPlacementLimits
+    current: AssignedReplicas, assignment: Assignment | None, rules: PlacementRules
 ) -> ValidatedAssignment:
     """Return the replicas to run after applying the hub's replica list to ``current``.
 
@@ -69,7 +69,7 @@ def apply_replica_assignment(
 
 
 def apply_failover(
-    validated: ValidatedAssignment, before: AssignedReplicas, rules: SignedPlacementLimits
+    validated: ValidatedAssignment, before: AssignedReplicas, rules: PlacementRules
 ) -> ValidatedAssignment:
     """Add the replicas that this device took over by failover, and drop those it handed over.
 
@@ -93,13 +93,13 @@ def apply_failover(
 
 
 def failover_candidate_replicas(
-    slots: Mapping[str, int], rules: SignedPlacementLimits
+    slots: Mapping[str, int], rules: PlacementRules
 ) -> tuple[ReplicaPlace, ...]:
     """Return other devices' replicas as they would run on this device after a failover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPlace:
+def _taken_over(slot: str, term: int, rules: PlacementRules) -> ReplicaPlace:
     name, workload = deployment_of(slot), workload_of(slot)
     newest, status = rules.deployments.get(name), rules.device
     version = 0
@@ -112,7 +112,7 @@ def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPl
 
 
 def _accept_offered(
-    valid: AssignedReplicas, offered: AssignedReplicas, rules: SignedPlacementLimits
+    valid: AssignedReplicas, offered: AssignedReplicas, rules: PlacementRules
 ) -> ValidatedAssignment:
     """Accept the assigned replicas that obey the placement rules; leave the rest unchanged."""
     accepted: dict[str, ReplicaPlace] = {}
@@ -133,27 +133,25 @@ def _accept_offered(
 
 
 def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedPlacementLimits
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> Refused | revision_rules.RevisionDecision:
     """Check whether the hub may assign this revision of a replica to this device."""
     newest, gates = rules.deployments.get(place.deployment), rules.device.rollout_gates
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.placement_violation_refusal(place, problem)
+        return limits.refuse_placement(place, problem)
     decision = revision_rules.check_revision_change(
         place, current, newest, gates, rules.device.name
     )
     if decision.problem:
-        return limits.placement_violation_refusal(place, decision.problem)
+        return limits.refuse_placement(place, decision.problem)
     is_unchanged = current is not None and current.version == place.version
     if is_unchanged and not rules.deployment_for_replica(place):
         return decision  # its document was lost, so leave it running
     return limits.check_placement_rules(place, rules) or decision
 
 
-def _still_valid(
-    current: AssignedReplicas, rules: SignedPlacementLimits
-) -> dict[str, ReplicaPlace]:
+def _still_valid(current: AssignedReplicas, rules: PlacementRules) -> dict[str, ReplicaPlace]:
     """Return the replicas whose deployment still exists and still allows them on this device."""
     return {
         slot: place
@@ -163,7 +161,7 @@ def _still_valid(
     }
 
 
-def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
+def _is_within_limits(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a running replica still meets the placement limits the operator signed.
 
     An older revision runs until the hub assigns the newer one, but only while this device meets the
@@ -173,7 +171,7 @@ def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool
     return signed is None or limits.check_placement_rules(place, rules) is None
 
 
-def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
+def _may_remove(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
@@ -183,7 +181,7 @@ def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedPlacementLimits
+    place: ReplicaPlace, present: Container[tuple[str, str]], rules: PlacementRules
 ) -> bool:
     """Return whether a job needs a service's volume, but no such service is on this device."""
     signed = rules.deployment_for_replica(place)
@@ -194,15 +192,13 @@ def _has_lost_service(
     return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
-def _is_autoscaled(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
+def _is_autoscaled(place: ReplicaPlace, rules: PlacementRules) -> bool:
     signed = rules.deployment_for_replica(place)
     workload = limits.workload_of_replica(place, signed) if signed else None
     return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
 
 
-def _rollback_removes(
-    place: ReplicaPlace, newest: Deployment, rules: SignedPlacementLimits
-) -> bool:
+def _rollback_removes(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
     """Return whether a rollback removes this replica from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.

@@ -14,11 +14,11 @@ from edge.model import ReplicaPlace
 from edge.trust import Refused
 from node.desired import assigned, desired_replicas
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
-from node.rollout.rollback import RollbackPolicy, blue_green_old_placements
-from node.rollout.update_permits import RevisionChange, needs_disruption_permit
+from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
+from node.rollout.update_permits import RevisionChange, needs_update_permit
 
 
-class SiteCoordinationResult(Struct, frozen=True, kw_only=True):
+class FailoverDecision(Struct, frozen=True, kw_only=True):
     """The decision of a site's devices on where replicas run, and which must wait or may update."""
 
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
@@ -45,7 +45,7 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     """Replicas whose newest deployment revision is corrupt on disk; they keep running."""
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
-    site: SiteCoordinationResult
+    site: FailoverDecision
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
@@ -99,6 +99,6 @@ def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
         newest=limits.deployments.get(place.deployment),
         has_failed=current is not None and bake.has_failed(current.slot, current.version),
         starts_first=desired_replicas.starts_new_before_stopping_old(place, limits.revisions),
-        is_running_as_blue=place in blue_green_old_placements(inputs.places, bake.state),
+        is_running_as_blue=place in old_blue_green_replicas(inputs.places, bake.state),
     )
-    return needs_disruption_permit(change)
+    return needs_update_permit(change)

@@ -89,7 +89,7 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     return replace(replica, workload=workload)
 
 
-def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
     """Mark the replicas as the old (blue) side of a blue-green rollout.
 
     Jobs are dropped, because they would run twice.

@@ -53,7 +53,7 @@ class DocumentReceiver:
     def record_store_error(self, error: StoreError) -> None:
         """Count and log a failed disk write, and note that the hub must resend documents."""
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
-        self.intake.count_rejected_assignment(refused)
+        self.intake.count_rejection(refused)
         self.emit("failed", "store", str(error))
         self.needs_resend = True
 

@@ -42,9 +42,7 @@ def enrolled_site_devices(ledger: Ledger, plan: Plan | None) -> tuple[SiteMember
     return tuple(each for each in enrolled if not ledger.is_revoked(each.device))
 
 
-def build_mesh_member_list(
-    ledger: Ledger, plan: Plan | None, site: str, port: int
-) -> SiteMemberList:
+def mesh_member_list(ledger: Ledger, plan: Plan | None, site: str, port: int) -> SiteMemberList:
     """Return the members of a site's mesh; all use the same UDP ``port``."""
     entries: dict[str, SiteMemberEntry] = {}
     for listed in enrolled_site_devices(ledger, plan):
@@ -156,7 +154,7 @@ class SiteConfig(Struct, kw_only=True):
         if ledger.revision == self._revision:
             return
         plan, site = ledger.plan, ledger.site_of(ledger.me)
-        self.roster = build_mesh_member_list(ledger, plan, site, self.port)
+        self.roster = mesh_member_list(ledger, plan, site, self.port)
         self.nodes = devices_for_placement(ledger, plan)
         slots = plan.slots if plan else ()
         self.planned = {Slot(each.slot): (each.device, each.term) for each in slots}

@@ -23,7 +23,7 @@ from edge.model import ReplicaStatus
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
-TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
+UNSTORED_DOCUMENT_TYPES: tuple[type[Document], ...] = (Report, Member, Voucher)
 """Document kinds that are verified but not stored, if the message contains status reports."""
 
 
@@ -57,13 +57,13 @@ class DocumentVerifier(Struct, kw_only=True):
             envelopes = envelope.unbundle(payload)
         except WireError as error:
             malformed = Refused(reason="malformed", problem=str(error))
-            self.count_rejected_assignment(malformed)
+            self.count_rejection(malformed)
             return VerifiedDocuments(refused=(malformed,))
-        transient = TRANSIENT_KINDS if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
+        transient = UNSTORED_DOCUMENT_TYPES if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
         for each in refused:
-            self.count_rejected_assignment(each)
+            self.count_rejection(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
         known = [each for each in verdicts if isinstance(each, Known)]
         older = [each for each in accepted if self._is_rollback_target(each.document)]
@@ -76,7 +76,7 @@ class DocumentVerifier(Struct, kw_only=True):
             evidence=tuple(e.document for e in accepted if isinstance(e.document, Report)),
         )
 
-    def count_rejected_assignment(self, refused: Refused) -> None:
+    def count_rejection(self, refused: Refused) -> None:
         """Count a rejected document or replica assignment in this device's statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 

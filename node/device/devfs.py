@@ -17,7 +17,7 @@ from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
 
-DEV = "/dev"
+DEV_FOLDER = "/dev"
 HOST_DEV_MOUNT = Path("/run/tutti-dev")
 """Where the systemd unit mounts the host's /dev."""
 DEV_SYMLINK_FOLDERS = frozenset({"block", "char", "disk"})
@@ -28,7 +28,7 @@ DeviceNumbers = dict[str, int]
 
 def host_dev_folder() -> Path:
     """Return the path at which this process sees the host's /dev."""
-    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV)
+    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV_FOLDER)
 
 
 def list_devices(root: Path) -> DeviceNumbers:
@@ -55,7 +55,7 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
 
     Raises `ConfigError` if the path is not a character device or a folder of them.
     """
-    path = (root / name.removeprefix(f"{DEV}/")).resolve()
+    path = (root / name.removeprefix(f"{DEV_FOLDER}/")).resolve()
     is_folder = path.is_dir()
     nodes = tuple(_nodes(sorted(path.rglob("*")) if is_folder else [path]))
     if nodes:
@@ -120,7 +120,7 @@ def _folders(path: str) -> Iterator[str]:
 
 def _parent_folders(name: str) -> Iterator[str]:
     """Yield the parent folders of a device: ``/dev/bus/usb``, then ``/dev/bus``."""
-    while (name := name.rpartition("/")[0]) != DEV:
+    while (name := name.rpartition("/")[0]) != DEV_FOLDER:
         yield name
 
 
@@ -164,4 +164,4 @@ def _nodes(paths: Iterable[Path]) -> Iterator[DeviceNode]:
 
 def _host_path(path: str, root: Path) -> str:
     """Translate a path below ``root`` to its path in the host's /dev."""
-    return f"{DEV}{path.removeprefix(str(root))}"
+    return f"{DEV_FOLDER}{path.removeprefix(str(root))}"

@@ -33,7 +33,7 @@ ARCHITECTURES = {
     "s390x": "s390x",
 }
 """Machine name from uname(2) → OCI architecture and variant."""
-ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
+ARCHITECTURE_64_TO_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 INT32_MAX = 2**31 - 1
 FILESYSTEM_ROOT = Path("/")
@@ -53,9 +53,9 @@ IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
 """The start of the ephemeral port range, used by UDP clients and auto-bound sockets (ip(7))."""
-FIRST_PODMAN_WITH_NFTABLES = 5
+MIN_PODMAN_VERSION_FOR_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
-IsProgramInstalled = Callable[[str], object]
+ProgramInstalledCheck = Callable[[str], object]
 """Returns a true value if the named program is installed."""
 
 
@@ -67,7 +67,7 @@ def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
     """
     uname = machine or os.uname().machine
     oci_name = ARCHITECTURES.get(uname, uname)
-    return oci_name if maxsize > INT32_MAX else ARCHITECTURES_32_BIT.get(oci_name, oci_name)
+    return oci_name if maxsize > INT32_MAX else ARCHITECTURE_64_TO_32_BIT.get(oci_name, oci_name)
 
 
 def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
@@ -176,7 +176,7 @@ def _loopback_address(word: str) -> str:
 
 
 def find_podman_problem(
-    info: Mapping[str, Any], architecture: str, is_installed: IsProgramInstalled
+    info: Mapping[str, Any], architecture: str, is_installed: ProgramInstalledCheck
 ) -> str:
     """Return why Podman cannot run containers here, or "" if it can.
 
@@ -190,7 +190,7 @@ def find_podman_problem(
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"
-    if is_netavark and 0 < major < FIRST_PODMAN_WITH_NFTABLES and not is_installed("iptables"):
+    if is_netavark and 0 < major < MIN_PODMAN_VERSION_FOR_NFTABLES and not is_installed("iptables"):
         return "cannot set up container networking: iptables was not found; install iptables"
     return ""
 

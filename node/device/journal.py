@@ -26,7 +26,7 @@ MAX_EVENT_TEXT_LENGTH = 1_000
 MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicate events are dropped, so a faulty hub cannot wear out the flash."""
-EVENTS_PER_CURSOR_SAVE = 50
+SENT_CURSOR_SAVE_BATCH = 50
 """The position of the last sent event is saved to disk after this many events.
 
 After a power cut, at most this many are sent again.
@@ -87,7 +87,7 @@ class Journal:
     def mark_sent(self, seq: int) -> None:
         """Mark events up to ``seq`` as sent to the hub, and periodically save that number."""
         self.sent = max(self.sent, seq)
-        if self.sent >= self.saved_cursor + EVENTS_PER_CURSOR_SAVE:
+        if self.sent >= self.saved_cursor + SENT_CURSOR_SAVE_BATCH:
             with suppress(StoreError):  # at worst, some events are sent twice
                 self.save_last_sent_sequence()
 

@@ -6,7 +6,7 @@ import subprocess
 from edge.debug_log import debug
 
 SEARCH_PATH = "/usr/sbin:/sbin:/usr/bin:/bin"
-TIMEOUT = 30.0  # seconds, enough for a slow and busy board
+NFT_TIMEOUT = 30.0  # seconds, enough for a slow and busy board
 
 
 def list_ruleset() -> str:
@@ -20,7 +20,7 @@ def list_ruleset() -> str:
     debug("nft", "nft --terse list ruleset")
     command = [program, "--terse", "list", "ruleset"]
     try:
-        result = subprocess.run(command, capture_output=True, check=False, timeout=TIMEOUT)
+        result = subprocess.run(command, capture_output=True, check=False, timeout=NFT_TIMEOUT)
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return result.stdout.decode(errors="replace")

@@ -18,7 +18,7 @@ from netmesh.view import MeshView
 ClaimedReplicaState = Literal["prepared", "starting", "running"]
 """A replica's gossiped state; ``prepared`` means ready to start, but waiting for its lease."""
 MAX_OWNERSHIP_CLAIM_BYTES = 64  # a real claim has about 30
-STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting", "running")
+CLAIMED_REPLICA_STATES: tuple[ClaimedReplicaState, ...] = ("prepared", "starting", "running")
 """The gossiped states of a replica; each is sent as its index in this tuple."""
 
 
@@ -57,7 +57,10 @@ def encode(claim: OwnershipClaim) -> bytes:
     The field ``ended`` is omitted if it is 0, because Tutti's first release cannot read it. Only
     jobs set it, and that release does not run jobs.
     """
-    state, running_for = STATES.index(claim.state), float(round(claim.running_for, 1))
+    state, running_for = (
+        CLAIMED_REPLICA_STATES.index(claim.state),
+        float(round(claim.running_for, 1)),
+    )
     body = (claim.term, claim.version, state, claim.is_healthy, running_for)
     return msgspec.msgpack.encode((*body, claim.ended) if claim.ended else body)
 
@@ -75,7 +78,7 @@ def decode(device: str, slot: str, body: bytes) -> OwnershipClaim | None:
         device=device,
         term=fields.term,
         version=fields.version,
-        state=STATES[fields.state],
+        state=CLAIMED_REPLICA_STATES[fields.state],
         is_healthy=fields.is_healthy,
         running_for=fields.running_for,
         ended=fields.ended,

@@ -23,7 +23,7 @@ ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
 ValueT = TypeVar("ValueT")
 
 
-def run_failover_with_colocation(
+def run_grouped_failover(
     failover: FailoverStateMachine, inputs: FailoverInput, now: float
 ) -> FailoverOutcome:
     """Run the failover state machine once, treating co-located replicas as one replica."""
@@ -41,7 +41,7 @@ def run_failover_with_colocation(
             ownership.owners.update(dict.fromkeys(slots, owner))
     ownership.versions |= versions
     ownership.ended |= ended
-    conflicts.record_peer_replica_revisions(ownership, conflicts.collect_ownership_claims(inputs))
+    conflicts.record_claimed_revisions(ownership, conflicts.collect_ownership_claims(inputs))
     return copy_result_to_group_members(outcome, inputs, groups, ownership)
 
 
@@ -106,7 +106,7 @@ def copy_result_to_group_members(
     return replace(
         outcome,
         owned=places,
-        versions=ownership.last_revision_by_replica((*places, *standby), inputs.versions),
+        versions=ownership.last_revisions((*places, *standby), inputs.versions),
         ended={slot: ownership.ended[slot] for slot in places if slot in ownership.ended},
         waits=_expand(outcome.waits, groups),
         unschedulable=_expand(outcome.unschedulable, groups),

@@ -45,7 +45,7 @@ The tolerance is needed because gossiped uptimes lag a little.
 """
 
 
-class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
+class CompetingOwner(Struct, frozen=True, kw_only=True):
     """One of several devices that run the same replica after a network split."""
 
     device: str
@@ -54,9 +54,9 @@ class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
     """The replica's uptime on that device in seconds; 0.0 if it is not running yet."""
 
 
-def choose_winner(
-    policy: Rejoin, contenders: Iterable[CompetingReplicaOwner], original: str
-) -> CompetingReplicaOwner:
+def choose_surviving_owner(
+    policy: Rejoin, contenders: Iterable[CompetingOwner], original: str
+) -> CompetingOwner:
     """Choose which device keeps a duplicated replica; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
@@ -69,7 +69,7 @@ def choose_winner(
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
-def break_tie(contenders: Iterable[CompetingReplicaOwner]) -> CompetingReplicaOwner:
+def break_tie(contenders: Iterable[CompetingOwner]) -> CompetingOwner:
     """Choose by hash which device keeps a duplicated replica, when the devices disagree.
 
     They can disagree if a disk was restored from a backup that lacks the replica's original owner.
@@ -93,16 +93,16 @@ CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
 
 This ends the dispute if the rules forbid the other device to give it up.
 """
-MAX_OWNERSHIP_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
+MAX_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
 """The most rounds for which this device contests a peer's unjustified claim to a replica.
 
 Each round is a disk write, and a malicious device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
-OwnershipClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
+ClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
 
 
-def collect_ownership_claims(snapshot: FailoverInput) -> OwnershipClaimsByReplica:
+def collect_ownership_claims(snapshot: FailoverInput) -> ClaimsByReplica:
     """Return the peers' claims to run each replica, by replica ID and sorted by device."""
     by_slot: dict[Slot, list[OwnershipClaim]] = {}
     for device, entries in sorted(snapshot.view.gossip.items()):
@@ -121,7 +121,7 @@ class ConflictResolver(Struct, kw_only=True):
     me: str
     ownership: OwnershipTable
     snapshot: FailoverInput
-    claimed: OwnershipClaimsByReplica
+    claimed: ClaimsByReplica
     now: float
     leased: frozenset[Slot] = frozenset()
     """The at-most-once (``strict``) replicas whose lease this device holds."""
@@ -131,7 +131,7 @@ class ConflictResolver(Struct, kw_only=True):
         events: list[FailoverEvent] = []
         for slot, slot_claims in sorted(self.claimed.items()):
             active = (each for each in slot_claims if each.is_running_or_starting)
-            holding = [e for e in active if self.ownership.is_plausible_epoch(slot, e.term)]
+            holding = [e for e in active if self.ownership.is_plausible_term(slot, e.term)]
             if self.ownership.owner_device_id(slot) == self.me:
                 events += self._defend(slot, holding)
             else:
@@ -141,7 +141,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.owner_device_id(slot)
-        better = [each for each in holding if each.term > self.ownership.ownership_epoch(slot)]
+        better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
@@ -174,7 +174,7 @@ class ConflictResolver(Struct, kw_only=True):
         The list is empty unless exactly one reachable device claims the replica.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
-        term = self.ownership.ownership_epoch(slot) + 1
+        term = self.ownership.current_term(slot) + 1
         return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
     def _is_held_by(
@@ -217,9 +217,9 @@ class ConflictResolver(Struct, kw_only=True):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
         uptime = self.snapshot.local_state(slot).running_for
-        mine = CompetingReplicaOwner(device=self.me, term=owner.term, running_for=uptime)
+        mine = CompetingOwner(device=self.me, term=owner.term, running_for=uptime)
         others = [
-            CompetingReplicaOwner(
+            CompetingOwner(
                 device=each.device,
                 term=each.term,
                 running_for=each.running_for if each.state == "running" else 0.0,
@@ -228,25 +228,25 @@ class ConflictResolver(Struct, kw_only=True):
         ]
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
-        return choose_winner(policy, (mine, *others), owner.original or self.me).device
+        return choose_surviving_owner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica by raising its takeover counter, a limited number of times."""
         rounds = self.ownership.conflict_round_count(slot, self.now)
-        return [] if rounds >= MAX_OWNERSHIP_CONFLICT_ROUNDS else self._raise(slot, rivals)
+        return [] if rounds >= MAX_CONFLICT_ROUNDS else self._raise(slot, rivals)
 
     def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
-        if highest < self.ownership.ownership_epoch(slot):
+        if highest < self.ownership.current_term(slot):
             return []
-        self.ownership.raise_ownership_epoch(slot, highest + 1)
+        self.ownership.raise_term(slot, highest + 1)
         self.ownership.record_conflict_round(slot, self.now)
         names = ", ".join(self.snapshot.peer_name(each.device) for each in rivals)
         text = f"this device keeps the replica (term {highest + 1}); {names} also ran a copy"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
     def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:
-        if claim.term <= self.ownership.ownership_epoch(slot) or not self._may_yield(slot, claim):
+        if claim.term <= self.ownership.current_term(slot) or not self._may_yield(slot, claim):
             return []
         self.ownership.update_owner(slot, claim.device, claim.term)
         text = f"yielded to {self.snapshot.peer_name(claim.device)} in term {claim.term} ({why})"
@@ -275,7 +275,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _note_race(self, slot: Slot, rivals: Iterable[OwnershipClaim]) -> None:
         """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
-        term = self.ownership.ownership_epoch(slot)
+        term = self.ownership.current_term(slot)
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
         if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
@@ -293,9 +293,7 @@ class ConflictResolver(Struct, kw_only=True):
         return peer is not None and peer.state in REACHABLE_STATES
 
 
-def record_peer_replica_revisions(
-    ownership: OwnershipTable, claimed: OwnershipClaimsByReplica
-) -> None:
+def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica) -> None:
     """Record the revision and finished job runs that each replica's owner announces."""
     for slot, slot_claims in claimed.items():
         holder = ownership.owner_device_id(slot)
@@ -307,7 +305,7 @@ def record_peer_replica_revisions(
 
 
 def is_replica_claimed_by_peer(
-    snapshot: FailoverInput, claimed: OwnershipClaimsByReplica, slot: Slot, besides: str
+    snapshot: FailoverInput, claimed: ClaimsByReplica, slot: Slot, besides: str
 ) -> bool:
     """Return whether a reachable device other than ``besides`` claims to run a replica."""
     peers = snapshot.view.peers

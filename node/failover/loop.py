@@ -20,7 +20,7 @@ from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.desired.agent import Agent
-from node.desired.decide import SiteCoordinationResult
+from node.desired.decide import FailoverDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
@@ -31,15 +31,11 @@ from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
-from node.failover.update_permits import (
-    DisruptionPermitExchange,
-    DisruptionPermitInput,
-    GossipSender,
-)
+from node.failover.update_permits import GossipSender, PermitExchangeInput, UpdatePermitExchange
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import RecipientAndLeaseMessage
-from node.lease.protocol import LastJobRunRecord, Lease, Voter
+from node.lease.protocol import JobRunRecord, Lease, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import ReplicaOwnership
@@ -57,7 +53,7 @@ LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
 """Seconds by which a lease deadline must move before the watchdog's lease file is rewritten."""
 
 
-class GossipMeshProtocol(GossipSender, Protocol):
+class FailoverMesh(GossipSender, Protocol):
     """The part of `netmesh.mesh` that the failover loop uses."""
 
     @property
@@ -76,7 +72,7 @@ class FailoverLoop:
     """Runs failover for this device; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
-    mesh: GossipMeshProtocol
+    mesh: FailoverMesh
     leases: LeaseGuard
     store: FailoverStore
     port: int
@@ -97,7 +93,7 @@ class FailoverLoop:
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
     failover: FailoverStateMachine = field(init=False)
-    permits: DisruptionPermitExchange = field(init=False)
+    permits: UpdatePermitExchange = field(init=False)
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
@@ -120,12 +116,12 @@ class FailoverLoop:
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
         me = self.agent.device.identity.device
-        notes = {slot: LastJobRunRecord(*each) for slot, each in saved.notes.items()}
+        notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
         owners = OwnershipTable(owners=dict(saved.owners))
         self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
-        self.permits = DisruptionPermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self._faults = podman_faults.PodmanFaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
@@ -208,9 +204,7 @@ class FailoverLoop:
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
             self.failover.release_replica(Slot(slot))
-        outcome = colocation.run_failover_with_colocation(
-            self.failover, self._build_input(view), now
-        )
+        outcome = colocation.run_grouped_failover(self.failover, self._build_input(view), now)
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
@@ -287,7 +281,7 @@ class FailoverLoop:
     def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
         neighbours = site_view.build_neighbour_report(self.mesh.view)
-        return self._detours.record_reported_neighbours(neighbours)
+        return self._detours.record_report(neighbours)
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and replicas for ``edge-node status``."""
@@ -309,7 +303,7 @@ class FailoverLoop:
         self.mesh.leave()
         self.wakeup.set()
 
-    def _site_decision(self) -> SiteCoordinationResult:
+    def _site_decision(self) -> FailoverDecision:
         """Return the last failover result in the form that the container reconciler needs."""
         outcome, me, ownership = self.outcome, self.failover.me, self.failover.ownership
         owners = ownership.owners.items()
@@ -318,17 +312,17 @@ class FailoverLoop:
             versions={str(slot): each for slot, each in outcome.versions.items()},
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
         )
-        return SiteCoordinationResult(
+        return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={str(slot): ownership.ownership_epoch(slot) + 1 for slot in outcome.standby},
+            standby={str(slot): ownership.current_term(slot) + 1 for slot in outcome.standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},
         )
 
-    def _apply_to_agent(self, decision: SiteCoordinationResult) -> None:
+    def _apply_to_agent(self, decision: FailoverDecision) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""
         self.agent.site_decision = decision
         self.agent.recompute_desired_state()
@@ -417,7 +411,7 @@ class FailoverLoop:
         messages = [*self._permit_inbox]
         self._permit_inbox.clear()
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
-        inputs = DisruptionPermitInput(view=view, site_config=self.site_config, owners=owners)
+        inputs = PermitExchangeInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
         if result.permits - self.agent.site_decision.permits:

@@ -17,7 +17,7 @@ from edge.units import MIB
 
 OWNERSHIP_CONFLICT_WINDOW = 10.0
 """Seconds without a new round, after which a dispute over a replica's owner counts as over."""
-STATE_FILE_MAX = MIB  # bytes; 1,024 slots are about 150 KiB
+MAX_STATE_BYTES = MIB  # bytes; 1,024 slots are about 150 KiB
 
 
 class ReplicaOwner(
@@ -53,8 +53,8 @@ def encode(saved: SavedFailoverState) -> bytes:
 
 def decode(content: bytes) -> SavedFailoverState:
     """Decode the stored failover state; raise `WireError` if it is damaged."""
-    if len(content) > STATE_FILE_MAX:
-        raise WireError(f"cannot read the failover state: larger than {STATE_FILE_MAX} bytes")
+    if len(content) > MAX_STATE_BYTES:
+        raise WireError(f"cannot read the failover state: larger than {MAX_STATE_BYTES} bytes")
     try:
         return msgspec.json.decode(content, type=SavedFailoverState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
@@ -86,14 +86,12 @@ class OwnershipTable(Struct):
             raised={**self.raised},
         )
 
-    def last_revision_by_replica(
-        self, slots: Iterable[Slot], planned: Mapping[Slot, int]
-    ) -> dict[Slot, int]:
+    def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:
         """Return the revision that each replica last ran, from gossip or else the failover plan."""
         revisions = {slot: self.versions.get(slot) or planned.get(slot, 0) for slot in slots}
         return {slot: version for slot, version in revisions.items() if version}
 
-    def ownership_epoch(self, slot: Slot) -> int:
+    def current_term(self, slot: Slot) -> int:
         """Return a replica's highest known takeover counter, or 0 if it never had an owner."""
         owner = self.owners.get(slot)
         return owner.term if owner else 0
@@ -105,7 +103,7 @@ class OwnershipTable(Struct):
 
     def update_owner(self, slot: Slot, device: str, term: int) -> bool:
         """Record a replica's new owner if its takeover counter is higher; else return False."""
-        if term <= self.ownership_epoch(slot) or not self.is_plausible_epoch(slot, term):
+        if term <= self.current_term(slot) or not self.is_plausible_term(slot, term):
             return False
         before = self.owners.get(slot)
         original = before.original if before and before.device == device else ""
@@ -113,18 +111,18 @@ class OwnershipTable(Struct):
         self._reset_conflict(slot)
         return True
 
-    def is_plausible_epoch(self, slot: Slot, term: int) -> bool:
+    def is_plausible_term(self, slot: Slot, term: int) -> bool:
         """Return whether a claimed takeover counter (term) is plausible.
 
         A takeover adds only one. Without this check, one false claim could exhaust the counter.
         """
-        return term - self.ownership_epoch(slot) <= VERSION_JUMP_MAX
+        return term - self.current_term(slot) <= VERSION_JUMP_MAX
 
     def take_over(self, slot: Slot, me: str, now: float) -> int:
         """Make this device a replica's owner; return the incremented takeover counter."""
         before = self.owners.get(slot)
         original = (before.original or before.device) if before else ""
-        term = self.ownership_epoch(slot) + 1
+        term = self.current_term(slot) + 1
         original = "" if original == me else original
         self.owners[slot] = ReplicaOwner(device=me, term=term, original=original)
         self._reset_conflict(slot)
@@ -145,7 +143,7 @@ class OwnershipTable(Struct):
         count, last = self.raised.get(slot, (0, now))
         return count if now - last <= OWNERSHIP_CONFLICT_WINDOW else 0
 
-    def raise_ownership_epoch(self, slot: Slot, term: int) -> None:
+    def raise_term(self, slot: Slot, term: int) -> None:
         """Set a higher takeover counter (term) for a replica that this device owns."""
         self.owners[slot] = msgspec.structs.replace(self.owners[slot], term=term)
 

@@ -29,7 +29,7 @@ from node.uplink import hub_discovery
 from node.uplink.hub_connection import HubConnection
 from node.uplink.neighbours.exchange import DocumentSync
 
-METERED_HEARTBEAT_FORWARD_QUOTA = 40
+MAX_HEARTBEAT_FORWARDS_PER_REPORT = 40
 """The most extra reports that forward neighbours' heartbeats, per regular status report.
 
 This limits the traffic on a metered uplink, where regular reports are rare.
@@ -97,7 +97,7 @@ class FailoverService:
             on_takeover_likely=self.runtime.activate_podman_service,
             forward_interval=max(
                 HEARTBEAT_FORWARD_INTERVAL,
-                self.settings.uplink_profile.report_every / METERED_HEARTBEAT_FORWARD_QUOTA,
+                self.settings.uplink_profile.report_every / MAX_HEARTBEAT_FORWARDS_PER_REPORT,
             ),
         )
         self.exchange = DocumentSync(

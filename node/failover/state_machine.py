@@ -15,11 +15,11 @@ from edge.placement import Load
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim
-from node.failover.conflicts import ConflictResolver, OwnershipClaimsByReplica, is_drained
+from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
 from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
-from node.failover.takeover_order import NetworkPartitionState, TakeoverRanking
+from node.failover.takeover_order import PartitionState, TakeoverRanking
 from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
 
@@ -103,18 +103,18 @@ class FailoverStateMachine:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
         self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_ownership_claims(inputs)
-        conflicts.record_peer_replica_revisions(self.ownership, claimed)
+        conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
         waits = self._startup_waits(inputs, now) | waits
         leases = self.leasing.held_leases(now)
-        owned = {slot: self.ownership.ownership_epoch(slot) for slot in self._owned_slots(inputs)}
+        owned = {slot: self.ownership.current_term(slot) for slot in self._owned_slots(inputs)}
         standby = self._standby(inputs)
         return FailoverOutcome(
             owned=owned,
-            versions=self.ownership.last_revision_by_replica((*owned, *standby), inputs.versions),
+            versions=self.ownership.last_revisions((*owned, *standby), inputs.versions),
             ended={s: self.ownership.ended[s] for s in owned if s in self.ownership.ended},
             waits=waits,
             lapsed=self._lapsed(inputs, now),
@@ -153,7 +153,7 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _apply_claims(
-        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> list[FailoverEvent]:
         """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
@@ -162,7 +162,7 @@ class FailoverStateMachine:
             if not denial or self.leasing.held_leases(now).get(slot):
                 continue  # a quorum backs this device, whatever one voter says
             device, term = denial
-            if not self.ownership.is_plausible_epoch(slot, term):
+            if not self.ownership.is_plausible_term(slot, term):
                 continue
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
@@ -173,7 +173,7 @@ class FailoverStateMachine:
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
-                self.ownership.raise_ownership_epoch(slot, term + 1)
+                self.ownership.raise_term(slot, term + 1)
         leased = frozenset(self.leasing.held_leases(now))
         me, ownership = self.me, self.ownership
         resolver = ConflictResolver(
@@ -208,11 +208,11 @@ class FailoverStateMachine:
         if is_drained(inputs, device):
             return False
         claim = self._claim_of(inputs, slot, device)
-        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.ownership_epoch(slot)
+        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.current_term(slot)
         return claim is not None and claim.is_running_or_starting and not is_assigned_here
 
     def _rankings(
-        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> dict[Slot, TakeoverRanking]:
         """Return, for each replica without an owner, the order in which devices take it over.
 
@@ -260,9 +260,7 @@ class FailoverStateMachine:
                 events.append(self._take(inputs, slot, now))
         return events
 
-    def _turn_at(
-        self, slot: Slot, ranking: TakeoverRanking, isolation: NetworkPartitionState
-    ) -> float:
+    def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: PartitionState) -> float:
         """Return when this device may take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
@@ -284,7 +282,7 @@ class FailoverStateMachine:
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
-                term = self.ownership.ownership_epoch(slot)
+                term = self.ownership.current_term(slot)
                 lease = inputs.movable[slot].workload.lease
                 wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
         running = frozenset(slot for slot in inputs.local if inputs.local_state(slot).is_running)
@@ -298,9 +296,7 @@ class FailoverStateMachine:
         if not inputs.is_leaving:
             return False
         peer_claims = (self._claim_of(inputs, slot, device) for device in inputs.view.gossip)
-        return any(
-            each and each.term > self.ownership.ownership_epoch(slot) for each in peer_claims
-        )
+        return any(each and each.term > self.ownership.current_term(slot) for each in peer_claims)
 
     def _rank_among_voters(self) -> int:
         order = sorted(self.voter.voters)
@@ -419,7 +415,7 @@ class FailoverStateMachine:
             own_claims[slot] = OwnershipClaim(
                 slot=slot,
                 device=self.me,
-                term=self.ownership.ownership_epoch(slot),
+                term=self.ownership.current_term(slot),
                 version=local.version or inputs.movable[slot].version,
                 state=state,
                 is_healthy=local.is_healthy,
@@ -439,7 +435,7 @@ class FailoverStateMachine:
         return min(times, default=None)
 
     def _isolation_events(
-        self, inputs: FailoverInput, isolation: NetworkPartitionState, has_orphans: bool
+        self, inputs: FailoverInput, isolation: PartitionState, has_orphans: bool
     ) -> list[FailoverEvent]:
         is_isolated = isolation == "held" and has_orphans
         if is_isolated == self._is_isolated:

@@ -74,7 +74,7 @@ class FailoverStore:
         self._promises = dict(promises)
 
     def _load(self) -> bytes | None:
-        return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.STATE_FILE_MAX)
+        return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.MAX_STATE_BYTES)
 
     def _store(self, content: bytes) -> None:
         checksum.write(self._disk / STATE_FILE, content)

@@ -29,7 +29,7 @@ EVEN_PARTITION_TAKEOVER_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
 STANDBY_DEVICE_COUNT = 2
 """How many standby devices pull a replica's images in advance, to be ready for a failover."""
-NetworkPartitionState = Literal["free", "half", "held"]
+PartitionState = Literal["free", "half", "held"]
 
 
 class TakeoverRanking(Struct, frozen=True, kw_only=True):
@@ -39,7 +39,7 @@ class TakeoverRanking(Struct, frozen=True, kw_only=True):
     reasons: Mapping[NodeName, str]
 
 
-def network_partition_state(view: MeshView) -> NetworkPartitionState:
+def network_partition_state(view: MeshView) -> PartitionState:
     """Return whether this device reaches enough of its site to take over replicas.
 
     The result is "free" for a majority, "half" for exactly half, and "held" for a minority.

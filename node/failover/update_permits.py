@@ -33,7 +33,7 @@ class GossipSender(Protocol):
         """Send one message to a peer, best effort."""
 
 
-class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
+class PermitExchangeInput(Struct, frozen=True, kw_only=True):
     """The site's devices and replica owners, needed to ask for permission to update replicas."""
 
     view: MeshView
@@ -41,7 +41,7 @@ class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
     owners: Mapping[Slot, str]
 
 
-class DisruptionPermitResult(Struct, frozen=True, kw_only=True):
+class PermitExchangeResult(Struct, frozen=True, kw_only=True):
     """The replicas that the site's disruption budget now allows this device to update."""
 
     permits: frozenset[tuple[str, int]]
@@ -51,7 +51,7 @@ class DisruptionPermitResult(Struct, frozen=True, kw_only=True):
     wake_at: float | None = None
 
 
-class DisruptionPermitExchange(Struct, kw_only=True):
+class UpdatePermitExchange(Struct, kw_only=True):
     """Asks neighbours for permission to stop a replica, once its new revision is ready to start."""
 
     agent: Agent
@@ -74,8 +74,8 @@ class DisruptionPermitExchange(Struct, kw_only=True):
         return self.permits.outcome.waits.get(slot, update_permits.WAITING_FOR_PERMIT_STATUS)
 
     def step(
-        self, inputs: DisruptionPermitInput, messages: list[PeerMessage], now: float
-    ) -> DisruptionPermitResult:
+        self, inputs: PermitExchangeInput, messages: list[PeerMessage], now: float
+    ) -> PermitExchangeResult:
         """Ask for permission to update local replicas, and answer the neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
         updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
@@ -89,13 +89,13 @@ class DisruptionPermitExchange(Struct, kw_only=True):
                 self.mesh.announce(key, body)
         for device, message in outcome.messages:
             self.mesh.send_message(device, budget_messages.encode_message(message))
-        return DisruptionPermitResult(
+        return PermitExchangeResult(
             permits=frozenset(outcome.granted.items()),
             waits_changed=self.wait_reasons_by_replica != previous_waits,
             wake_at=outcome.wake_at,
         )
 
-    def _permit_input(self, inputs: DisruptionPermitInput) -> UpdatePermitInput:
+    def _permit_input(self, inputs: PermitExchangeInput) -> UpdatePermitInput:
         deployments, places = self.agent.ledger.deployments, self.agent.assigned
         return UpdatePermitInput(
             replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
@@ -105,7 +105,7 @@ class DisruptionPermitExchange(Struct, kw_only=True):
             rollouts={name: each.rollout for name, each in deployments.items()},
         )
 
-    def _replica_info(self, slot: str, inputs: DisruptionPermitInput) -> LocalReplica:
+    def _replica_info(self, slot: str, inputs: PermitExchangeInput) -> LocalReplica:
         place = self.agent.assigned[slot]
         return LocalReplica(
             deployment=place.deployment,

@@ -34,7 +34,7 @@ HEARTBEAT_CLOCK_SKEW_TOLERANCE = 0.1
 # The shell exits at once, so the guard is reparented and leaves no zombie. It gets a
 # higher priority, because a busy CPU must not lead to two running copies.
 WATCHDOG_LAUNCH_SCRIPT = 'nice -n -10 "$@" &'
-PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
+WATCHDOG_SEARCH_PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class LeaseFileContent(Struct, frozen=True, kw_only=True):
@@ -166,7 +166,7 @@ def _start(argv: Sequence[str]) -> None:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
             cwd="/",
-            env={"PATH": PATH},
+            env={"PATH": WATCHDOG_SEARCH_PATH},
             start_new_session=True,
         )
     except OSError as error:

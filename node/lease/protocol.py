@@ -40,7 +40,7 @@ RENEW_AFTER_LEASE_FRACTION = 0.4
 """The fraction of a lease's usable time after which it is renewed; the rest is for retries."""
 RESEND_INTERVAL = 0.5
 """Seconds until an unanswered request is sent again."""
-ASK_ALL_VOTERS_BELOW_SECONDS = 3.0
+URGENT_RENEWAL_SECONDS = 3.0
 """With fewer seconds than this left on a lease, a renewal asks all quorum members at once.
 
 Otherwise it first asks only as many as a majority needs, rotating through them.
@@ -57,10 +57,10 @@ MAX_JOB_RUN_NAME_LENGTH = 256
 DenialReason = Literal[
     "held", "abstaining", "older-term", "older-voters", "no-voter", "not-planned"
 ]
-ReplicaIdText = Annotated[str, Meta(max_length=160)]
+WireReplicaId = Annotated[str, Meta(max_length=160)]
 
 
-class LastJobRunRecord(msgspec.Struct, frozen=True, array_like=True, order=True):
+class JobRunRecord(msgspec.Struct, frozen=True, array_like=True, order=True):
     """A record of the job run that a lease holder last started; newer records sort higher.
 
     The quorum members store it for the next holder.
@@ -71,29 +71,29 @@ class LastJobRunRecord(msgspec.Struct, frozen=True, array_like=True, order=True)
     text: Annotated[str, Meta(max_length=MAX_JOB_RUN_NAME_LENGTH)] = ""
 
 
-NO_JOB_RUN_RECORD = LastJobRunRecord()
+NO_JOB_RUN_RECORD = JobRunRecord()
 
 
 class LeaseRequest(msgspec.Struct, frozen=True, array_like=True, tag="r"):
     """Asks a quorum member to vote for a replica's lease; ``round`` is echoed in the reply."""
 
-    slot: ReplicaIdText
+    slot: WireReplicaId
     term: Counter
     lease: Annotated[float, Meta(ge=LEASE_MIN, le=LEASE_MAX)]
     voters: Counter
     """The version of the list of quorum members that the requester uses."""
     round: Counter
-    note: LastJobRunRecord = NO_JOB_RUN_RECORD
+    note: JobRunRecord = NO_JOB_RUN_RECORD
     """The job run that the quorum member should record together with its vote."""
 
 
 class LeaseGranted(msgspec.Struct, frozen=True, array_like=True, tag="g"):
     """A quorum member's vote for a lease, valid for the requested time from its arrival."""
 
-    slot: ReplicaIdText
+    slot: WireReplicaId
     term: Counter
     round: Counter
-    note: LastJobRunRecord = NO_JOB_RUN_RECORD
+    note: JobRunRecord = NO_JOB_RUN_RECORD
     """The newest job run that this quorum member has recorded; older releases send none."""
 
 
@@ -104,7 +104,7 @@ class LeaseDenied(msgspec.Struct, frozen=True, array_like=True, tag="d"):
     seconds until the lease could be granted, or 0.0 if that is unknown.
     """
 
-    slot: ReplicaIdText
+    slot: WireReplicaId
     term: Counter
     round: Counter
     why: Short
@@ -118,7 +118,7 @@ class LeaseReleased(msgspec.Struct, frozen=True, array_like=True, tag="x"):
     The round number stops a delayed message from cancelling a newer vote.
     """
 
-    slot: ReplicaIdText
+    slot: WireReplicaId
     term: Counter
     round: Counter
 
@@ -168,7 +168,7 @@ class Voter(Struct, kw_only=True):
     """The longest lease ever promised or known of, in seconds; survives reboots."""
     terms: dict[str, tuple[int, str]] = field(default_factory=dict)
     promises: dict[str, LeaseVote] = field(default_factory=dict)
-    notes: dict[str, LastJobRunRecord] = field(default_factory=dict)
+    notes: dict[str, JobRunRecord] = field(default_factory=dict)
     """Replica ID → the latest job run recorded for it; survives reboots."""
     abstains_since: float = float("-inf")
     """When voting was suspended, after a reboot or a change of the quorum members."""
@@ -284,7 +284,7 @@ class _Round(Struct, frozen=True, kw_only=True):
     asked_at: float
     granted: frozenset[str] = frozenset()
     denied: Mapping[str, LeaseDenied] = field(default_factory=dict)
-    notes: Mapping[str, LastJobRunRecord] = field(default_factory=dict)
+    notes: Mapping[str, JobRunRecord] = field(default_factory=dict)
     """The recorded job run that each quorum member returned with its vote."""
 
 
@@ -308,9 +308,9 @@ class LeaseHolder(Struct, kw_only=True):
     """The previous round of lease requests, if it failed; its denials name the lease holder."""
     round_to_release: _Round | None = None
     """A round of lease requests that won no majority, and whose votes must be released."""
-    note: LastJobRunRecord = NO_JOB_RUN_RECORD
+    note: JobRunRecord = NO_JOB_RUN_RECORD
     """The job run that this device wants the quorum to record."""
-    newest_note: LastJobRunRecord | None = None
+    newest_note: JobRunRecord | None = None
     """The newest job run that a majority of the quorum returned; None before the first lease."""
     _rounds: int = 0
 
@@ -318,7 +318,7 @@ class LeaseHolder(Struct, kw_only=True):
         """Ask the quorum to record a job run; poll `is_note_recorded` for the result."""
         last = max(self.newest_note or NO_JOB_RUN_RECORD, self.note)
         serial = last.serial + 1 if last.term == self.term else 1
-        self.note = LastJobRunRecord(self.term, serial, text)
+        self.note = JobRunRecord(self.term, serial, text)
         self.start_new_voting_round()
 
     def is_note_recorded(self, text: str) -> bool:
@@ -377,7 +377,7 @@ class LeaseHolder(Struct, kw_only=True):
         others = sorted(voters - current.granted - {self.me})
         is_first = current.asked_at == current.sent_at
         remaining = self.until - KILL_BEFORE_EXPIRY_SECONDS - current.sent_at
-        if not is_first or remaining < ASK_ALL_VOTERS_BELOW_SECONDS:
+        if not is_first or remaining < URGENT_RENEWAL_SECONDS:
             return others
         needed = _quorum(voters) - len(voters & {self.me})
         first = self._rounds * needed % len(others) if others else 0

@@ -195,7 +195,7 @@ class BakeTracker(Struct):
             watched=watched,
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
-            lines=failures.keep_newest_failure_logs(bad, state.lines),
+            lines=failures.newest_failure_logs(bad, state.lines),
             before=self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
@@ -310,7 +310,7 @@ class BakeTracker(Struct):
             watched=watched,
             proved={**self.state.proved, slot: version},
             bad=bad,
-            lines=failures.keep_newest_failure_logs(bad, self.state.lines),
+            lines=failures.newest_failure_logs(bad, self.state.lines),
             before=before,
         )
         self._timers.pop(slot, None)

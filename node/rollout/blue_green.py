@@ -109,7 +109,7 @@ def advance_removal_timer(blue: BlueReplica, keep_for: float, now: float) -> Blu
     return replace(blue, since=now, counted=total) if now - since >= save_interval else blue
 
 
-def old_replicas_expire_at(blue: BlueReplica, keep_for: float) -> float | None:
+def old_replica_removal_time(blue: BlueReplica, keep_for: float) -> float | None:
     """Return the CLOCK_BOOTTIME at which the old replica is removed; None before promotion."""
     if not blue.version or blue.since is None:
         return None

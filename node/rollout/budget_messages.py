@@ -1,8 +1,8 @@
 """The messages with which the devices of a site enforce a disruption budget.
 
-A `ReplicaUpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how
-many are down, and whether the device is waiting to stop another. `DisruptionBudgetRequest` and
-`DisruptionBudgetReply` are sent directly between two devices (`node.rollout.disruption_budget`).
+A `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how
+many are down, and whether the device is waiting to stop another. `BudgetRequest` and
+`BudgetReply` are sent directly between two devices (`node.rollout.disruption_budget`).
 They use MessagePack, like failover messages, because a datagram has only 1,200 bytes.
 """
 
@@ -26,7 +26,7 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
     ticket: Counter
 
 
-class ReplicaUpdateIntent(Struct, frozen=True, kw_only=True):
+class UpdateIntent(Struct, frozen=True, kw_only=True):
     """What a device gossips about a deployment: replicas down, and whether it wants to stop one."""
 
     fixed: int = 0
@@ -37,7 +37,7 @@ class ReplicaUpdateIntent(Struct, frozen=True, kw_only=True):
     """The ID of the device's pending request to stop a replica; 0 if there is none."""
 
 
-class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
+class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
     """Asks a neighbour how many of its replicas are down, and not to stop any more for now."""
 
     deployment: Name
@@ -46,7 +46,7 @@ class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag=
     """The request's sequence number, which the reply echoes."""
 
 
-class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
+class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     """A neighbour's promise that at most ``taken`` of its replicas will be down."""
 
     deployment: Name
@@ -57,7 +57,7 @@ class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="a
     taken: ReplicaCount
 
 
-DisruptionBudgetMessage = DisruptionBudgetRequest | DisruptionBudgetReply
+DisruptionBudgetMessage = BudgetRequest | BudgetReply
 
 
 def gossip_key(deployment: str) -> str:
@@ -65,11 +65,11 @@ def gossip_key(deployment: str) -> str:
     return f"{GOSSIP_KEY_PREFIX}{deployment}"
 
 
-def encode_update_intent(intent: ReplicaUpdateIntent) -> bytes:
+def encode_update_intent(intent: UpdateIntent) -> bytes:
     return msgspec.msgpack.encode(_Body(intent.fixed, intent.down, intent.ticket))
 
 
-def decode_update_intent(body: bytes) -> ReplicaUpdateIntent | None:
+def decode_update_intent(body: bytes) -> UpdateIntent | None:
     """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
     if not body or len(body) > MAX_UPDATE_INTENT_BYTES:
         return None
@@ -77,7 +77,7 @@ def decode_update_intent(body: bytes) -> ReplicaUpdateIntent | None:
         fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return ReplicaUpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
+    return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
 
 
 def encode_message(message: DisruptionBudgetMessage) -> bytes:

@@ -27,25 +27,25 @@ from edge.rollout import waves
 from edge.rollout.shapes import Limit
 from netmesh.view import NEVER_TIMESTAMP
 from node.rollout.budget_messages import (
+    BudgetReply,
+    BudgetRequest,
     DisruptionBudgetMessage,
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    UpdateIntent,
 )
 
 BUDGET_REPLY_TTL = 3.0
 """Seconds for which a neighbour's reply is valid, counted from when the request was sent."""
-KEEP_RUNNING_PROMISE_TTL = 4.0
+BUDGET_PROMISE_TTL = 4.0
 """Seconds for which a device stops no more replicas, after promising that to a neighbour.
 
 It exceeds `BUDGET_REPLY_TTL`, to allow for network delay and clock drift.
 """
 MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL = 0.3, 2.0
 """Limits of the seconds between requests to stop a replica; the interval grows over time."""
-REPLY_RENEW_BEFORE_EXPIRY = 1.5  # seconds before expiry at which a reply is requested again
+REPLY_RENEWAL_MARGIN = 1.5  # seconds before expiry at which a reply is requested again
 SILENT_PEER_GRACE_PERIOD = 3.0
 """Seconds for which a peer that does not reply is assumed to run at least one replica."""
-STARTUP_GRACE = 10.0
+STARTUP_GRACE_PERIOD = 10.0
 """Seconds after startup in which a never-seen device is assumed to have a replica.
 
 A site that lost power boots within this time.
@@ -67,7 +67,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     is_reachable: bool = True
     since: float = NEVER_TIMESTAMP
     """When the peer became unreachable; `NEVER_TIMESTAMP` if it was not seen since startup."""
-    intent: ReplicaUpdateIntent | None = None
+    intent: UpdateIntent | None = None
     movable_replicas: int = 0
     """How many failover replicas the peer runs, according to the failover plan and gossip."""
 
@@ -111,7 +111,7 @@ class BudgetDecision(Struct, frozen=True, kw_only=True):
     is_granted: bool = False
     waits: str = ""
     """Why the stop is not granted yet, as a message for users."""
-    intent: ReplicaUpdateIntent = field(default_factory=ReplicaUpdateIntent)
+    intent: UpdateIntent = field(default_factory=UpdateIntent)
     """This device's update state, to gossip to its peers."""
     messages: tuple[PeerMessage, ...] = ()
     wake_at: float | None = None
@@ -172,17 +172,17 @@ class DisruptionBudget(Struct, kw_only=True):
         messages = self._read(inputs, inbox, now)
         taken = inputs.down + inputs.is_down
         if not inputs.wants_update:
-            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=taken)
+            intent = UpdateIntent(fixed=inputs.fixed, down=taken)
             return BudgetDecision(intent=intent, messages=tuple(messages))
         reason = self._blocker(inputs, now)
         if not reason:
             self._leave_queue()
-            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
+            intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
             return BudgetDecision(is_granted=True, intent=intent, messages=tuple(messages))
         messages += self._ask(inputs, now)
         return BudgetDecision(
             waits=reason,
-            intent=ReplicaUpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
+            intent=UpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
             messages=tuple(messages),
             wake_at=self._wake_at(now),
         )
@@ -221,7 +221,7 @@ class DisruptionBudget(Struct, kw_only=True):
     def _read(self, inputs: BudgetInput, inbox: Inbox, now: float) -> list[PeerMessage]:
         answers: list[PeerMessage] = []
         for device, message in inbox:
-            if isinstance(message, DisruptionBudgetReply):
+            if isinstance(message, BudgetReply):
                 self._record_reply(device, message)
                 continue
             answer = self._reply_to(inputs, device, message, now)
@@ -229,7 +229,7 @@ class DisruptionBudget(Struct, kw_only=True):
                 answers.append((device, answer))
         return answers
 
-    def _record_reply(self, device: str, answer: DisruptionBudgetReply) -> None:
+    def _record_reply(self, device: str, answer: BudgetReply) -> None:
         sent_at = self._sent.get(answer.round)
         previous = self._answers.get(device)
         is_newer = previous is None or answer.round > previous.round
@@ -240,8 +240,8 @@ class DisruptionBudget(Struct, kw_only=True):
             self._silent.pop(device, None)
 
     def _reply_to(
-        self, inputs: BudgetInput, device: str, ask: DisruptionBudgetRequest, now: float
-    ) -> DisruptionBudgetReply | None:
+        self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
+    ) -> BudgetReply | None:
         """Answer a peer's request to stop a replica; return None if this device updates first.
 
         The reply is a promise to stop no more replicas here. A peer gets it only while it gossips
@@ -253,12 +253,12 @@ class DisruptionBudget(Struct, kw_only=True):
         if self.ticket and not self._is_before(other):
             return None
         taken = inputs.down + inputs.is_down
-        until = now + KEEP_RUNNING_PROMISE_TTL
+        until = now + BUDGET_PROMISE_TTL
         self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
         # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
         self._counts_from[device] = self._round + 1
-        return DisruptionBudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
+        return BudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
     def _blocker(self, inputs: BudgetInput, now: float) -> str:
         """Return why no replica may be stopped now, or "" if one may."""
@@ -266,7 +266,7 @@ class DisruptionBudget(Struct, kw_only=True):
             allowed = self._allowed(inputs, inputs.replicas)
             own = f"{inputs.down} other replicas on this device are not ready"
             return f"waiting: {own}" if inputs.down >= allowed else ""
-        if now < self.started_at + KEEP_RUNNING_PROMISE_TTL:
+        if now < self.started_at + BUDGET_PROMISE_TTL:
             return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)
         weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
@@ -318,7 +318,7 @@ class DisruptionBudget(Struct, kw_only=True):
         is_unseen = other.since == NEVER_TIMESTAMP
         gone_for = now - (self.started_at if is_unseen else other.since)
         count = 0 if gone_for >= inputs.timeout else other.replicas
-        if is_unseen and gone_for < STARTUP_GRACE:
+        if is_unseen and gone_for < STARTUP_GRACE_PERIOD:
             count = max(1, count)
         return _Weight(other.name, count, count, "is unreachable")
 
@@ -355,12 +355,12 @@ class DisruptionBudget(Struct, kw_only=True):
         self._sent[self._round] = now
         for device in asked:
             self._silent.setdefault(device, now)
-        ask = DisruptionBudgetRequest(self.deployment, self.ticket, self._round)
+        ask = BudgetRequest(self.deployment, self.ticket, self._round)
         return [(device, ask) for device in asked]
 
     def _is_fresh(self, other: BudgetPeer, now: float) -> bool:
         reply = self._answers.get(other.device)
-        return reply is not None and now < reply.until - REPLY_RENEW_BEFORE_EXPIRY
+        return reply is not None and now < reply.until - REPLY_RENEWAL_MARGIN
 
     def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
         """Return whether this device is first in the update queue and the budget has room.
@@ -382,7 +382,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _wake_at(self, now: float) -> float | None:
         times = [each.until for each in self._promises.values()]
-        times.append(self.started_at + KEEP_RUNNING_PROMISE_TTL)
+        times.append(self.started_at + BUDGET_PROMISE_TTL)
         if self._asking_since is not None:
             times.append(self._asks_at)
         return min((each for each in times if each > now), default=None)

@@ -51,14 +51,12 @@ def add_failure(
     name = failure_key(failure.slot, failure.version)
     failure = replace(failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed)
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
-    logs = keep_newest_failure_logs(recent, {**lines, name: log.plain})
+    logs = newest_failure_logs(recent, {**lines, name: log.plain})
     trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
     return FailureHistory(bad=trimmed, lines=logs)
 
 
-def keep_newest_failure_logs(
-    bad: Mapping[str, Failure], lines: Mapping[str, str]
-) -> dict[str, str]:
+def newest_failure_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
     """Return the log lines of the newest failures that have any."""
     with_logs = sorted(name for name in bad if lines.get(name))
     newest = sorted(with_logs, key=lambda name: -bad[name].at)[:MAX_FAILURES_WITH_LOGS]

@@ -58,7 +58,7 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 
 
-class SignedPlacementLimits(Struct, frozen=True, kw_only=True):
+class PlacementRules(Struct, frozen=True, kw_only=True):
     """The signed deployments and this device's status, for checking where replicas may run."""
 
     deployments: Mapping[str, Deployment]
@@ -74,19 +74,17 @@ class SignedPlacementLimits(Struct, frozen=True, kw_only=True):
         return self.revisions.get((place.deployment, place.version))
 
 
-def check_placement_rules(place: ReplicaPlace, limits: SignedPlacementLimits) -> Refused | None:
+def check_placement_rules(place: ReplicaPlace, limits: PlacementRules) -> Refused | None:
     """Return a refusal if a replica violates its revision's signed placement rules, else None."""
     signed = limits.deployment_for_replica(place)
     if signed is None:
         about = f"revision {place.version} of deployment {place.deployment!r}"
-        return placement_violation_refusal(place, f"this device has no signed {about}")
+        return refuse_placement(place, f"this device has no signed {about}")
     workload = workload_of_replica(place, signed)
     if workload is None:
-        return placement_violation_refusal(
-            place, f"the deployment has no workload {place.workload!r}"
-        )
+        return refuse_placement(place, f"the deployment has no workload {place.workload!r}")
     if problem := replica_id_problem(place, workload, limits.device):
-        return placement_violation_refusal(place, problem)
+        return refuse_placement(place, problem)
     return check_device_eligibility(place, signed, limits.device)
 
 
@@ -122,11 +120,11 @@ def check_device_eligibility(
         problem = placement.eligible(member, site=SiteName(status.site), labels=dict(status.labels))
         if problem:
             prefix = "" if member is workload else f"{member.name}: "
-            return placement_violation_refusal(place, f"{prefix}{problem}")
+            return refuse_placement(place, f"{prefix}{problem}")
     return None
 
 
-def placement_violation_refusal(place: ReplicaPlace, problem: str) -> Refused:
+def refuse_placement(place: ReplicaPlace, problem: str) -> Refused:
     """Return the refusal for an assigned replica that violates the signed placement rules."""
     sentence = f"cannot run {place.slot} as assigned: {problem}"
     return Refused(reason="out-of-limits", problem=sentence, kind="assignment")

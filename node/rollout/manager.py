@@ -98,7 +98,7 @@ class RolloutManager(Struct, kw_only=True):
         """Return old blue-green replicas whose revision is missing on disk; they keep running."""
         return frozenset(
             (each.slot, each.version)
-            for each in rollback.blue_green_old_placements(places, self.bake.state)
+            for each in rollback.old_blue_green_replicas(places, self.bake.state)
             if (each.deployment, each.version) not in revisions
         )
 
@@ -119,12 +119,12 @@ class RolloutManager(Struct, kw_only=True):
     def next_old_replica_expiry(self) -> float | None:
         """Return the CLOCK_BOOTTIME at which the next old blue-green replica is removed."""
         times = (
-            blue_green.old_replicas_expire_at(blue, self._keep_for(slot, blue))
+            blue_green.old_replica_removal_time(blue, self._keep_for(slot, blue))
             for slot, blue in self.bake.state.elders.items()
         )
         return min((each for each in times if each is not None), default=None)
 
-    def evaluate_revision_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
+    def evaluate_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
         results = self.bake.evaluate(samples, now)
         for slot in results.passed:

@@ -14,12 +14,10 @@ from edge.model import ReplicaPlace
 from node.rollout import bake_time, blue_green, limits
 from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker
 from node.rollout.blue_green import BlueReplica, GreenRevision
-from node.rollout.limits import AssignedReplicas, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, PlacementRules
 
 
-def blue_green_old_placements(
-    places: AssignedReplicas, state: BakeState
-) -> tuple[ReplicaPlace, ...]:
+def old_blue_green_replicas(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
@@ -34,10 +32,10 @@ def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[Replic
     """Return each replica at its previous revision, and at its old blue-green revision."""
     before = state.before
     previous = (replace(e, version=before[slot]) for slot, e in places.items() if slot in before)
-    return (*previous, *blue_green_old_placements(places, state))
+    return (*previous, *old_blue_green_replicas(places, state))
 
 
-def apply_rollback_changes_only(
+def apply_only_rollbacks(
     places: AssignedReplicas, current: AssignedReplicas, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
     """Return the ``current`` replicas, taking from ``places`` only those whose revision failed."""
@@ -58,7 +56,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     bake: BakeTracker
     controls: Mapping[str, Control]
-    limits: SignedPlacementLimits
+    limits: PlacementRules
 
     def roll_back_failed_revisions(
         self, places: AssignedReplicas, current: AssignedReplicas
@@ -83,9 +81,9 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         can_roll_back = self._rollback_target(place) is not None
         return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
-    def allowed_old_replica_ids(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
+    def allowed_old_replicas(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""
-        return tuple(filter(self._is_allowed, blue_green_old_placements(places, self.bake.state)))
+        return tuple(filter(self._is_allowed, old_blue_green_replicas(places, self.bake.state)))
 
     def choose_old_replicas_to_keep(
         self, places: AssignedReplicas, current: AssignedReplicas
@@ -140,7 +138,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         failed here too.
         """
         state = self.bake.state
-        yield from (each.version for each in blue_green_old_placements({place.slot: place}, state))
+        yield from (each.version for each in old_blue_green_replicas({place.slot: place}, state))
         yield fallback
         yield state.before.get(place.slot, 0)
 

@@ -28,7 +28,7 @@ from edge.names import Slot, deployment_of
 from edge.rollout.shapes import Rollout
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer, SiteMemberList
 from node.rollout import budget_messages, disruption_budget
-from node.rollout.budget_messages import DisruptionBudgetReply, DisruptionBudgetRequest
+from node.rollout.budget_messages import BudgetReply, BudgetRequest
 from node.rollout.disruption_budget import (
     BudgetDecision,
     BudgetInput,
@@ -280,11 +280,8 @@ def _budget_peers(me: str, name: str, inputs: UpdatePermitInput) -> dict[str, Bu
 def _empty_replies(inbox: Iterable[PeerMessage]) -> Iterable[PeerMessage]:
     """Yield "no replicas" replies to requests about an unknown deployment."""
     for device, message in inbox:
-        if isinstance(message, DisruptionBudgetRequest):
-            yield (
-                device,
-                DisruptionBudgetReply(message.deployment, message.ticket, message.round, 0, 0),
-            )
+        if isinstance(message, BudgetRequest):
+            yield (device, BudgetReply(message.deployment, message.ticket, message.round, 0, 0))
 
 
 class RevisionChange(Struct, frozen=True, kw_only=True):
@@ -303,7 +300,7 @@ class RevisionChange(Struct, frozen=True, kw_only=True):
     """Whether the proposed revision already runs, as the old side of a blue-green rollout."""
 
 
-def needs_disruption_permit(change: RevisionChange) -> bool:
+def needs_update_permit(change: RevisionChange) -> bool:
     """Return whether a change stops a replica that the disruption budget covers."""
     place, current, newest = change.place, change.current, change.newest
     if current is None or current.version == place.version or newest is None:

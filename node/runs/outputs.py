@@ -16,7 +16,7 @@ from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 
 SIZE_POLL_INTERVAL = 0.2
 """Seconds between size checks of job output folders; an SD card writes up to 10 MB meanwhile."""
-SIZE_SCAN_PAUSE_FACTOR = 20.0
+SIZE_POLL_BACKOFF_FACTOR = 20.0
 """After a size check, pause for this multiple of its duration, to limit the CPU load."""
 
 
@@ -75,7 +75,7 @@ class JobOutputs(Struct, kw_only=True):
     async def _keep_counting(self, on_excess: Callable[[], None]) -> None:
         took = 0.0
         while await self._has_any.wait():
-            await asyncio.sleep(max(SIZE_POLL_INTERVAL, SIZE_SCAN_PAUSE_FACTOR * took))
+            await asyncio.sleep(max(SIZE_POLL_INTERVAL, SIZE_POLL_BACKOFF_FACTOR * took))
             began = time.thread_time()
             if self.measure():
                 on_excess()

@@ -35,7 +35,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
             ids = {self.current_run_id(each.workload) for each in self.needs.get(name, ())}
             runs = self.records.get(name, JobRecord()).runs
             if name not in self.needs:
-                ids = {workflow_run_id_from_name(runs[-1].name)} if runs else {""}
+                ids = {parse_workflow_run_id(runs[-1].name)} if runs else {""}
             self._runs[name] = ids.pop() if len(ids) == 1 else ""
         return self._runs[name]
 
@@ -72,7 +72,7 @@ class Workflow(Struct, frozen=True, kw_only=True):
     def _state(self, name: str) -> StepState:
         run = self.current_run_id(name)
         runs = self.records.get(name, JobRecord()).runs
-        past = next((e for e in runs if run and workflow_run_id_from_name(e.name) == run), None)
+        past = next((e for e in runs if run and parse_workflow_run_id(e.name) == run), None)
         if past is not None:
             if past.is_running_or_due:
                 return "open"
@@ -87,10 +87,10 @@ class Workflow(Struct, frozen=True, kw_only=True):
     def _began_in(self, name: str, run: str) -> int:
         """Return the deployment revision in which a workflow run began."""
         first = self.records.get(self.first_job_in_chain(name), JobRecord())
-        revisions = (e.version for e in first.runs if workflow_run_id_from_name(e.name) == run)
+        revisions = (e.version for e in first.runs if parse_workflow_run_id(e.name) == run)
         return next(revisions, self.version)
 
 
-def workflow_run_id_from_name(name: str) -> str:
+def parse_workflow_run_id(name: str) -> str:
     """Return the workflow run ID in a run's name: the part after the ``@``."""
     return name.partition("@")[2]

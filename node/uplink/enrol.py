@@ -28,7 +28,7 @@ from node.uplink.https import HubApi
 
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
 CERTIFICATE_SERIAL_FILE = "certificate.serial"
-SERIAL_SKIP_ON_CONFLICT = 900
+CERT_SERIAL_CONFLICT_STEP = 900
 """How much to raise the certificate request's serial number if the hub has seen a higher one.
 
 That happens after a disk restore. The hub rejects much larger jumps (`edge.trust.versions`).
@@ -144,7 +144,7 @@ def renew_certificate(device: Device, url: str, learned: list[bytes]) -> None:
                 _record_documents(device, hub.fetch_revocation_list(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
-            _next_serial(device.store.folder, skip=SERIAL_SKIP_ON_CONFLICT)
+            _next_serial(device.store.folder, skip=CERT_SERIAL_CONFLICT_STEP)
         else:
             return
 

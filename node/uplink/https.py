@@ -26,7 +26,7 @@ REQUEST_TIMEOUT = 60.0
 
 The two requests of an enrolment must fit into the systemd watchdog's three minutes.
 """
-RESPONSE_MAX = 2 * envelope.BUNDLE_MAX
+MAX_RESPONSE_BYTES = 2 * envelope.BUNDLE_MAX
 DEFAULT_PORT = 8443
 
 
@@ -129,7 +129,7 @@ class HubApi:
             connection.sock = secure
             headers = {"Content-Type": "application/json", **headers} if body else dict(headers)
             response = client.send_request(connection, method, path, body, headers)
-            return response.status, client.read_body(response, RESPONSE_MAX, self.url)
+            return response.status, client.read_body(response, MAX_RESPONSE_BYTES, self.url)
 
 
 def _decode(body: bytes) -> _Response:

@@ -21,7 +21,7 @@ MAX_CONNECTIONS = 128
 """The most proxied connections: two per neighbour, if only this device has an uplink."""
 CONNECT_TIMEOUT = 5.0  # seconds
 CHUNK_BYTES = 64 * 1024  # bytes
-ResolveUpstreamAddress = Callable[[HubSite], tuple[str, int]]
+UpstreamResolver = Callable[[HubSite], tuple[str, int]]
 
 
 class HubProxy(Struct, kw_only=True):
@@ -43,7 +43,7 @@ class HubProxy(Struct, kw_only=True):
         async with hub, broker:
             await asyncio.Event().wait()
 
-    async def _listen(self, target: ResolveUpstreamAddress, port: int) -> asyncio.Server:
+    async def _listen(self, target: UpstreamResolver, port: int) -> asyncio.Server:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with suppress(OSError):  # TimeoutError is one
                 await self._forward(reader, writer, target)
@@ -52,10 +52,7 @@ class HubProxy(Struct, kw_only=True):
         return await asyncio.start_server(serve, port=port)
 
     async def _forward(
-        self,
-        reader: asyncio.StreamReader,
-        writer: asyncio.StreamWriter,
-        target: ResolveUpstreamAddress,
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: UpstreamResolver
     ) -> None:
         """Connect to the hub and pass bytes both ways until either side ends."""
         trust = self.agent.ledger.trust

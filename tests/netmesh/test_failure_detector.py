@@ -38,12 +38,12 @@ def test_missed_probes_without_enough_time_are_not_death():
     hasty.confirmed_by.update({"a", "b", "c", "d"})
     assert not failure_detector.is_dead(hasty, failure_detector.DEAD_TIMEOUT_MIN - 0.01, 2.0, 0.0)
     assert not failure_detector.is_dead(
-        hasty, 2.0, failure_detector.PROBING_DURATION_MIN - 0.01, 0.0
+        hasty, 2.0, failure_detector.MIN_PROBE_TIME_BEFORE_DEAD - 0.01, 0.0
     )
 
 
 def test_confirmations_shorten_the_silence_down_to_the_minimum():
-    waits = [failure_detector.silence_before_dead(count) for count in range(20)]
+    waits = [failure_detector.dead_peer_timeout(count) for count in range(20)]
     assert waits == sorted(waits, reverse=True)
     assert waits[0] == failure_detector.DEAD_TIMEOUT_MAX
     assert waits[-1] == failure_detector.DEAD_TIMEOUT_MIN
@@ -51,7 +51,7 @@ def test_confirmations_shorten_the_silence_down_to_the_minimum():
 
 def test_the_estimate_tracks_round_trip_time_and_loss():
     estimate = LinkQualityEstimate()
-    assert estimate.timeout() == failure_detector.INITIAL_TIMEOUT
+    assert estimate.timeout() == failure_detector.INITIAL_PROBE_TIMEOUT
     for _ in range(100):
         estimate.record_reply(0.001)
     assert estimate.timeout() == failure_detector.TIMEOUT_MIN
@@ -75,4 +75,4 @@ def test_every_available_path_must_be_probed():
     probed = failure_check(direct=9)
     assert failure_detector.has_enough_missed_probes(probed, frozenset({"direct"}))
     assert not failure_detector.has_enough_missed_probes(probed, frozenset({"direct", "broker"}))
-    assert "9 directly" in failure_detector.describe_failure_evidence(probed, 1.0)
+    assert "9 directly" in failure_detector.describe_missed_probes(probed, 1.0)

@@ -69,7 +69,7 @@ def test_a_devices_entries_are_limited_in_number(count):
         n1.announce(f"a/b.{number}", b"x" if number % 7 else b"")
         n1.announce(f"a/b.{number}", b"")
     n1.announce("a/b.9999", b"last")
-    assert len(n1.get_or_create_entries(N1.id).entries) <= ENTRIES_PER_DEVICE_MAX
+    assert len(n1.device_entries(N1.id).entries) <= ENTRIES_PER_DEVICE_MAX
     assert n1.values_of_device(N1.id) == {"a/b.9999": b"last"}
 
 
@@ -98,7 +98,7 @@ def test_comparing_digests_finds_only_differing_feeds():
     own = n2.announce("c/d.1", b"y")
     n1.receive(own, 0.0)
     listed = [each for page in n2.paged_device_checksums() for each in page]
-    assert [each.key for each in n1.entries_differing_from_peer(listed)] == ["a/b.1"]
+    assert [each.key for each in n1.differing_entries(listed)] == ["a/b.1"]
 
 
 def test_a_heartbeat_verifies_only_for_its_device_and_key():

@@ -156,9 +156,7 @@ class IndirectPeerReportTimer(Struct, kw_only=True):
     _suspected: frozenset[str] = frozenset()
     _cleared: float = float("-inf")
 
-    def record_reported_neighbours(
-        self, neighbours: tuple[Neighbour, ...]
-    ) -> tuple[Neighbour, ...]:
+    def record_report(self, neighbours: tuple[Neighbour, ...]) -> tuple[Neighbour, ...]:
         """Remember which neighbours a report lists as possibly down; return all neighbours."""
         self._suspected = frozenset(e.device for e in neighbours if e.state == "suspect")
         return neighbours

@@ -14,11 +14,7 @@ from typing import Protocol
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.uplink.neighbours import messages, sync_server
-from node.uplink.neighbours.messages import (
-    ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
-)
+from node.uplink.neighbours.messages import ChunkRequest, VersionsReply, VersionsRequest
 from node.uplink.neighbours.sync_client import OutgoingRequest, SyncClient
 
 
@@ -65,10 +61,10 @@ class DocumentSync:
         match message:
             case None:
                 return False
-            case CompareVersionsRequest():
+            case VersionsRequest():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
                 streams = sync_server.newer_document_names(message.held, ledger, missing, device)
-                answer = messages.encode(CompareVersionsReply(message.number, streams))
+                answer = messages.encode(VersionsReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
                 chunk = sync_server.build_chunk_reply(message, self._bundle_for(device, message))

@@ -13,7 +13,7 @@ from msgspec import Meta
 from edge import envelope
 from edge.names import Counter
 
-BODY_MAX = 600  # bytes of one message (`netmesh.wire`)
+MAX_MESSAGE_BYTES = 600  # bytes of one message (`netmesh.wire`)
 CHUNK_BYTES = 512  # bytes of a bundle in one message
 VERSION_LIST_PAGE_BYTES = 540  # for the streams of one request
 MAX_DOCUMENTS_PER_REQUEST = 64
@@ -24,14 +24,14 @@ DocumentVersionCounter = Annotated[tuple[Counter, ...], Meta(max_length=4)]
 DocumentVersions = tuple[tuple[DocumentName, DocumentVersionCounter], ...]
 
 
-class CompareVersionsRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
+class VersionsRequest(msgspec.Struct, frozen=True, array_like=True, tag="compare"):
     """Asks a neighbour which of the listed documents it has a newer version of."""
 
     number: Counter
     held: Annotated[DocumentVersions, Meta(max_length=MAX_DOCUMENTS_PER_REQUEST)]
 
 
-class CompareVersionsReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
+class VersionsReply(msgspec.Struct, frozen=True, array_like=True, tag="newer"):
     """The names of the requested documents of which the neighbour has a newer version."""
 
     number: Counter
@@ -56,7 +56,7 @@ class ChunkReply(msgspec.Struct, frozen=True, array_like=True, tag="piece"):
     data: Annotated[bytes, Meta(max_length=CHUNK_BYTES)]
 
 
-SyncMessage = CompareVersionsRequest | CompareVersionsReply | ChunkRequest | ChunkReply
+SyncMessage = VersionsRequest | VersionsReply | ChunkRequest | ChunkReply
 
 
 def encode(message: SyncMessage) -> bytes:
@@ -65,7 +65,7 @@ def encode(message: SyncMessage) -> bytes:
 
 def decode(body: bytes) -> SyncMessage | None:
     """Decode a neighbour's message; return None if it is not a sync message."""
-    if len(body) > BODY_MAX:
+    if len(body) > MAX_MESSAGE_BYTES:
         return None
     try:
         message: SyncMessage = msgspec.msgpack.decode(body, type=SyncMessage)

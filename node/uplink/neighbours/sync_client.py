@@ -13,12 +13,7 @@ from msgspec import Struct, field
 from edge import envelope
 from edge.documents import kinds
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import (
-    ChunkReply,
-    ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
-)
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, VersionsReply, VersionsRequest
 
 SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
 """Seconds between document syncs with a neighbour, without and with a hub connection.
@@ -33,7 +28,7 @@ MAX_TRIES = 4
 REQUEST_INTERVAL = 0.02
 """Seconds between sync requests, to stay below a peer's limit of 150 datagrams per second."""
 NO_DEADLINE = float("inf")
-OutgoingRequest = tuple[str, CompareVersionsRequest | ChunkRequest]
+OutgoingRequest = tuple[str, VersionsRequest | ChunkRequest]
 
 
 class SyncClient(Struct, kw_only=True):
@@ -49,7 +44,7 @@ class SyncClient(Struct, kw_only=True):
     _asked: messages.DocumentVersions = ()
     _asked_at: float = -NO_DEADLINE
     _ends_at: float = NO_DEADLINE
-    _request: CompareVersionsRequest | ChunkRequest | None = None
+    _request: VersionsRequest | ChunkRequest | None = None
     _tries: int = 0
     _number: int = 0
     _pages: list[messages.DocumentVersions] = field(default_factory=list)
@@ -96,14 +91,12 @@ class SyncClient(Struct, kw_only=True):
             return None
         return self._send(now)
 
-    def handle_reply(
-        self, device: str, answer: CompareVersionsReply | ChunkReply, now: float
-    ) -> bytes:
+    def handle_reply(self, device: str, answer: VersionsReply | ChunkReply, now: float) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
-        if isinstance(answer, CompareVersionsReply) and isinstance(request, CompareVersionsRequest):
+        if isinstance(answer, VersionsReply) and isinstance(request, VersionsRequest):
             asked = {stream for stream, _ in request.held}
             newer = asked.intersection(answer.streams)
             self._wanted = kinds.in_verification_order([*self._wanted, *newer])
@@ -134,7 +127,7 @@ class SyncClient(Struct, kw_only=True):
         """Choose the next request to the neighbour, or None when the sync is complete."""
         self._number, self._tries = self._number + 1, 0
         if self._pages:
-            self._request = CompareVersionsRequest(self._number, self._pages.pop(0))
+            self._request = VersionsRequest(self._number, self._pages.pop(0))
         elif self._wanted:
             stream = self._wanted[0]
             above = dict(self._asked)[stream]

@@ -19,7 +19,7 @@ from node.uplink import recovery
 from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVersions
 
-ReadSignedDocuments = Callable[[str], tuple[bytes, ...]]
+DocumentReader = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
 FLEET_WIDE_DOCUMENTS = ("trust", "revocation")
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control"})
@@ -68,7 +68,7 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
     return stream in FLEET_WIDE_DOCUMENTS or kind in {"member", "node"}
 
 
-def build_document_batch(request: ChunkRequest, ledger: Ledger, read: ReadSignedDocuments) -> bytes:
+def build_document_batch(request: ChunkRequest, ledger: Ledger, read: DocumentReader) -> bytes:
     """Pack a document's newer versions together with the documents needed to verify them.
 
     The batch is limited to the size of one broker message; the rest is sent in a later sync.

@@ -12,7 +12,7 @@ from edge.errors import StoreError, TrustError
 from edge.registry import access
 from edge.registry.access import RegistryAccess
 from node.desired.agent import Agent
-from node.desired.decide import SiteCoordinationResult
+from node.desired.decide import FailoverDecision
 from node.desired.report import build_report
 from node.device import device as devices
 from node.device import identity, journal
@@ -53,11 +53,11 @@ class AllPermits(frozenset):
         return True
 
 
-ALONE = SiteCoordinationResult(permits=AllPermits())
+ALONE = FailoverDecision(permits=AllPermits())
 """A site decision that permits every update."""
 
 
-def agent(folder, site: SiteCoordinationResult = ALONE) -> Agent:
+def agent(folder, site: FailoverDecision = ALONE) -> Agent:
     """Return the agent of a freshly started daemon."""
     log = journal.load(folder / "events.jsonl")
     return Agent(device=reopen_device(folder), journal=log, facts=a.facts(), site_decision=site)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge.model import Scale
 from edge.rollout.shapes import Window
 from node.desired import assigned
-from node.rollout.limits import DeviceStatus, ReplicaOwnership, SignedPlacementLimits
+from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.revision_rules import RolloutGates
 from tests.support import builders as a
 from tests.support.stateful import backup, database
@@ -21,8 +21,8 @@ WEB = {"web": a.deployment("web", workloads=(a.workload("web", replicas=3),))}
 WEB2 = {"web": a.deployment("web", 2, workloads=(a.workload("web", replicas=3),))}
 
 
-def signed_limits(deployments, status, revisions=MappingProxyType({})) -> SignedPlacementLimits:
-    return SignedPlacementLimits(deployments=deployments, device=status, revisions=revisions)
+def signed_limits(deployments, status, revisions=MappingProxyType({})) -> PlacementRules:
+    return PlacementRules(deployments=deployments, device=status, revisions=revisions)
 
 
 def assignment(*places: object) -> a.Assignment:

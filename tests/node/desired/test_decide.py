@@ -6,11 +6,11 @@ from edge.documents import Deployment
 from node.desired.decide import (
     DesiredState,
     DesiredStateInput,
-    SiteCoordinationResult,
+    FailoverDecision,
     compute_desired_state,
 )
 from node.rollout.bake_time import BakeTracker
-from node.rollout.limits import DeviceStatus, ReplicaOwnership, SignedPlacementLimits
+from node.rollout.limits import DeviceStatus, PlacementRules, ReplicaOwnership
 from node.rollout.rollback import RollbackPolicy
 from tests.support import builders as a
 
@@ -27,9 +27,9 @@ ASSIGNMENT = a.assignment(a.Device("n1"), replicas=(a.place(SLOT, 2),))
 
 def decided(newest: Deployment = NEW, **changes: object) -> DesiredState:
     """Return the decision of a device that runs revision 1 and is assigned the newest."""
-    site = changes.setdefault("site", SiteCoordinationResult())
-    assert isinstance(site, SiteCoordinationResult)
-    signed_limits = SignedPlacementLimits(
+    site = changes.setdefault("site", FailoverDecision())
+    assert isinstance(site, FailoverDecision)
+    signed_limits = PlacementRules(
         deployments={"web": newest} if newest else {},
         device=replace(HERE, ownership=site.ownership),
         revisions={("web", 1): OLD, ("web", 2): NEW},
@@ -43,18 +43,18 @@ def test_replica_keeps_running_until_its_update_is_permitted():
     waits = decided()
     assert waits.places == CURRENT
     assert waits.awaiting_permit == waits.disruptive_updates == {SLOT: a.place(SLOT, 2)}
-    permitted = decided(site=SiteCoordinationResult(permits=frozenset({(SLOT, 2)})))
+    permitted = decided(site=FailoverDecision(permits=frozenset({(SLOT, 2)})))
     assert (permitted.places, permitted.awaiting_permit) == (permitted.disruptive_updates, {})
 
 
 def test_permit_applies_to_one_revision():
-    result = decided(site=SiteCoordinationResult(permits=frozenset({(SLOT, 3)})))
+    result = decided(site=FailoverDecision(permits=frozenset({(SLOT, 3)})))
     assert result.places == CURRENT
 
 
 def test_removed_deployment_gives_up_a_taken_over_slot():
     """Failover must learn of it, or it would take the slot again."""
-    site = SiteCoordinationResult(ownership=ReplicaOwnership(ours={SLOT: 3}))
+    site = FailoverDecision(ownership=ReplicaOwnership(ours={SLOT: 3}))
     assert decided(site=site).given_up == frozenset()
     ended = decided(newest=None, site=site)
     assert (ended.places, ended.given_up) == ({}, {SLOT})
@@ -66,5 +66,5 @@ def test_slot_with_a_damaged_document_keeps_running():
 
 
 def test_slot_owned_by_another_device_is_dropped():
-    site = SiteCoordinationResult(ownership=ReplicaOwnership(others=frozenset({SLOT})))
+    site = FailoverDecision(ownership=ReplicaOwnership(others=frozenset({SLOT})))
     assert decided(site=site).places == {}

@@ -16,7 +16,7 @@ def ledger(**changes: object) -> trust.Ledger:
 def test_roster_has_only_verified_members() -> None:
     """The hub can list any device in its plan."""
     plan = a.plan(N1, N2, N3)
-    result = site_config.build_mesh_member_list(ledger(), plan, "home", 8445)
+    result = site_config.mesh_member_list(ledger(), plan, "home", 8445)
     assert set(result.members) == {N1.id, N2.id}
     assert result.members[N2.id].mesh == N2.keys.mesh
 
@@ -42,7 +42,7 @@ def test_only_slots_within_the_signed_count_are_movable() -> None:
 
 
 def test_roster_is_empty_without_a_plan() -> None:
-    assert not site_config.build_mesh_member_list(ledger(), None, "home", 8445).members
+    assert not site_config.mesh_member_list(ledger(), None, "home", 8445).members
     config = site_config.SiteConfig(ledger=ledger(), port=8445)
     config.refresh()
     assert not config.planned

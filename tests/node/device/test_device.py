@@ -56,7 +56,7 @@ def test_enrolled_device_with_a_damaged_anchor_fails(tmp_path, content, file):
     (tmp_path / devices.TRUST_ANCHOR_FILE).unlink()
     if content is not None:
         (tmp_path / devices.TRUST_ANCHOR_FILE).write_bytes(content)
-    with pytest.raises(Damaged, match="this device's fleet is damaged"):
+    with pytest.raises(Damaged, match="which identifies the fleet, is damaged"):
         open_in(tmp_path, file)
 
 

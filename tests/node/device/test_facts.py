@@ -128,7 +128,7 @@ def test_working_podman_has_no_problem(podman_info, programs):
 def test_missing_iptables_names_the_package():
     """Debian 12's Podman only suggests it."""
     result = facts.find_podman_problem(info(), "amd64", {"nft"}.__contains__)
-    assert result.endswith("install the package iptables")
+    assert result.endswith("install iptables")
 
 
 def test_podman_for_another_architecture_is_a_problem():
@@ -140,4 +140,4 @@ def test_podman_for_another_architecture_is_a_problem():
 def test_rootless_podman_gives_a_warning():
     assert facts.rootless_warning(info()) == ""
     podman_info = facts.rootless_warning({"host": {"security": {"rootless": True}}})
-    assert "cannot read secrets; set `podman` to root's socket" in podman_info
+    assert "cannot read secrets; set `podman` to the socket of a rootful Podman" in podman_info

@@ -61,7 +61,7 @@ def test_torn_line_is_skipped(tmp_path):
 
 def test_cursor_is_saved_periodically(tmp_path):
     log = journal.load(tmp_path / "events.jsonl")
-    for number in range(journal.EVENTS_PER_CURSOR_SAVE + 1):
+    for number in range(journal.SENT_CURSOR_SAVE_BATCH + 1):
         log.add("action", "web", str(number), number * journal.DEDUP_WINDOW)
         log.mark_sent(log.last_seq)
     assert len(journal.load(tmp_path / "events.jsonl").unsent_events()) == 1

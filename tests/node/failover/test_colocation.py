@@ -60,7 +60,7 @@ def site_input(state: PeerState, *, memory: int = 1024, **changes: Any) -> Failo
 
 def stepped(failover: FailoverStateMachine, seen: FailoverInput, *times: float) -> FailoverOutcome:
     """Step at each of these times, and return the last outcome."""
-    outcomes = [colocation.run_failover_with_colocation(failover, seen, now) for now in times]
+    outcomes = [colocation.run_grouped_failover(failover, seen, now) for now in times]
     return outcomes[-1]
 
 

@@ -13,9 +13,9 @@ from edge.names import COUNTER_MAX
 from node.failover import claims, conflicts
 from node.failover.claims import OwnershipClaim
 from node.failover.conflicts import (
-    MAX_OWNERSHIP_CONFLICT_ROUNDS,
+    MAX_CONFLICT_ROUNDS,
     TAKEOVER_RACE_WINDOW,
-    CompetingReplicaOwner,
+    CompetingOwner,
 )
 from node.failover.models import FailoverInput
 from node.failover.owners import ReplicaOwner
@@ -83,7 +83,7 @@ def claimed_by(device: str, term: int, **fields: Any) -> FailoverInput:
 
 def test_one_of_two_racing_devices_yields() -> None:
     machine = took_with_a_rival()
-    term = machine.ownership.ownership_epoch(SLOT)
+    term = machine.ownership.current_term(SLOT)
     unhealthy = claimed_by(OTHER, term + 1, is_healthy=False)
     assert SLOT in machine.step(unhealthy, 160.0).owned
     assert SLOT not in machine.step(claimed_by(OTHER, term + 1), 161.0).owned
@@ -154,11 +154,11 @@ def test_persistent_false_claim_causes_a_limited_number_of_raises() -> None:
     machine = failover()
     machine.step(mine(view("alive", "alive")), 100.0)
     for turn in range(100):
-        term = machine.ownership.ownership_epoch(SLOT) + 1
+        term = machine.ownership.current_term(SLOT) + 1
         gossiped = {HOLDER: claim(HOLDER, term, running_for=500.0)}
         inputs = mine(view("alive", "alive", gossiped=gossiped))
         assert SLOT in machine.step(inputs, 101.0 + turn / 100).owned
-    assert machine.ownership.ownership_epoch(SLOT) <= 1 + 2 * MAX_OWNERSHIP_CONFLICT_ROUNDS
+    assert machine.ownership.current_term(SLOT) <= 1 + 2 * MAX_CONFLICT_ROUNDS
 
 
 def test_lease_holder_outbids_a_claim_without_a_lease() -> None:
@@ -241,18 +241,18 @@ def _gossip_of(gossiped: Mapping[str, OwnershipClaim]) -> dict[str, dict[str, by
     return {device: {each.slot: claims.encode(each)} for device, each in gossiped.items()}
 
 
-OLD = CompetingReplicaOwner(device="d-old", term=1, running_for=900.0)
-TAKER = CompetingReplicaOwner(device="d-new", term=2, running_for=30.0)
+OLD = CompetingOwner(device="d-old", term=1, running_for=900.0)
+TAKER = CompetingOwner(device="d-new", term=2, running_for=30.0)
 POLICIES = st.sampled_from(["keep_original", "keep_taker", "keep_longest"])
 
 
-def winner(policy: Rejoin, *contenders: CompetingReplicaOwner) -> str:
+def winner(policy: Rejoin, *contenders: CompetingOwner) -> str:
     """Return whose copy stays after d-new took over from d-old."""
-    return conflicts.choose_winner(policy, contenders, "d-old").device
+    return conflicts.choose_surviving_owner(policy, contenders, "d-old").device
 
 
 def test_keep_original_picks_the_original_owner() -> None:
-    fresh = CompetingReplicaOwner(device="d-old", term=1, running_for=0.0)
+    fresh = CompetingOwner(device="d-old", term=1, running_for=0.0)
     assert winner("keep_original", fresh, TAKER) == "d-old"
 
 
@@ -265,7 +265,7 @@ def test_keep_longest_picks_the_replica_that_never_stopped() -> None:
 
 
 def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
-    fresh = CompetingReplicaOwner(device="d-old", term=1, running_for=0.0)
+    fresh = CompetingOwner(device="d-old", term=1, running_for=0.0)
     assert winner("keep_longest", fresh, TAKER) == "d-new"
 
 
@@ -273,7 +273,7 @@ def test_keep_longest_picks_the_replacement_of_a_rebooted_device() -> None:
     POLICIES,
     st.lists(
         st.builds(
-            CompetingReplicaOwner,
+            CompetingOwner,
             device=st.sampled_from(["d-old", "d-b", "d-c", "d-d"]),
             term=st.integers(1, 5),
             running_for=st.floats(0, 1000),

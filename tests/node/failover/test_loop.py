@@ -12,7 +12,7 @@ from edge import envelope
 from edge.errors import RuntimeFailure, StoreError
 from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberList
-from node.desired.decide import SiteCoordinationResult
+from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
 from node.failover import claims
 from node.failover.loop import FailoverLoop
@@ -67,7 +67,7 @@ def start(folder: Path, tmp_path: Path) -> Start:
     run.mkdir()
 
     def site() -> FailoverLoop:
-        device = agent(folder, SiteCoordinationResult())
+        device = agent(folder, FailoverDecision())
         return FailoverLoop(
             agent=device,
             mesh=FakeMesh(),
@@ -163,7 +163,7 @@ def test_owners_are_saved_and_survive_a_restart(start: Start) -> None:
     assert (site.agent.device.store.folder / STATE_FILE).exists()
     again = start()
     assert again.failover.ownership.owner_device_id(SLOT) == N2.id
-    assert again.failover.ownership.ownership_epoch(SLOT) == 4
+    assert again.failover.ownership.current_term(SLOT) == 4
 
 
 def test_assignment_may_remove_a_slot_that_another_device_owns(start: Start) -> None:

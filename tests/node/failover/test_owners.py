@@ -34,7 +34,7 @@ def test_takeover_records_the_original_owner() -> None:
     assert table.take_over(SLOT, "d-b", 10.0) == 2
     assert table.owners[SLOT].original == "d-a"
     assert table.since[SLOT] == 10.0
-    table.raise_ownership_epoch(SLOT, 5)
+    table.raise_term(SLOT, 5)
     assert table.owners[SLOT] == ReplicaOwner(device="d-b", term=5, original="d-a")
 
 
@@ -43,8 +43,8 @@ def test_terms_never_decrease(updates: list[tuple[str, int]]) -> None:
     table, before = OwnershipTable(), 0
     for device, term in updates:
         table.update_owner(SLOT, device, term)
-        assert table.ownership_epoch(SLOT) >= before
-        before = table.ownership_epoch(SLOT)
+        assert table.current_term(SLOT) >= before
+        before = table.current_term(SLOT)
 
 
 def test_forgets_slots_without_a_deployment() -> None:
@@ -61,4 +61,4 @@ def test_saved_state_round_trips_and_rejects_damage() -> None:
     with pytest.raises(WireError, match="cannot read the failover state"):
         owners.decode(b'{"owners": 3}')
     with pytest.raises(WireError, match="larger than"):
-        owners.decode(b" " * (owners.STATE_FILE_MAX + 1))
+        owners.decode(b" " * (owners.MAX_STATE_BYTES + 1))

@@ -43,7 +43,7 @@ def test_unchanged_state_is_not_written_again(tmp_path: Path) -> None:
 def test_failed_write_raises_store_error_and_is_retried(tmp_path: Path) -> None:
     store = FailoverStore(tmp_path, tmp_path / "gone")
     for _ in range(2):
-        with pytest.raises(StoreError, match="cannot save the lease promises"):
+        with pytest.raises(StoreError, match="cannot save this device's lease votes"):
             store.write_lease_votes({"web/web.1": PROMISE})
 
 

@@ -9,13 +9,13 @@ from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.containers import container_spec
 from node.desired.observed import ObservedState
-from node.failover.loop import MAX_QUEUED_MESSAGES, FailoverLoop
+from node.failover.loop import MAX_INBOX_SIZE, FailoverLoop
 from node.failover.update_permits import WAITING_FOR_IMAGE_REASON
 from node.rollout import budget_messages
 from node.rollout.budget_messages import (
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    BudgetReply,
+    BudgetRequest,
+    UpdateIntent,
 )
 from node.rollout.update_permits import WAITING_FOR_PERMIT_STATUS
 from tests.node.desired.test_agent import assigned, folder
@@ -67,7 +67,7 @@ def mesh(site: FailoverLoop) -> FakeMesh:
     return site.mesh
 
 
-def add_neighbour(site: FailoverLoop, intent: ReplicaUpdateIntent | None = None) -> None:
+def add_neighbour(site: FailoverLoop, intent: UpdateIntent | None = None) -> None:
     entry = SiteMemberEntry(device=N2.id, name="n2", mesh="", sign="")
     site.site_config.refresh()
     site.site_config.roster = SiteMemberList(site="s", members={N2.id: entry})
@@ -77,7 +77,7 @@ def add_neighbour(site: FailoverLoop, intent: ReplicaUpdateIntent | None = None)
     mesh(site).view = MeshView(at=200.0, peers={N2.id: peer}, gossip={N2.id: announced_intent})
 
 
-def announced_intent(site: FailoverLoop) -> ReplicaUpdateIntent | None:
+def announced_intent(site: FailoverLoop) -> UpdateIntent | None:
     return budget_messages.decode_update_intent(mesh(site).announced.get(KEY, b""))
 
 
@@ -103,20 +103,20 @@ def test_replica_stops_after_the_neighbour_replies(start: Start) -> None:
     intent = announced_intent(site)
     assert intent is not None
     assert intent.ticket > 0
-    waits = {SLOT: "waiting for neighbours: asking them"}
+    waits = {SLOT: "waiting for neighbours: requesting permission to update"}
     assert site.status()["switches"] == waits
     (to, body) = mesh(site).sent[-1]
     ask = budget_messages.decode_message(body)
-    assert isinstance(ask, DisruptionBudgetRequest)
-    answer = DisruptionBudgetReply("web", ask.ticket, ask.round, 1, 0)
+    assert isinstance(ask, BudgetRequest)
+    answer = BudgetReply("web", ask.ticket, ask.round, 1, 0)
     site.receive([(to, budget_messages.encode_message(answer))])
     site.step()
     assert site.agent.assigned_revision(SLOT) == NEW
-    assert announced_intent(site) == ReplicaUpdateIntent(down=1)
+    assert announced_intent(site) == UpdateIntent(down=1)
     assert site.status()["switches"] == {}
     runs(site, {SLOT: NEW})
     site.step()
-    assert announced_intent(site) == ReplicaUpdateIntent()
+    assert announced_intent(site) == UpdateIntent()
     assert site.status()["switches"] == {}
 
 
@@ -128,7 +128,7 @@ def test_permit_is_requested_only_once_images_are_pulled(start: Start) -> None:
     add_neighbour(site)
     site.step()
     assert site.status()["switches"] == {SLOT: WAITING_FOR_IMAGE_REASON}
-    assert announced_intent(site) == ReplicaUpdateIntent()
+    assert announced_intent(site) == UpdateIntent()
     runs(site, {SLOT: 1})
     site.step()
     assert site.status()["switches"] == {SLOT: WAITING_FOR_PERMIT_STATUS}
@@ -137,39 +137,39 @@ def test_permit_is_requested_only_once_images_are_pulled(start: Start) -> None:
 def test_request_is_answered_in_the_next_step(start: Start) -> None:
     site = device(start)
     runs(site, {})
-    add_neighbour(site, ReplicaUpdateIntent(ticket=7))
-    site.receive([(N2.id, budget_messages.encode_message(DisruptionBudgetRequest("web", 7, 1)))])
+    add_neighbour(site, UpdateIntent(ticket=7))
+    site.receive([(N2.id, budget_messages.encode_message(BudgetRequest("web", 7, 1)))])
     site.step()
     (to, body) = mesh(site).sent[-1]
     assert to == N2.id
-    assert budget_messages.decode_message(body) == DisruptionBudgetReply("web", 7, 1, 1, 1)
+    assert budget_messages.decode_message(body) == BudgetReply("web", 7, 1, 1, 1)
 
 
 def test_inbox_is_bounded_while_the_disk_fails(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     site = device(start)
-    add_neighbour(site, ReplicaUpdateIntent(ticket=7))
+    add_neighbour(site, UpdateIntent(ticket=7))
 
     def full(_: object) -> None:
         raise StoreError("cannot write: no space left on device")
 
     with monkeypatch.context() as broken:
         broken.setattr(site.store, "write", full)
-        for number in range(3 * MAX_QUEUED_MESSAGES):
-            ask = budget_messages.encode_message(DisruptionBudgetRequest("web", 7, number + 1))
+        for number in range(3 * MAX_INBOX_SIZE):
+            ask = budget_messages.encode_message(BudgetRequest("web", 7, number + 1))
             site.receive([(N2.id, ask)])
             site.step()
     site.step()
     answers = [budget_messages.decode_message(body) for _, body in mesh(site).sent]
-    assert len(answers) == MAX_QUEUED_MESSAGES
-    assert answers[-1] == DisruptionBudgetReply("web", 7, 3 * MAX_QUEUED_MESSAGES, 1, 0)
+    assert len(answers) == MAX_INBOX_SIZE
+    assert answers[-1] == BudgetReply("web", 7, 3 * MAX_INBOX_SIZE, 1, 0)
 
 
 def test_intent_is_announced_once_and_withdrawn_with_the_last_replica(start: Start) -> None:
     site = device(start)
     site.step()
-    assert announced_intent(site) == ReplicaUpdateIntent()
+    assert announced_intent(site) == UpdateIntent()
     mesh(site).announced.clear()
     site.step()
     assert announced_intent(site) is None
@@ -186,4 +186,4 @@ def test_intent_counts_replicas_that_cannot_move(start: Start) -> None:
     site.agent.assigned[fixed] = a.place(fixed)
     runs(site, {SLOT: 1, fixed: 1})
     site.step()
-    assert announced_intent(site) == ReplicaUpdateIntent(fixed=1)
+    assert announced_intent(site) == UpdateIntent(fixed=1)

@@ -211,7 +211,7 @@ def test_restarts_before_the_first_start_do_not_count():
     tracker = baking()
     tracker.mark_started(SLOT, 1)
     tracker.mark_started("web/other.1", 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE):
+    for _ in range(bake_time.MAX_DAEMON_RESTARTS):
         tracker = restarted(tracker)
     assert tracker.state.watched
     assert not tracker.failures()
@@ -221,7 +221,7 @@ def test_third_restart_fails_the_revision():
     """The revision may be what takes the device down."""
     tracker = baking()
     tracker.mark_started(SLOT, 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE - 1):
+    for _ in range(bake_time.MAX_DAEMON_RESTARTS - 1):
         tracker = restarted(tracker)
         assert tracker.state.watched
     tracker = restarted(tracker)
@@ -299,7 +299,7 @@ def test_started_bake_time_always_ends(steps):
         if result.failing or result.passed:
             return
     if tracker.state.watched:
-        assert starts < bake_time.MAX_DAEMON_STARTS_IN_BAKE
+        assert starts < bake_time.MAX_DAEMON_RESTARTS
         tracker.evaluate([STARTING], now)
         assert tracker.evaluate([STARTING], now + CRITERIA.deadline).failing
 

@@ -73,7 +73,7 @@ def test_blue_needs_the_strategy_a_rollback_target_and_no_clash():
 def test_blue_is_removed_after_keep_for():
     began = blue_green.advance_removal_timer(BlueReplica(beside=2, version=1), KEEP_FOR, 50.0)
     assert began.is_removal_timer_running
-    assert blue_green.old_replicas_expire_at(began, KEEP_FOR) == 650.0
+    assert blue_green.old_replica_removal_time(began, KEEP_FOR) == 650.0
     assert blue_green.advance_removal_timer(began, KEEP_FOR, 60.0) == began
     assert blue_green.advance_removal_timer(began, KEEP_FOR, 650.0) == BlueReplica(beside=2)
 
@@ -85,8 +85,8 @@ def test_zero_keep_for_removes_blue_at_promotion():
 
 
 def test_blue_has_no_expiry_before_promotion():
-    assert blue_green.old_replicas_expire_at(BlueReplica(beside=2, version=1), KEEP_FOR) is None
-    assert blue_green.old_replicas_expire_at(BlueReplica(beside=2), KEEP_FOR) is None
+    assert blue_green.old_replica_removal_time(BlueReplica(beside=2, version=1), KEEP_FOR) is None
+    assert blue_green.old_replica_removal_time(BlueReplica(beside=2), KEEP_FOR) is None
 
 
 def test_saved_time_counts_after_a_reboot():
@@ -94,7 +94,7 @@ def test_saved_time_counts_after_a_reboot():
     checkpoint = blue_green.advance_removal_timer(began, KEEP_FOR, 5300.0)
     assert (checkpoint.counted, checkpoint.since) == (300.0, 5300.0)
     booted = blue_green.advance_removal_timer(checkpoint, KEEP_FOR, 20.0)
-    assert blue_green.old_replicas_expire_at(booted, KEEP_FOR) == 300.0
+    assert blue_green.old_replica_removal_time(booted, KEEP_FOR) == 300.0
 
 
 @given(
@@ -115,6 +115,6 @@ def test_blue_is_removed_eventually_but_never_early(keep_for, uptime, steps):
             return
     blue = blue_green.advance_removal_timer(blue, keep_for, uptime) if blue.version else blue
     if blue.version:
-        last = blue_green.old_replicas_expire_at(blue, keep_for)
+        last = blue_green.old_replica_removal_time(blue, keep_for)
         assert last is not None
         assert not blue_green.advance_removal_timer(blue, keep_for, last + 1e-6).version

@@ -9,17 +9,17 @@ from netmesh import wire
 from node.lease import protocol
 from node.rollout import budget_messages
 from node.rollout.budget_messages import (
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    BudgetReply,
+    BudgetRequest,
+    UpdateIntent,
 )
 
 LONG = "a" * 63
 HUGE = 2**53 - 1
-INTENT = ReplicaUpdateIntent(fixed=1, down=2, ticket=HUGE)
+INTENT = UpdateIntent(fixed=1, down=2, ticket=HUGE)
 MESSAGES = (
-    DisruptionBudgetRequest(LONG, HUGE, HUGE),
-    DisruptionBudgetReply(LONG, HUGE, HUGE, 1024, 1024),
+    BudgetRequest(LONG, HUGE, HUGE),
+    BudgetReply(LONG, HUGE, HUGE, 1024, 1024),
 )
 
 
@@ -32,7 +32,7 @@ def test_intent_round_trips_and_fits_a_gossip_entry() -> None:
 
 @pytest.mark.parametrize("message", MESSAGES)
 def test_messages_round_trip_and_differ_from_lease_messages(
-    message: DisruptionBudgetRequest | DisruptionBudgetReply,
+    message: BudgetRequest | BudgetReply,
 ) -> None:
     """Both kinds arrive on the same channel."""
     body = budget_messages.encode_message(message)

@@ -13,16 +13,16 @@ from edge.rollout import waves
 from edge.rollout.shapes import Limit
 from netmesh.view import NEVER_TIMESTAMP
 from node.rollout.budget_messages import (
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    BudgetReply,
+    BudgetRequest,
+    UpdateIntent,
 )
 from node.rollout.disruption_budget import (
+    BUDGET_PROMISE_TTL,
     BUDGET_REPLY_TTL,
-    KEEP_RUNNING_PROMISE_TTL,
     MAX_REQUEST_INTERVAL,
     SILENT_PEER_GRACE_PERIOD,
-    STARTUP_GRACE,
+    STARTUP_GRACE_PERIOD,
     BudgetInput,
     BudgetPeer,
     DisruptionBudget,
@@ -32,7 +32,7 @@ from tests.support.update_permit_site import SiteConditions, UpdatePermitSite
 NOW = 1000.0
 LATE, MID, FIRST = sorted(("n1", "n2", "n3"), key=lambda name: waves.lot("web", name), reverse=True)
 """Sorted by priority, lowest first."""
-IDLE = ReplicaUpdateIntent(fixed=1)
+IDLE = UpdateIntent(fixed=1)
 
 
 def new_budget(name: str = MID, started_at: float = 0.0) -> DisruptionBudget:
@@ -51,18 +51,18 @@ def budget_input(*others: BudgetPeer, **fields: Any) -> BudgetInput:
     return BudgetInput(**{"wants_update": True, "fixed": 1, "others": site_input, **fields})
 
 
-def waiting(ticket: int, **fields: Any) -> ReplicaUpdateIntent:
+def waiting(ticket: int, **fields: Any) -> UpdateIntent:
     return replace(IDLE, ticket=ticket, **fields)
 
 
 def replies_to(
     messages: tuple[tuple[str, Any], ...], taken: Mapping[str, int] = {}
-) -> list[tuple[str, DisruptionBudgetReply]]:
+) -> list[tuple[str, BudgetReply]]:
     """Return the peers' replies; by default none of their replicas is down."""
     return [
-        (device, DisruptionBudgetReply("web", m.ticket, m.round, 1, taken.get(device, 0)))
+        (device, BudgetReply("web", m.ticket, m.round, 1, taken.get(device, 0)))
         for device, m in messages
-        if isinstance(m, DisruptionBudgetRequest)
+        if isinstance(m, BudgetRequest)
     ]
 
 
@@ -70,19 +70,19 @@ def test_lone_device_updates_without_asking() -> None:
     decision = new_budget().step(budget_input(), [], NOW)
     assert decision.is_granted
     assert decision.messages == ()
-    assert decision.intent == ReplicaUpdateIntent(fixed=1, down=1)
+    assert decision.intent == UpdateIntent(fixed=1, down=1)
 
 
 def test_lone_device_updates_one_replica_at_a_time() -> None:
     decision = new_budget().step(budget_input(replicas=2, down=1), [], NOW)
     assert not decision.is_granted
-    assert "1 other replicas here are not ready" in decision.waits
+    assert "1 other replicas on this device are not ready" in decision.waits
 
 
 def test_update_is_granted_once_all_peers_reply() -> None:
     budget, inputs = new_budget(), budget_input(peer("n8"), peer("n9"))
     first = budget.step(inputs, [], NOW)
-    assert first.waits == "waiting for neighbours: asking them"
+    assert first.waits == "waiting for neighbours: requesting permission to update"
     assert [device for device, _ in first.messages] == ["d-n8", "d-n9"]
     (one, two) = replies_to(first.messages)
     second = budget.step(inputs, [one], NOW + 0.01)
@@ -96,8 +96,8 @@ def test_replies_include_replicas_that_are_down_here() -> None:
     assert decision.intent.ticket > 0
     assert decision.messages == (), "it is not our turn: nobody need be asked"
     later = budget_input(down=1, wants_update=False, others=inputs.others, replicas=2)
-    reply = budget.step(later, [(f"d-{FIRST}", DisruptionBudgetRequest("web", 7, 3))], NOW)
-    assert reply.messages == ((f"d-{FIRST}", DisruptionBudgetReply("web", 7, 3, 2, 1)),)
+    reply = budget.step(later, [(f"d-{FIRST}", BudgetRequest("web", 7, 3))], NOW)
+    assert reply.messages == ((f"d-{FIRST}", BudgetReply("web", 7, 3, 2, 1)),)
 
 
 def test_unhealthy_peer_blocks_the_update() -> None:
@@ -134,7 +134,7 @@ def test_unreachable_peer_counts_as_down_until_the_timeout() -> None:
 
 def test_unseen_peer_counts_during_startup_or_if_planned() -> None:
     unseen = peer("n9", is_reachable=False, since=NEVER_TIMESTAMP, intent=None)
-    young = new_budget(started_at=NOW - STARTUP_GRACE + 1)
+    young = new_budget(started_at=NOW - STARTUP_GRACE_PERIOD + 1)
     assert not young.step(budget_input(unseen), [], NOW).is_granted
     assert new_budget().step(budget_input(unseen), [], NOW).is_granted
     planned = replace(unseen, movable_replicas=1)
@@ -161,9 +161,9 @@ def test_device_waits_without_asking_behind_a_higher_priority_peer() -> None:
 def test_lower_priority_peer_gets_no_reply() -> None:
     late = peer(LATE, intent=waiting(7))
     decision = new_budget().step(
-        budget_input(late), [(late.device, DisruptionBudgetRequest("web", 7, 1))], NOW
+        budget_input(late), [(late.device, BudgetRequest("web", 7, 1))], NOW
     )
-    assert not any(isinstance(m, DisruptionBudgetReply) for _, m in decision.messages)
+    assert not any(isinstance(m, BudgetReply) for _, m in decision.messages)
 
 
 def test_yielding_to_a_peer_invalidates_its_earlier_reply() -> None:
@@ -174,7 +174,7 @@ def test_yielding_to_a_peer_invalidates_its_earlier_reply() -> None:
     budget.step(budget_input(first, third), [promised], NOW + 0.1)
     wants = replace(first, intent=waiting(7))
     site_input = budget_input(wants, third)
-    budget.step(site_input, [(first.device, DisruptionBudgetRequest("web", 7, 1))], NOW + 0.2)
+    budget.step(site_input, [(first.device, BudgetRequest("web", 7, 1))], NOW + 0.2)
     decision = budget.step(site_input, [slow, promised], NOW + 0.3)
     assert not decision.is_granted
 
@@ -183,7 +183,7 @@ def test_promise_blocks_further_stops() -> None:
     budget, late, third = new_budget(), peer(LATE, intent=waiting(7)), peer("n9")
     two = Limit(count=2)
     idle = budget_input(late, third, wants_update=False)
-    budget.step(idle, [(late.device, DisruptionBudgetRequest("web", 7, 1))], NOW)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
     site_input = budget_input(late, third, limit=two)
     asks = budget.step(site_input, [], NOW + 0.1).messages
     (gave_way, fine) = replies_to(asks)
@@ -195,7 +195,7 @@ def test_promise_blocks_further_stops() -> None:
 def test_promise_ends_with_the_peers_intent() -> None:
     budget, late, third = new_budget(), peer(LATE, intent=waiting(7)), peer("n9")
     idle = budget_input(late, third, wants_update=False)
-    budget.step(idle, [(late.device, DisruptionBudgetRequest("web", 7, 1))], NOW)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
     gone_on = replace(late, intent=replace(IDLE, down=1))
     site_input = budget_input(gone_on, third, limit=Limit(count=2))
     asks = budget.step(site_input, [], NOW + 0.1).messages
@@ -207,15 +207,15 @@ def test_promise_holds_until_expiry_if_the_intent_is_missing() -> None:
     """A restarted mesh has not received any gossip yet."""
     budget, late = new_budget(), peer(LATE, intent=waiting(7))
     idle = budget_input(late, wants_update=False)
-    budget.step(idle, [(late.device, DisruptionBudgetRequest("web", 7, 1))], NOW)
+    budget.step(idle, [(late.device, BudgetRequest("web", 7, 1))], NOW)
     site_input = budget_input(replace(late, intent=None), limit=Limit(count=2))
-    assert not budget.step(site_input, [], NOW + KEEP_RUNNING_PROMISE_TTL - 0.01).is_granted
-    assert budget.step(site_input, [], NOW + KEEP_RUNNING_PROMISE_TTL).is_granted
+    assert not budget.step(site_input, [], NOW + BUDGET_PROMISE_TTL - 0.01).is_granted
+    assert budget.step(site_input, [], NOW + BUDGET_PROMISE_TTL).is_granted
 
 
 def test_promise_outlasts_the_reply() -> None:
     """A reply's validity counts from the request, a promise's from the reply."""
-    assert KEEP_RUNNING_PROMISE_TTL > BUDGET_REPLY_TTL
+    assert BUDGET_PROMISE_TTL > BUDGET_REPLY_TTL
     budget, site_input = new_budget(), budget_input(peer("n8"), peer("n9"))
     asks = budget.step(site_input, [], NOW).messages
     one, two = replies_to(asks)
@@ -224,7 +224,7 @@ def test_promise_outlasts_the_reply() -> None:
 
 
 def test_no_promise_without_a_matching_intent() -> None:
-    ask = DisruptionBudgetRequest("web", 7, 1)
+    ask = BudgetRequest("web", 7, 1)
     for intent in (None, IDLE, waiting(8)):
         sender = peer("n9", intent=intent)
         decision = new_budget().step(
@@ -246,16 +246,16 @@ def test_restarted_device_waits_for_forgotten_promises_to_expire() -> None:
     budget, site_input = new_budget(started_at=NOW), budget_input(peer("n9"))
     replies = replies_to(budget.step(site_input, [], NOW + 1.0).messages)
     decision = budget.step(site_input, replies, NOW + 1.1)
-    assert decision.waits == "waiting for neighbours: just started"
+    assert decision.waits == "waiting for neighbours: the daemon has just started"
     assert decision.wake_at is not None
-    assert decision.wake_at <= NOW + KEEP_RUNNING_PROMISE_TTL
+    assert decision.wake_at <= NOW + BUDGET_PROMISE_TTL
 
 
 def test_unhealthy_replicas_do_not_block_each_other() -> None:
     """Otherwise the revision that fixes them could never be deployed."""
     budget, site_input = (
         new_budget(),
-        budget_input(peer("n9", intent=ReplicaUpdateIntent(fixed=1, down=1))),
+        budget_input(peer("n9", intent=UpdateIntent(fixed=1, down=1))),
     )
     assert not budget.step(site_input, [], NOW).is_granted
     assert budget.step(replace(site_input, is_down=True), [], NOW + 1).is_granted
@@ -282,11 +282,11 @@ def test_budget_is_not_idle_while_a_promise_holds() -> None:
     budget, late = new_budget(), peer(LATE, intent=waiting(7))
     budget.step(
         budget_input(late, wants_update=False),
-        [(late.device, DisruptionBudgetRequest("web", 7, 1))],
+        [(late.device, BudgetRequest("web", 7, 1))],
         NOW,
     )
     assert not budget.has_no_pending_permits(NOW + 1)
-    assert budget.has_no_pending_permits(NOW + KEEP_RUNNING_PROMISE_TTL)
+    assert budget.has_no_pending_permits(NOW + BUDGET_PROMISE_TTL)
 
 
 # Property tests over whole sites; each example simulates several minutes.

@@ -36,7 +36,7 @@ def test_logs_are_dropped_with_their_failure(failed):
     history = history_after(failed)
     rest = dict(list(history.bad.items())[::2])
     assert (
-        failures.keep_newest_failure_logs(rest, history.lines).keys()
+        failures.newest_failure_logs(rest, history.lines).keys()
         == rest.keys() & history.lines.keys()
     )
 

@@ -4,7 +4,7 @@ import pytest
 
 from edge.model import ReplicaPlace
 from node.rollout import limits
-from node.rollout.limits import DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import DeviceStatus, PlacementRules
 from tests.support import builders as a
 
 HERE = DeviceStatus(name="n1", site="home", labels={"role": "sensor"})
@@ -15,7 +15,7 @@ def test_slot_is_checked_against_its_own_revision():
     old, newest = a.place("web/web.1"), {"web": a.deployment("web", 2)}
 
     def is_allowed(revisions):
-        signed_limits = SignedPlacementLimits(deployments=newest, device=HERE, revisions=revisions)
+        signed_limits = PlacementRules(deployments=newest, device=HERE, revisions=revisions)
         return limits.check_placement_rules(old, signed_limits) is None
 
     assert is_allowed({("web", 1): WEB})
@@ -35,7 +35,7 @@ def test_slot_is_checked_against_its_own_revision():
 )
 def test_refusal_names_the_exceeded_limit(slot, problem):
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    signed_limits = SignedPlacementLimits(deployments={"web": WEB}, device=HERE, revisions={})
+    signed_limits = PlacementRules(deployments={"web": WEB}, device=HERE, revisions={})
     result = limits.check_placement_rules(place, signed_limits)
     assert (result.problem.partition(": ")[2] if result else "") == problem
 
@@ -51,7 +51,7 @@ def test_refusal_names_the_exceeded_limit(slot, problem):
 def test_per_site_slot_must_belong_to_this_site(slot, problem):
     web = a.deployment("web", workloads=(a.workload("web", every="site"),))
     place = ReplicaPlace(slot=slot, deployment="web", workload="web", version=1)
-    signed_limits = SignedPlacementLimits(deployments={"web": web}, device=HERE, revisions={})
+    signed_limits = PlacementRules(deployments={"web": web}, device=HERE, revisions={})
     result = limits.check_placement_rules(place, signed_limits)
     assert (result.problem.partition(": ")[2] if result else "") == problem
 
@@ -60,6 +60,6 @@ def test_colocated_workloads_labels_are_required_too():
     both = (a.workload("db", require={"disk": "ssd"}), a.workload("web"))
     for together, expected in ((True, "db: needs label disk=ssd"), (False, "")):
         shop = a.deployment("shop", workloads=both, together=together)
-        signed_limits = SignedPlacementLimits(deployments={"shop": shop}, device=HERE, revisions={})
+        signed_limits = PlacementRules(deployments={"shop": shop}, device=HERE, revisions={})
         result = limits.check_placement_rules(a.place("shop/web.1"), signed_limits)
         assert (result.problem.partition(": ")[2] if result else "") == expected

@@ -9,7 +9,7 @@ from edge import envelope, sealed_text
 from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
 from node.desired.agent import Agent
-from node.desired.decide import SiteCoordinationResult
+from node.desired.decide import FailoverDecision
 from node.desired.report import build_report
 from node.rollout import bake_time
 from node.rollout.bake_time import HealthSample
@@ -207,7 +207,7 @@ def test_rolls_back_on_an_abort_even_after_a_restart(folder):
 
 def test_three_restarts_during_bake_time_fail_the_revision(folder):
     baking_agent(folder).rollouts.mark_revision_started(SLOT, 2)
-    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE - 1):
+    for _ in range(bake_time.MAX_DAEMON_RESTARTS - 1):
         assert versions(agent(folder)) == [2]
     last = agent(folder)
     assert versions(last) == [1]
@@ -216,7 +216,7 @@ def test_three_restarts_during_bake_time_fail_the_revision(folder):
 
 def test_restarts_during_the_pull_do_not_count(folder):
     baking_agent(folder)
-    for _ in range(bake_time.MAX_DAEMON_STARTS_IN_BAKE):
+    for _ in range(bake_time.MAX_DAEMON_RESTARTS):
         assert versions(agent(folder)) == [2]
 
 
@@ -338,9 +338,9 @@ def test_failure_survives_a_damaged_newest_revision(folder):
     assert versions(again) == [1]
 
 
-def site_decision(**order: Any) -> SiteCoordinationResult:
+def site_decision(**order: Any) -> FailoverDecision:
     """Return a site decision with this ownership that permits every update."""
-    return SiteCoordinationResult(
+    return FailoverDecision(
         ownership=ReplicaOwnership(**order), standby={SLOT: 2}, permits=ALONE.permits
     )
 
@@ -364,11 +364,11 @@ def test_takeover_and_standby_use_the_previous_owners_revision(folder, previous,
     assert bool(node.rollouts.bake.state.watched) is (runs == 2)
 
 
-WAITS = SiteCoordinationResult()
+WAITS = FailoverDecision()
 """A site decision that permits no update."""
 
 
-def awaiting_permit(folder, site: SiteCoordinationResult, **changes: Any) -> Agent:
+def awaiting_permit(folder, site: FailoverDecision, **changes: Any) -> Agent:
     """Return a device that runs revision 1 and is assigned a stop-first revision 2."""
     node = agent(folder)
     node.site_decision = site

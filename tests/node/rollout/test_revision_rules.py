@@ -52,7 +52,7 @@ def test_first_wave_updates_at_once():
 def test_later_wave_is_closed_by_default(current):
     problem = check(3, current).problem
     assert "in wave 2 of 2" in problem
-    assert "fewer than 1 device of the previous wave" in problem
+    assert "must first be healthy on 1 device of wave 1" in problem
 
 
 def test_proof_from_the_previous_wave_opens_a_wave():

@@ -4,7 +4,7 @@ from edge.model import Failure
 from node.rollout import failures, rollback
 from node.rollout.bake_time import BakeState, BakeTracker
 from node.rollout.blue_green import BlueReplica
-from node.rollout.limits import DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import DeviceStatus, PlacementRules
 from node.rollout.rollback import RollbackPolicy
 from tests.support import builders as a
 
@@ -27,7 +27,7 @@ def policy(state: BakeState, **revisions: int) -> RollbackPolicy:
     }
     newest = {"web": stored["web", 3]}
     here = DeviceStatus(name="n1", site="home", labels={})
-    signed_limits = SignedPlacementLimits(deployments=newest, device=here, revisions=stored)
+    signed_limits = PlacementRules(deployments=newest, device=here, revisions=stored)
     return RollbackPolicy(bake=BakeTracker(state=state), controls={}, limits=signed_limits)
 
 
@@ -51,4 +51,4 @@ def test_blue_belongs_to_one_green_revision():
     state = BakeState(elders={SLOT: BlueReplica(version=2, beside=3)}, before={SLOT: 1})
     retained = rollback.rollback_targets({SLOT: PLACE}, state)
     assert [each.version for each in retained] == [1, 2]
-    assert rollback.blue_green_old_placements({SLOT: a.place(SLOT, 4)}, state) == ()
+    assert rollback.old_blue_green_replicas({SLOT: a.place(SLOT, 4)}, state) == ()

@@ -10,9 +10,9 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.rollout import budget_messages
 from node.rollout.budget_messages import (
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    BudgetReply,
+    BudgetRequest,
+    UpdateIntent,
 )
 from node.rollout.update_permits import (
     PERMIT_RETRY_DELAY,
@@ -21,7 +21,7 @@ from node.rollout.update_permits import (
     RevisionChange,
     UpdatePermitInput,
     UpdatePermits,
-    needs_disruption_permit,
+    needs_update_permit,
 )
 from tests.support import builders as a
 
@@ -45,7 +45,7 @@ def replica(version: int = OLD, serves: int | None = None, **fields: Any) -> Loc
 def permit_input(
     replicas: Mapping[Slot, LocalReplica],
     *others: str,
-    intents: Mapping[str, ReplicaUpdateIntent] = {},
+    intents: Mapping[str, UpdateIntent] = {},
     rollout: Rollout | None = ROLLOUT,
     **fields: Any,
 ) -> UpdatePermitInput:
@@ -70,7 +70,7 @@ def permit_input(
     )
 
 
-def own_intent(made: Mapping[str, bytes]) -> ReplicaUpdateIntent | None:
+def own_intent(made: Mapping[str, bytes]) -> UpdateIntent | None:
     return budget_messages.decode_update_intent(made.get(KEY, b""))
 
 
@@ -136,9 +136,7 @@ def test_replica_that_is_down_gets_a_newer_revision_without_waiting() -> None:
     permits.set_pending_updates({WEB: NEW + 1})
     assert permits.step(hangs, [], NOW + 2).granted == {WEB: NEW + 1}
     healthy = permit_input({WEB: replica(NEW)})
-    assert own_intent(permits.step(healthy, [], NOW + 3).intents) == ReplicaUpdateIntent(
-        fixed=1, down=1
-    )
+    assert own_intent(permits.step(healthy, [], NOW + 3).intents) == UpdateIntent(fixed=1, down=1)
 
 
 def test_grant_of_a_removed_replica_is_released() -> None:
@@ -152,13 +150,11 @@ def test_unhealthy_replica_counts_as_down_until_the_deadline() -> None:
     short = replace_deadline(50.0)
     permits = new_permits()
     unhealthy = permit_input({WEB: replica(serves=0)}, OTHER, rollout=short)
-    assert own_intent(permits.step(unhealthy, [], NOW).intents) == ReplicaUpdateIntent(
+    assert own_intent(permits.step(unhealthy, [], NOW).intents) == UpdateIntent(fixed=1, down=1)
+    assert own_intent(permits.step(unhealthy, [], NOW + 49).intents) == UpdateIntent(
         fixed=1, down=1
     )
-    assert own_intent(permits.step(unhealthy, [], NOW + 49).intents) == ReplicaUpdateIntent(
-        fixed=1, down=1
-    )
-    assert own_intent(permits.step(unhealthy, [], NOW + 50).intents) == ReplicaUpdateIntent(fixed=1)
+    assert own_intent(permits.step(unhealthy, [], NOW + 50).intents) == UpdateIntent(fixed=1)
 
 
 def replace_deadline(seconds: float) -> Rollout:
@@ -171,9 +167,9 @@ def test_intent_counts_only_replicas_that_cannot_move() -> None:
     """Peers learn of movable ones from the site plan and claims."""
     permits = new_permits()
     replicas = {WEB: replica(can_move=True), API: replica()}
-    assert own_intent(
-        permits.step(permit_input(replicas, OTHER), [], NOW).intents
-    ) == ReplicaUpdateIntent(fixed=1)
+    assert own_intent(permits.step(permit_input(replicas, OTHER), [], NOW).intents) == UpdateIntent(
+        fixed=1
+    )
 
 
 def test_no_intent_without_a_rollout_unless_a_peer_has_one() -> None:
@@ -182,19 +178,19 @@ def test_no_intent_without_a_rollout_unless_a_peer_has_one() -> None:
     quiet = permit_input({WEB: replica()}, OTHER, rollout=None)
     assert permits.step(quiet, [], NOW).intents == {}
     asked = permit_input(
-        {WEB: replica()}, OTHER, rollout=None, intents={OTHER: ReplicaUpdateIntent(ticket=3)}
+        {WEB: replica()}, OTHER, rollout=None, intents={OTHER: UpdateIntent(ticket=3)}
     )
-    assert own_intent(permits.step(asked, [], NOW).intents) == ReplicaUpdateIntent(fixed=1)
+    assert own_intent(permits.step(asked, [], NOW).intents) == UpdateIntent(fixed=1)
 
 
 def test_request_about_an_absent_deployment_is_answered() -> None:
     """Otherwise the peer would count this device as down."""
     permits = new_permits()
-    inputs = permit_input({}, OTHER, intents={OTHER: ReplicaUpdateIntent(ticket=3)})
+    inputs = permit_input({}, OTHER, intents={OTHER: UpdateIntent(ticket=3)})
     for name in ("web", "never-heard-of"):
-        asks = [(OTHER, DisruptionBudgetRequest(name, 3, 1))]
+        asks = [(OTHER, BudgetRequest(name, 3, 1))]
         outcome = permits.step(inputs, asks, NOW)
-        assert outcome.messages == ((OTHER, DisruptionBudgetReply(name, 3, 1, 0, 0)),)
+        assert outcome.messages == ((OTHER, BudgetReply(name, 3, 1, 0, 0)),)
 
 
 def test_dead_owner_of_a_movable_slot_blocks_updates() -> None:
@@ -229,25 +225,25 @@ def change(new: int, old: int, **fields: Any) -> RevisionChange:
 
 
 def test_stop_first_update_and_rollback_need_a_permit() -> None:
-    assert needs_disruption_permit(change(3, 2))
-    assert needs_disruption_permit(change(2, 3))
+    assert needs_update_permit(change(3, 2))
+    assert needs_update_permit(change(2, 3))
 
 
 def test_start_first_needs_a_permit_only_for_a_rollback() -> None:
-    assert not needs_disruption_permit(change(3, 2, starts_first=True))
-    assert needs_disruption_permit(change(2, 3, starts_first=True))
+    assert not needs_update_permit(change(3, 2, starts_first=True))
+    assert needs_update_permit(change(2, 3, starts_first=True))
 
 
 def test_rollback_to_a_running_blue_needs_no_permit() -> None:
-    assert not needs_disruption_permit(change(2, 3, is_running_as_blue=True))
-    assert needs_disruption_permit(change(3, 2, is_running_as_blue=True))
+    assert not needs_update_permit(change(2, 3, is_running_as_blue=True))
+    assert needs_update_permit(change(3, 2, is_running_as_blue=True))
 
 
 def test_failed_new_unchanged_and_unlimited_slots_need_no_permit() -> None:
     plain = a.deployment(version=3)
     first = a.deployment(version=3, rollout=a.rollout(), fallback=0)
-    assert not needs_disruption_permit(change(2, 3, has_failed=True))
-    assert not needs_disruption_permit(change(3, 0))
-    assert not needs_disruption_permit(change(3, 3))
+    assert not needs_update_permit(change(2, 3, has_failed=True))
+    assert not needs_update_permit(change(3, 0))
+    assert not needs_update_permit(change(3, 3))
     for newest in (None, plain, first):
-        assert not needs_disruption_permit(change(3, 2, newest=newest))
+        assert not needs_update_permit(change(3, 2, newest=newest))

@@ -245,8 +245,8 @@ def test_oversized_message_fails_without_a_start(runs, events):
     runs.inbox(SLOT).put("t", bytes(MESSAGE_MAX))
     again, run = replace(runs, _inboxes={}), Run(http=8095, retries=3)
     assert advance(again, run).attempt is None
-    assert "web/web@m1 failed: its message has more than 256 KiB" in events[0]
+    assert "web/web@m1 failed: the message exceeds 256 KiB" in events[0]
     later = replace(again, clock=lambda: 2000.0)
     assert advance(later, run).message.payload == bytes(MESSAGE_MAX)
-    with pytest.raises(ConfigError, match="again: its message has more than 256 KiB"):
+    with pytest.raises(ConfigError, match="again: the message exceeds 256 KiB"):
         later.triggering_message_of_run(SLOT, "web/web@m1")

@@ -122,7 +122,7 @@ def test_undeletable_join_file_gives_advice(device):
         enrol.remove_join_file(Path("/proc/version"), JOIN, device.ledger)
     assert str(caught.value) == (
         "cannot remove /proc/version: Operation not permitted; "
-        "remove it yourself: anyone with this join file can add devices"
+        "delete the join file by hand, because anyone who has it can add devices"
     )
 
 

@@ -108,7 +108,7 @@ def test_end_of_a_reported_suspicion_is_reported() -> None:
     assert not reporter.is_due(suspected, 0.0)
     assert not reporter.is_due(well, 1.0)
     for now, is_due in ((2.0, True), (4.0, False), (18.0, True)):
-        reporter.record_reported_neighbours(site_view.build_neighbour_report(suspected))
+        reporter.record_report(site_view.build_neighbour_report(suspected))
         assert not reporter.is_due(suspected, now)
         assert reporter.is_due(well, now + 1.0) is is_due
     assert not reporter.is_due(well, 99.0)

@@ -9,8 +9,8 @@ from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import (
     ChunkReply,
     ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
+    VersionsReply,
+    VersionsRequest,
 )
 
 LARGEST = 2**53 - 1
@@ -18,8 +18,8 @@ STREAM = f"deployment/{'w' * 63}"
 VERSIONS = tuple((f"{number}/{STREAM}", (LARGEST,) * 3) for number in range(200))
 FULL = next(messages.paginate_document_versions(VERSIONS))
 ALL = (
-    CompareVersionsRequest(LARGEST, FULL),
-    CompareVersionsReply(LARGEST, tuple(stream for stream, _ in FULL)),
+    VersionsRequest(LARGEST, FULL),
+    VersionsReply(LARGEST, tuple(stream for stream, _ in FULL)),
     ChunkRequest(LARGEST, STREAM, (LARGEST,) * 3, 1024 * 1024),
     ChunkReply(LARGEST, bytes(messages.DOCUMENT_BATCH_DIGEST_BYTES), bytes(messages.CHUNK_BYTES)),
 )

@@ -7,8 +7,8 @@ from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import (
     ChunkReply,
     ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
+    VersionsReply,
+    VersionsRequest,
 )
 from node.uplink.neighbours.sync_client import SYNC_INTERVAL, SYNC_ROUND_TIMEOUT, SyncClient
 
@@ -23,14 +23,14 @@ FULL = b"x" * messages.CHUNK_BYTES
 def comparing() -> SyncClient:
     """Return a client that has sent a compare request to d-2."""
     client = SyncClient(rng=Random(1), held=lambda: VERSIONS)
-    assert client.start_sync_round(["d-2"], 0.0) == ("d-2", CompareVersionsRequest(1, VERSIONS))
+    assert client.start_sync_round(["d-2"], 0.0) == ("d-2", VersionsRequest(1, VERSIONS))
     return client
 
 
 def fetching() -> SyncClient:
     """Return a client that is fetching the trust stream, which is verified first."""
     client = comparing()
-    client.handle_reply("d-2", CompareVersionsReply(1, ("deployment/web", "trust")), 0.0)
+    client.handle_reply("d-2", VersionsReply(1, ("deployment/web", "trust")), 0.0)
     assert client.next_request_to_send(0.1) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     return client
 
@@ -55,12 +55,12 @@ def test_ignores_unexpected_replies():
     for device, answer in (
         ("d-3", ChunkReply(2, MARK, b"y")),
         ("d-2", ChunkReply(1, MARK, b"y")),
-        ("d-2", CompareVersionsReply(2, ("deployment/web",))),
+        ("d-2", VersionsReply(2, ("deployment/web",))),
     ):
         assert client.handle_reply(device, answer, 0.2) == b""
     assert client.next_request_to_send(1.2) == ("d-2", ChunkRequest(2, "trust", (1,), 0))
     client = comparing()
-    client.handle_reply("d-2", CompareVersionsReply(1, ("secret/web/key/d-2", "?")), 0.1)
+    client.handle_reply("d-2", VersionsReply(1, ("secret/web/key/d-2", "?")), 0.1)
     assert not client.is_busy
 
 
@@ -73,7 +73,7 @@ def test_endless_sender_is_cut_off_by_size_and_timeout():
     assert not client.is_busy
     assert client.start_sync_round(["d-2", "d-3"], SYNC_ROUND_TIMEOUT) == (
         "d-3",
-        CompareVersionsRequest(number + 2, VERSIONS),
+        VersionsRequest(number + 2, VERSIONS),
     )
 
 
@@ -81,7 +81,7 @@ def test_new_documents_trigger_another_round_without_a_hub():
     versions = [VERSIONS]
     client = SyncClient(rng=Random(1), held=lambda: versions[0])
     client.start_sync_round(["d-2"], 0.0)
-    client.handle_reply("d-2", CompareVersionsReply(1, ()), 0.1)
+    client.handle_reply("d-2", VersionsReply(1, ()), 0.1)
     assert client.start_sync_round(["d-2"], SYNC_INTERVAL - 1) is None
     versions[0] = (*VERSIONS, ("plan/home", (1, 1, 1)))
     assert client.start_sync_round(["d-2"], SYNC_INTERVAL - 1, has_hub=True) is None
