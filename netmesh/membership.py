@@ -24,7 +24,13 @@ from netmesh import failure_detector, wire
 from netmesh.cipher import Cipher
 from netmesh.gossip import HEARTBEAT_KEY, LEAVING_KEY, GossipStore
 from netmesh.handshake import HandshakeSender
-from netmesh.neighbour import BROKER_ROUTE, FIRST_HANDSHAKE_INTERVAL, Neighbour, Route
+from netmesh.neighbour import (
+    BROKER_ROUTE,
+    FIRST_HANDSHAKE_INTERVAL,
+    REACHABLE_STATES,
+    Neighbour,
+    Route,
+)
 from netmesh.probing import PROBE_INTERVAL, Prober
 from netmesh.transport import MeshTransport, ReceivedDatagram, SendInstruction
 from netmesh.view import Address, MeshView, SiteMemberEntry, SiteMemberList
@@ -113,7 +119,7 @@ class Membership:
         for neighbour in self.neighbours.values():  # runs after every datagram
             if neighbour.failure_check is not None:
                 due_at = neighbour.failure_check.last_round_at + neighbour.failure_check.gap
-            elif sends_handshakes and not neighbour.is_reachable:
+            elif sends_handshakes and neighbour.state not in REACHABLE_STATES:
                 due_at = neighbour.handshake_at
             else:
                 continue

@@ -1,6 +1,7 @@
 """Immutable snapshots of the site mesh, for the failover logic.
 
-Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. Something that has not happened yet has the time `NEVER_TIMESTAMP`.
+Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. Something that has not
+happened yet has the time `NEVER_TIMESTAMP`.
 """
 
 from collections.abc import Mapping

@@ -91,8 +91,7 @@ class StateStore:
 
         A document that is known but whose file was lost is written again.
         """
-        lost = self.missing
-        written = [v for v in verdicts if isinstance(v, Accepted) or v.document.stream in lost]
+        written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
         for verdict in written:
             self._write(self._path(verdict.document), verdict.envelope, ledger)
             self._track_new_secret(verdict.document)
@@ -231,6 +230,9 @@ class StateStore:
             files.remove(self.folder / "damaged" / name)
             self.missing.add(stream)
             ledger.forget_secret(stream)
+
+    def _is_wanted(self, verdict: Accepted | Known) -> bool:
+        return isinstance(verdict, Accepted) or verdict.document.stream in self.missing
 
     def _in_order(self) -> list[Path]:
         """Return the paths of all stored documents and their backups, in verification order."""

@@ -223,9 +223,7 @@ class DisruptionBudget(Struct, kw_only=True):
         for device, message in inbox:
             if isinstance(message, BudgetReply):
                 self._record_reply(device, message)
-                continue
-            answer = self._reply_to(inputs, device, message, now)
-            if answer is not None:
+            elif (answer := self._reply_to(inputs, device, message, now)) is not None:
                 answers.append((device, answer))
         return answers
 

@@ -79,7 +79,7 @@ class FunctionInbox:
     def put(self, topic: str, payload: bytes) -> int:
         """Queue a message on disk and return its number; raise `StoreError` on failure."""
         if self.is_full:
-            raise StoreError(f"the function's queue is full ({len(self._waiting)} messages)")
+            raise StoreError(f"cannot accept more messages: {len(self._waiting)} queued")
         number = self._last + 1
         content = topic.encode() + b"\n" + payload[: MESSAGE_MAX + 1]
         files.write(self._path(number), content)

@@ -60,7 +60,7 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
     """
     set_minimum_document_versions(device.ledger, join)
     if not is_name(name):
-        problem = f"cannot enrol as {name!r}: a name must have {NAME_RULE}"
+        problem = f"cannot enrol as {name!r}: a name is {NAME_RULE}"
         raise ConfigError(f"{problem}; choose another with --name")
     if name in NO_DEVICE:
         problem = f"cannot enrol as {name!r}: that name is reserved for the hub"

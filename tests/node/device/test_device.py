@@ -43,7 +43,7 @@ def test_join_file_can_be_replaced_before_enrolment(tmp_path):
 def test_enrolled_device_refuses_another_fleet(tmp_path):
     open_in(tmp_path, join())
     (tmp_path / devices.CERTIFICATE_FILE).write_text("pem")
-    with pytest.raises(ConfigError, match="this device is in 'shop'"):
+    with pytest.raises(ConfigError, match="this device is in fleet 'shop'"):
         open_in(tmp_path, join("other"))
 
 

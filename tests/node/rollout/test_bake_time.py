@@ -251,7 +251,7 @@ def test_only_the_newest_failures_keep_their_logs():
 
 
 def test_damaged_state_raises_a_wire_error():
-    with pytest.raises(WireError, match="bake time"):
+    with pytest.raises(WireError, match="rollout health checks"):
         bake_time.decode_bake_state(b'{"watched": 1}')
 
 

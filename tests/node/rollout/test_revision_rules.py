@@ -51,7 +51,7 @@ def test_first_wave_updates_at_once():
 @pytest.mark.parametrize("current", [0, 1, 2])
 def test_later_wave_is_closed_by_default(current):
     problem = check(3, current).problem
-    assert "in wave 2 of 2" in problem
+    assert "in rollout wave 2 of 2" in problem
     assert "must first be healthy on 1 device of wave 1" in problem
 
 
