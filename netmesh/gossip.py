@@ -19,10 +19,10 @@ from netmesh.wire import Gossip, GossipEntry
 
 ENTRIES_PER_DEVICE_MAX = 256  # entries per device, including withdrawn ones
 ENTRY_RATE_LIMIT = RateLimit(burst=300.0, per_second=20.0)
-"""Gossip entries accepted per device."""
+"""The rate limit for gossip entries accepted from each device."""
 RETRANSMIT_FACTOR = 3  # each update is sent this many times log2 of the site's size
 HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
-"""Keys used by the mesh itself; the keys of replica slots contain a slash."""
+"""Gossip keys reserved for the mesh itself; unlike replica IDs, they contain no slash."""
 SIGNATURE_DOMAIN = b"tutti-rumour-v1"
 REPUBLISH_INTERVAL_MIN = 1.0  # seconds between responses to own stale entries
 
@@ -70,9 +70,9 @@ class GossipStore(Struct, kw_only=True):
     me: str
     cipher: Cipher
     sequence: int
-    """Of this device's last entry; starts at the clock, and jumps past stale ones."""
+    """The sequence number of this device's newest gossip entry; it starts from the clock."""
     devices: dict[bytes, str] = field(default_factory=dict)
-    """Device id hash → device id, for the whole roster including this device."""
+    """Device ID hash → device ID, for all devices of the site including this one."""
     feeds: dict[str, DeviceGossipEntries] = field(default_factory=dict)
     _pending: dict[tuple[bytes, str], _PendingGossip] = field(default_factory=dict)
     _next_supersede_at: float = float("-inf")
@@ -89,7 +89,7 @@ class GossipStore(Struct, kw_only=True):
         about = wire.hash_device_id(self.me)
         message = _message(about, key, self.sequence, body)
         entry = GossipEntry(about, key, self.sequence, body, self.cipher.sign(message))
-        feed = self.get_or_create_entries(self.me)
+        feed = self.device_entries(self.me)
         if key not in feed.entries:
             feed.make_room_for_entry()
         feed.put(entry)
@@ -101,7 +101,7 @@ class GossipStore(Struct, kw_only=True):
         device = self.devices.get(entry.about)
         if device is None:
             return False
-        feed = self.get_or_create_entries(device)
+        feed = self.device_entries(device)
         known = feed.entries.get(entry.key)
         if known is not None and known.sequence >= entry.sequence:
             return False
@@ -116,7 +116,7 @@ class GossipStore(Struct, kw_only=True):
         self.queue_for_piggybacking(entry)
         return True
 
-    def get_or_create_entries(self, device: str) -> DeviceGossipEntries:
+    def device_entries(self, device: str) -> DeviceGossipEntries:
         """Return a device's collection of gossip entries, creating it if necessary."""
         return self.feeds.setdefault(device, DeviceGossipEntries())
 
@@ -145,16 +145,13 @@ class GossipStore(Struct, kw_only=True):
 
     def values_of_device(self, device: str) -> Mapping[str, bytes]:
         """Return a device's current gossip values, by key."""
-        entries = self.get_or_create_entries(device).entries.values()
-        return {
-            each.key: each.body
-            for each in entries
-            if each.body and each.key not in {HEARTBEAT_KEY, LEAVING_KEY}
-        }
+        entries = self.device_entries(device).entries.values()
+        internal = {HEARTBEAT_KEY, LEAVING_KEY}
+        return {each.key: each.body for each in entries if each.body and each.key not in internal}
 
     def current_entry(self, device: str, key: str) -> GossipEntry | None:
         """Return a device's entry for a key, unless it is withdrawn."""
-        entry = self.get_or_create_entries(device).entries.get(key)
+        entry = self.device_entries(device).entries.get(key)
         return entry if entry and entry.body else None
 
     @property
@@ -167,24 +164,20 @@ class GossipStore(Struct, kw_only=True):
 
     def paged_device_checksums(self) -> Iterator[tuple[tuple[bytes, int], ...]]:
         """Yield a checksum of each device's gossip entries, in pages that fit one datagram."""
-        listed = [
-            (h, self.get_or_create_entries(d).digest) for h, d in sorted(self.devices.items())
-        ]
+        listed = [(h, self.device_entries(d).digest) for h, d in sorted(self.devices.items())]
         for start in range(0, len(listed), wire.SYNC_DIGESTS_MAX):
             yield tuple(listed[start : start + wire.SYNC_DIGESTS_MAX])
 
-    def entries_differing_from_peer(
-        self, listed: Iterable[tuple[bytes, int]]
-    ) -> Iterator[GossipEntry]:
+    def differing_entries(self, listed: Iterable[tuple[bytes, int]]) -> Iterator[GossipEntry]:
         """Yield the gossip entries of each device whose checksum differs from a peer's."""
         for about, digest in listed:
             device = self.devices.get(about)
-            if device is not None and self.get_or_create_entries(device).digest != digest:
+            if device is not None and self.device_entries(device).digest != digest:
                 yield from self.entries_of_device(device)
 
     def entries_of_device(self, device: str) -> Iterator[GossipEntry]:
         """Yield all entries of a device, the newest first."""
-        entries = self.get_or_create_entries(device).entries.values()
+        entries = self.device_entries(device).entries.values()
         yield from sorted(entries, key=lambda each: -each.sequence)
 
     def _is_signed(self, device: str, entry: GossipEntry) -> bool:
@@ -192,12 +185,12 @@ class GossipStore(Struct, kw_only=True):
         return self.cipher.verify_signature(device, message, entry.signature)
 
     def _supersede(self, entry: GossipEntry, now: float) -> None:
-        """Republish this device's entries above a stale one from before a restart."""
+        """Republish this device's gossip, to override an outdated entry from before its restart."""
         if now < self._next_supersede_at:
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
-        own = self.get_or_create_entries(self.me).entries
+        own = self.device_entries(self.me).entries
         for key in sorted({*own, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 
@@ -215,8 +208,7 @@ def verify_heartbeat(beat: bytes, device: str, sign_key: str) -> int | None:
         return None
     message = _message(entry.about, entry.key, entry.sequence, entry.body)
     signature = sealing.to_text(entry.signature)
-    is_genuine = sealing.is_signed(sign_key, message, signature)
-    return entry.sequence if is_genuine else None
+    return entry.sequence if sealing.is_signed(sign_key, message, signature) else None
 
 
 def _message(about: bytes, key: str, sequence: int, body: bytes) -> bytes:

@@ -43,7 +43,7 @@ HEARTBEAT_FORWARDER_COUNT = 2  # hub-connected neighbours that get each heartbea
 ACK_COPIES_WHEN_SUSPECTED = 2  # replies to a ping from a member that suspects us
 SUSPICION_FANOUT = 8  # members that are sent a suspicion immediately
 GOSSIP_MISMATCH_GRACE, GOSSIP_SYNC_INTERVAL = 1.0, 3.0
-"""Seconds that digests may differ while gossip spreads, and seconds between syncs."""
+"""Seconds that a peer's gossip checksum may differ before a sync, and seconds between syncs."""
 SYNC_ENTRIES_MAX = 300  # gossip entries in the reply to one sync
 SUSPICION_PROBE_INTERVAL = 1.0  # seconds between probes caused by others
 
@@ -64,7 +64,7 @@ VIEW_CHANGED = ViewChanged()
 
 
 class LocalMember(Struct, frozen=True, kw_only=True):
-    """This device's id, and its first gossip sequence number (such as the clock)."""
+    """This device's ID, and the sequence number at which its gossip starts."""
 
     device: str
     sequence: int = 0
@@ -88,7 +88,7 @@ class Membership:
     started_at: float
     roster: SiteMemberList = field(default_factory=SiteMemberList)
     neighbours: dict[str, Neighbour] = field(default_factory=dict)
-    """Sorted by device id, so that random choices are reproducible."""
+    """The site's other devices, sorted by device ID so that random choices are reproducible."""
     gossip: GossipStore = field(init=False)
     transport: MeshTransport = field(init=False)
     prober: Prober = field(init=False)
@@ -97,13 +97,10 @@ class Membership:
 
     def __post_init__(self) -> None:
         """Create the gossip, transport and probing components, with no peers yet."""
-        self.gossip = GossipStore(me=self.me.device, cipher=self.cipher, sequence=self.me.sequence)
+        me, rng, neighbours = self.me.device, self.rng, self.neighbours
+        self.gossip = GossipStore(me=me, cipher=self.cipher, sequence=self.me.sequence)
         self.transport = MeshTransport(
-            me=self.me.device,
-            rng=self.rng,
-            cipher=self.cipher,
-            gossip=self.gossip,
-            neighbours=self.neighbours,
+            me=me, rng=rng, cipher=self.cipher, gossip=self.gossip, neighbours=neighbours
         )
         self.prober = Prober(
             rng=self.rng,
@@ -113,9 +110,7 @@ class Membership:
             answered_at=self.started_at,
         )
 
-        self.handshakes = HandshakeSender(
-            rng=self.rng, transport=self.transport, neighbours=self.neighbours
-        )
+        self.handshakes = HandshakeSender(rng=rng, transport=self.transport, neighbours=neighbours)
 
     @property
     def deadline(self) -> float:
@@ -174,8 +169,7 @@ class Membership:
 
     def announce(self, key: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Publish a gossip entry, and send it to all members at once."""
-        entry = self.gossip.announce(key, body)
-        return self._broadcast((entry,), now)
+        return self._broadcast((self.gossip.announce(key, body),), now)
 
     def withdraw(self, key: str, now: float) -> list[MeshIoAction]:
         """Withdraw the gossip entry with this key."""
@@ -197,7 +191,7 @@ class Membership:
         return self.announce(LEAVING_KEY, self.transport.session, now)
 
     def restart(self, now: float) -> list[MeshIoAction]:
-        """Announce that the daemon is only restarting; twice, in case one is lost."""
+        """Tell all peers that this daemon is only restarting; sent twice, in case one is lost."""
         self.transport.flags |= wire.FLAG_RESTARTING
         return [*self._broadcast((), now), *self._broadcast((), now)]
 
@@ -233,7 +227,7 @@ class Membership:
                 known.add_known_address(address)
 
     def _discount_pause(self, late: float, now: float) -> None:
-        """Keep a local pause from counting against other members."""
+        """Ensure that peers are not declared dead because this process itself was stalled."""
         self.prober.extend_deadlines_after_pause(late)
         if late > LONG_PAUSE_THRESHOLD:
             for neighbour in self.neighbours.values():
@@ -247,7 +241,7 @@ class Membership:
         effects = self._record_contact(opened, now)
         effects += self._handle_body(opened, now)
         for gossip in opened.payload.gossip:
-            effects += self._handle_gossip(opened.sender, gossip, now)
+            effects += self._on_gossip(opened.sender, gossip, now)
         return effects
 
     def _record_contact(self, received: ReceivedDatagram, now: float) -> list[MeshIoAction]:
@@ -281,7 +275,7 @@ class Membership:
             sender.failure_check.is_suspect = False
 
     def _sync_new_session(self, sender: Neighbour, route: Route, now: float) -> list[MeshIoAction]:
-        """Sync gossip with a member that started a session; it does the same."""
+        """Exchange gossip with a peer that has just connected or restarted."""
         own = self.gossip.entries_of_device(self.me.device)
         effects: list[MeshIoAction] = [*self.transport.send(sender, GossipOnly(), route)]
         effects += self.transport.send_gossip(sender, (each for each in own if each.body), now)
@@ -305,10 +299,8 @@ class Membership:
             case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case wire.SyncRequest():
-                entries = list(self.gossip.entries_differing_from_peer(body.feeds))[
-                    :SYNC_ENTRIES_MAX
-                ]
-                effects += self.transport.send_gossip(sender, entries, now)
+                entries = list(self.gossip.differing_entries(body.feeds))
+                effects += self.transport.send_gossip(sender, entries[:SYNC_ENTRIES_MAX], now)
             case _:
                 pass  # `Hello` and `GossipOnly`: the contact has been recorded already
         return effects
@@ -324,19 +316,17 @@ class Membership:
         return [*sent, *self._check_digest(sender, ping.digest, now)]
 
     def _forward(
-        self, sender: Neighbour, request: wire.Forward, route: Route
+        self, sender: Neighbour, body: wire.Forward, route: Route
     ) -> list[SendInstruction]:
         """Forward a datagram, but only to a member that is reachable from here."""
-        target = self.transport.by_id_hash.get(request.to)
+        target = self.transport.by_id_hash.get(body.to)
         if route.via == "peer" or target is None or target is sender:
             return []
         if not target.has_session or not target.is_reachable:
             return []
-        return self.transport.send(target, wire.Forwarded(request.datagram), target.direct_route, 0)
+        return self.transport.send(target, wire.Forwarded(body.datagram), target.direct_route, 0)
 
-    def _handle_gossip(
-        self, sender: Neighbour, gossip: wire.Gossip, now: float
-    ) -> list[MeshIoAction]:
+    def _on_gossip(self, sender: Neighbour, gossip: wire.Gossip, now: float) -> list[MeshIoAction]:
         if isinstance(gossip, GossipEntry):
             is_new = self.gossip.receive(gossip, now)
             if is_new and gossip.key == LEAVING_KEY:
@@ -365,7 +355,7 @@ class Membership:
     def _check_suspicion(
         self, sender: Neighbour, suspect: Neighbour, gossip: Suspicion, now: float
     ) -> list[SendInstruction]:
-        """Probe a member that another suspects; a liar causes one check a second."""
+        """Probe a peer that another device suspects to be down, at most once a second."""
         if gossip.incarnation < suspect.incarnation or not suspect.is_reachable:
             return []
         sent: list[SendInstruction] = []
@@ -384,10 +374,10 @@ class Membership:
             check = neighbour.failure_check
             if check is None or not neighbour.is_reachable:
                 continue
-            silent_for = min(now - neighbour.heard_at, now - self.started_at)
+            silence = min(now - neighbour.heard_at, now - self.started_at)
             if self.prober.is_dead(neighbour, now):
                 neighbour.set_state(
-                    "dead", failure_detector.describe_failure_evidence(check, silent_for), now
+                    "dead", failure_detector.describe_missed_probes(check, silence), now
                 )
                 neighbour.lost_at = neighbour.handshake_at = now
                 neighbour.failure_check = None
@@ -395,7 +385,7 @@ class Membership:
             elif not check.is_suspect and failure_detector.is_suspect(check):
                 check.is_suspect = True
                 neighbour.set_state(
-                    "suspect", failure_detector.describe_failure_evidence(check, silent_for), now
+                    "suspect", failure_detector.describe_missed_probes(check, silence), now
                 )
                 effects += [*self._spread_suspicion(neighbour, now), VIEW_CHANGED]
         return effects
@@ -409,7 +399,7 @@ class Membership:
         return self._send_gossip(chosen, (suspicion,), now)
 
     def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendInstruction]:
-        """Sync with a member whose digest differs for longer than gossip takes."""
+        """Start a gossip sync with a peer whose gossip checksum has differed for too long."""
         if digest == self.gossip.digest:
             sender.differs_since = float("inf")
             return []
@@ -442,9 +432,8 @@ class Membership:
         if now < self._heartbeat_at:
             return []
         self._heartbeat_at = now + HEARTBEAT_INTERVAL
-        forwarders = [
-            n for n in self.neighbours.values() if n.is_connected_to_hub and n.is_reachable
-        ]
+        peers = self.neighbours.values()
+        forwarders = [each for each in peers if each.is_connected_to_hub and each.is_reachable]
         if not forwarders:
             return []
         heartbeat = self.gossip.announce(HEARTBEAT_KEY, b"1")

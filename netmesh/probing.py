@@ -29,22 +29,23 @@ the reply to an incoming one.
 TRIGGERED_PROBE_DELAY = 0.05  # seconds added after an incoming probe triggered ours
 PROBES_PER_INTERVAL = 2
 RTT_SAMPLE_INTERVAL = 2.0
-"""Seconds after which a neighbour is probed even if it was just seen, because only
-replies measure the round-trip time."""
+"""Seconds after which even an active neighbour is probed, to measure the round-trip time."""
 DIRECT_RETRY_INTERVAL = 2.0  # seconds, while an indirect route is in use
-INDIRECT_PROBES = 2  # neighbours asked to forward a probe, per round
+INDIRECT_PROBE_COUNT = 2  # neighbours asked to forward a probe, per round
 INDIRECT_ROUNDS, OTHER_ADDRESS_ROUNDS, BROKER_ROUNDS = 2, 3, 4
-"""Every second round probes through neighbours, every third other addresses, etc."""
+"""A silent peer is also probed via neighbours, other addresses and the broker every N rounds."""
 LATE_REPLY_WINDOW = 4.0  # seconds for which a late reply is still accepted
-LOCAL_HEALTH_SCORE_MAX = 8.0
-TIMEOUT_PER_LOCAL_HEALTH_SCORE = 0.15  # extra seconds of silence per point of bad local health
+OVERLOAD_SCORE_MAX = 8.0
+TIMEOUT_PER_OVERLOAD_POINT = 0.15  # extra seconds of silence per point of bad local health
 ISOLATED_AFTER, ISOLATED_PROBES = 0.4, 3
 """Seconds and probes without any reply, after which this device counts as isolated."""
 PEER_RESTART_GRACE_PERIOD = 15.0
-"""Seconds of silence allowed to a device that announced a daemon restart, during which
-its containers keep running. A slow board takes five."""
+"""Seconds for which a peer that announced a daemon restart may be silent.
+
+Its containers keep running meanwhile. A slow board restarts in five seconds.
+"""
 CONTACT_LOST_TIMEOUT = 0.75
-"""Seconds without a reply, during a failure check, after which contact counts as lost.
+"""Seconds without a reply to probes after which contact with a peer counts as lost.
 
 It is less than any peer needs to declare this device dead.
 """
@@ -60,18 +61,18 @@ class PendingProbe(Struct, kw_only=True):
 
 
 class Prober(Struct, kw_only=True):
-    """Tracks outstanding probes and local health (Lifeguard, section IV-A)."""
+    """Sends liveness probes, and tracks their replies and this device's own responsiveness."""
 
     rng: Random
     transport: MeshTransport
     neighbours: Mapping[str, Neighbour]
-    """In the order of device ids."""
+    """The site's other devices, sorted by device ID."""
     next_at: float
     has_broker: bool = False
     network: LinkQualityEstimate = field(default_factory=LinkQualityEstimate)
-    """The loss rate over all probes to healthy devices."""
+    """The packet loss and round-trip time, estimated over all probes to healthy devices."""
     health: float = 0.0
-    """0 is healthy; each point lengthens the failure timeout."""
+    """This device's overload score: 0 is healthy, and each point delays declaring peers dead."""
     pending: dict[int, PendingProbe] = field(default_factory=dict)
     """Probes that have not timed out yet."""
     overdue: dict[int, PendingProbe] = field(default_factory=dict)
@@ -91,8 +92,8 @@ class Prober(Struct, kw_only=True):
         return soonest
 
     def extend_deadlines_after_pause(self, seconds: float) -> None:
-        """Extend all deadlines by the length of a local pause."""
-        self.health = min(LOCAL_HEALTH_SCORE_MAX, self.health + 2)
+        """Extend all probe deadlines by the time for which this process was stalled."""
+        self.health = min(OVERLOAD_SCORE_MAX, self.health + 2)
         for probe in (*self.pending.values(), *self.overdue.values()):
             probe.due_at += seconds
         for neighbour in self.neighbours.values():
@@ -115,7 +116,7 @@ class Prober(Struct, kw_only=True):
     def probe_if_nearly_due(self, now: float) -> list[SendInstruction]:
         """Send the next probes now if they are nearly due, to save a wake-up.
 
-        If they are overdue, leave them to the next tick, which must see how late it is.
+        Overdue probes are left to the next tick, which uses the delay to detect a stalled process.
         """
         if not self.next_at - PROBE_INTERVAL / 2 <= now < self.next_at:
             return []
@@ -134,9 +135,8 @@ class Prober(Struct, kw_only=True):
         sent = self.transport.send(target, ping, route)
         if sent:
             due_at = now + target.estimate.timeout(route.via)
-            self.pending[self._number] = PendingProbe(
-                device=target.device, route=route, sent_at=now, due_at=due_at
-            )
+            probe = PendingProbe(device=target.device, route=route, sent_at=now, due_at=due_at)
+            self.pending[self._number] = probe
         if route.via == "direct":
             target.probed_directly_at = now
         return sent
@@ -165,10 +165,9 @@ class Prober(Struct, kw_only=True):
         if target.failure_check is None and target.is_reachable and target.has_session:
             loss = max(target.estimate.loss, self.network.loss)
             gap = max(failure_detector.PROBE_ROUND_INTERVAL_MIN, target.estimate.timeout() / 4)
-            target.failure_check = PeerFailureCheck(
-                began_at=now, probing_since=now, loss=loss, gap=gap
-            )
-            return self._probe_round(target, target.failure_check, now)
+            check = PeerFailureCheck(began_at=now, probing_since=now, loss=loss, gap=gap)
+            target.failure_check = check
+            return self._probe_round(target, check, now)
         return []
 
     def process_probe_timeouts(self, now: float) -> list[SendInstruction]:
@@ -196,12 +195,10 @@ class Prober(Struct, kw_only=True):
     def is_dead(self, target: Neighbour, now: float) -> bool:
         """Return whether an unresponsive device has missed enough probes to be declared dead."""
         check, silent_for = target.failure_check, now - target.heard_at
-        is_restarting = (
-            target.flags & wire.FLAG_RESTARTING and silent_for < PEER_RESTART_GRACE_PERIOD
-        )
-        if check is None or is_restarting:
+        is_restarting = target.flags & wire.FLAG_RESTARTING
+        if check is None or (is_restarting and silent_for < PEER_RESTART_GRACE_PERIOD):
             return False
-        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_LOCAL_HEALTH_SCORE
+        extra = 2 * target.estimate.timeout() + self.health * TIMEOUT_PER_OVERLOAD_POINT
         is_silent = failure_detector.is_dead(check, silent_for, now, extra)
         return is_silent and failure_detector.has_enough_missed_probes(check, self._paths(target))
 
@@ -222,7 +219,7 @@ class Prober(Struct, kw_only=True):
             target.failure_check.record_missed_probe(probe.route.via)
             probed_for = now - target.failure_check.probing_since
             is_lost = now - target.answered_at >= CONTACT_LOST_TIMEOUT
-            if is_lost and probed_for >= failure_detector.PROBING_DURATION_MIN:
+            if is_lost and probed_for >= failure_detector.MIN_PROBE_TIME_BEFORE_DEAD:
                 target.lost_at = now
         if probe.route.via == "direct":
             target.estimate.record_missed_probe()
@@ -245,7 +242,7 @@ class Prober(Struct, kw_only=True):
         sent = self.probe(target, target.direct_route, now)
         if number % INDIRECT_ROUNDS == 0:
             forwarders = self._forwarders(target)
-            for device in self.rng.sample(forwarders, min(INDIRECT_PROBES, len(forwarders))):
+            for device in self.rng.sample(forwarders, min(INDIRECT_PROBE_COUNT, len(forwarders))):
                 sent += self.probe(target, Route(via="peer", device=device), now)
         if number % OTHER_ADDRESS_ROUNDS == 1:
             for address in target.known_addresses[:3]:
@@ -256,14 +253,8 @@ class Prober(Struct, kw_only=True):
         return sent
 
     def _forwarders(self, target: Neighbour) -> list[str]:
-        return [
-            each.device
-            for each in self.neighbours.values()
-            if each is not target
-            and each.state == "alive"
-            and each.failure_check is None
-            and each.indirect_route is None
-        ]
+        alive = (e for e in self.neighbours.values() if e is not target and e.state == "alive")
+        return [e.device for e in alive if e.failure_check is None and e.indirect_route is None]
 
     def _paths(self, target: Neighbour) -> frozenset[NetworkPathKind]:
         paths: set[NetworkPathKind] = {"direct"} if target.direct_route else set()

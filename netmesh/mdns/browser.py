@@ -35,7 +35,7 @@ QUERY_INTERVAL_MIN, QUERY_INTERVAL_MAX = 1.0, 30.0  # seconds between rounds, do
 RESOLVE_TIMEOUT_MS = 2000  # zeroconf uses milliseconds
 ADDRESS_POLL_INTERVAL = 1.0  # seconds, while the machine has no address
 MEMORY_MAX = 96 * 1024 * 1024  # bytes; limits what a flood of records can fill
-NICENESS = 10  # a failover in progress has priority
+PROCESS_NICENESS = 10  # a failover in progress has priority
 
 
 def candidate_addresses(
@@ -124,18 +124,13 @@ class _Browser(Struct, kw_only=True):
         with suppress(Error, OSError):
             if not await info.async_request(zeroconf.zeroconf, RESOLVE_TIMEOUT_MS):
                 return
-            expected = self._properties(device)
-            for address, port in candidate_addresses(
-                info.properties, expected, info.parsed_addresses(), info.port
-            ):
+            expected, listed = self._properties(device), info.parsed_addresses()
+            for address, port in candidate_addresses(info.properties, expected, listed, info.port):
                 print(device, address, port, flush=True)  # noqa: T201
 
     def _properties(self, device: str) -> dict[bytes, bytes]:
-        return {
-            b"fleet": self.fleet.encode(),
-            b"device": device.encode(),
-            b"v": DISCOVERY_VERSION.encode(),
-        }
+        properties = {b"fleet": self.fleet, b"device": device, b"v": DISCOVERY_VERSION}
+        return {key: value.encode() for key, value in properties.items()}
 
 
 def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:
@@ -151,7 +146,7 @@ def _forget(zeroconf: "AsyncZeroconf", device: str) -> None:
 def main() -> None:
     """Run the browser; the arguments are the fleet, the device id and the port."""
     with suppress(OSError):  # the unit's syscall filter may forbid it, and sets its own
-        os.nice(NICENESS)
+        os.nice(PROCESS_NICENESS)
     with suppress(OSError, ValueError):
         resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_MAX, MEMORY_MAX))
     fleet, device, port = sys.argv[1:4]

@@ -47,10 +47,10 @@ class HubAnnouncement(Struct, frozen=True, kw_only=True):
 
     fleet: FleetName
     instance: str
-    """Distinguishes the hubs of a fleet; letters, digits and hyphens."""
+    """A name that distinguishes this hub from the fleet's others: letters, digits and hyphens."""
     port: int
     addresses: tuple[str, ...] = ()
-    """Where it listens; all addresses of this machine when empty."""
+    """The addresses on which the hub listens; empty means all addresses of this machine."""
 
     @property
     def name(self) -> str:
@@ -172,9 +172,8 @@ class _Search(Struct, kw_only=True):
         info = AsyncServiceInfo(SERVICE_TYPE, name)
         with suppress(Error, OSError):
             if await info.async_request(zeroconf, RESOLVE_TIMEOUT_MS):
-                urls = candidate_urls(
-                    self.fleet, info.properties, info.parsed_addresses(), info.port
-                )
+                listed = info.parsed_addresses()
+                urls = candidate_urls(self.fleet, info.properties, listed, info.port)
                 self.urls.update(dict.fromkeys(urls))
         if self.urls:
             self.has_found.set()

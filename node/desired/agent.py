@@ -21,13 +21,8 @@ from edge.names import Slot
 from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.desired import assigned, desired_replicas
-from node.desired.decide import (
-    DesiredState,
-    DesiredStateInput,
-    SiteCoordinationResult,
-    compute_desired_state,
-)
+from node.desired import assigned, decide, desired_replicas
+from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
@@ -35,14 +30,14 @@ from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
 from node.rollout.bake_time import BakeResults, HealthSample
-from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
-from node.rollout.rollback import RollbackPolicy, apply_rollback_changes_only, rollback_targets
+from node.rollout.rollback import RollbackPolicy, apply_only_rollbacks, rollback_targets
 
 
 @dataclass(slots=True, kw_only=True)
 class Agent:
-    """A device's desired state; every change is on disk when a method returns."""
+    """Holds the replicas that this device should run, and saves each change to disk."""
 
     device: Device
     journal: Journal
@@ -51,12 +46,12 @@ class Agent:
     receiver: DocumentReceiver = field(init=False)
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)
     revisions: dict[tuple[str, int], documents.Deployment] = field(default_factory=dict)
-    site_decision: SiteCoordinationResult = field(default_factory=SiteCoordinationResult)
-    """The latest failover decision of the site, which `decide` uses."""
+    site_decision: FailoverDecision = field(default_factory=FailoverDecision)
+    """The site's latest failover decision, an input to the desired state."""
     observed: ObservedState = field(default_factory=ObservedState)
     """The latest observed state of the containers."""
     given_up: set[str] = field(default_factory=set)
-    """Replicas that an operator removed from this device, until failover learns of it."""
+    """Replicas that an operator removed here, and that the failover loop must still release."""
     image_ids: ImageIdCache = field(init=False)
     _offered: frozenset[str] = frozenset()
     _status_cache: tuple[int, Facts, DeviceStatus] | None = None
@@ -64,7 +59,7 @@ class Agent:
     deferred: AssignedReplicas = field(default_factory=dict)
     """Revision changes that wait for their maintenance window."""
     disruptive_updates: AssignedReplicas = field(default_factory=dict)
-    """Revision changes that stop a replica, and so need an update permit."""
+    """Updates that stop a replica, and so must fit into the site's disruption budget."""
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
@@ -75,20 +70,16 @@ class Agent:
     def __post_init__(self) -> None:
         """Restore the state from disk."""
         self.intake = DocumentVerifier(ledger=self.device.ledger)
-        self.receiver = DocumentReceiver(
-            device=self.device, intake=self.intake, emit=self.emit_event
-        )
-        self.image_ids = ImageIdCache(self.device.store.folder)
-        stored = self.device.store.read_assigned_replicas()
-        self.assigned = {place.slot: place for place in stored}
-        self.rollouts = RolloutManager(device=self.device, emit_event=self.emit_event)
+        store, emit = self.device.store, self.emit_event
+        self.receiver = DocumentReceiver(device=self.device, intake=self.intake, emit=emit)
+        self.image_ids = ImageIdCache(store.folder)
+        self.assigned = {place.slot: place for place in store.read_assigned_replicas()}
+        self.rollouts = RolloutManager(device=self.device, emit_event=emit)
         self.rollouts.load()
-        for name in self.device.store.damaged:
-            self.emit_event(
-                "damaged", name, "corrupt file moved to damaged/; the hub will resend it"
-            )
-        for name in self.device.store.repaired:
-            self.emit_event("damaged", name, "restored from its copy")
+        for name in store.damaged:
+            emit("damaged", name, "corrupt file moved to damaged/; the hub will resend it")
+        for name in store.repaired:
+            emit("damaged", name, "the file was corrupt and was restored from its copy")
         self._load_revisions()
         self.recompute_desired_state()
 
@@ -100,7 +91,7 @@ class Agent:
     def emit_event(
         self, kind: str, subject: str, text: str, **parts: Unpack[DeviceEventFields]
     ) -> None:
-        """Add an event to the log; a full disk is counted but does not raise."""
+        """Add an event to the event log; if the disk is full, count that instead of raising."""
         try:
             self.journal.add(kind, subject, text, self.device.clock(), **parts)
         except StoreError:
@@ -114,12 +105,10 @@ class Agent:
             self._clear_cache()
             return False
         received, has_new = result
-        has_new_evidence = self.rollouts.proofs.add_reports(
-            received.evidence, self.ledger.deployments
-        )
-        if has_new or received.known or has_new_evidence:
+        has_reports = self.rollouts.proofs.add_reports(received.evidence, self.ledger.deployments)
+        if has_new or received.known or has_reports:
             self.recompute_desired_state()
-        return has_new or has_new_evidence
+        return has_new or has_reports
 
     def recompute_desired_state(self) -> None:
         """Recompute the desired state and save it before anything acts on it.
@@ -139,16 +128,15 @@ class Agent:
             rollback_policy=policy,
             site=self.site_decision,
         )
-        decision = compute_desired_state(inputs)
+        decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
         try:
             self.rollouts.start_bake_time(decision.places, self.assigned, policy)
             self.device.store.write_assigned_replicas(decision.places.values())
         except StoreError as error:
             self.receiver.record_store_error(error)
-            self._set_assigned(
-                apply_rollback_changes_only(decision.places, self.assigned, self.rollouts.bake)
-            )
+            places = apply_only_rollbacks(decision.places, self.assigned, self.rollouts.bake)
+            self._set_assigned(places)
             return
         self.deferred = decision.deferred
         self._set_assigned(decision.places)
@@ -157,9 +145,9 @@ class Agent:
             self.device.store.prune(ledger, used)
 
     def _record_decision(self, decision: DesiredState) -> None:
-        """Log what a new desired state refused, and store all of it except the replica list."""
+        """Log the refused assignments of a new desired state, and remember its pending updates."""
         for refused in decision.refused:
-            self.intake.count_rejected_assignment(refused)
+            self.intake.count_rejection(refused)
             self.emit_event("refused", "assignment", refused.problem)
         self._offered = decision.offered
         self.disruptive_updates = decision.disruptive_updates
@@ -170,7 +158,7 @@ class Agent:
             self.site_decision = replace(self.site_decision, ownership=ownership)
 
     def rollback_targets(self) -> tuple[ReplicaPlace, ...]:
-        """Return each replica at its rollback revision, plus the old side of any blue-green."""
+        """Return the replicas at the older revisions that a rollback may still need."""
         return rollback_targets(self.assigned, self.rollouts.bake.state)
 
     def _set_assigned(self, places: dict[str, ReplicaPlace]) -> None:
@@ -184,7 +172,7 @@ class Agent:
                 self.emit_event("went back", slot, text)
 
     def hub_assigned_replica_ids(self) -> dict[Slot, int]:
-        """Return the valid replica IDs that the hub assigned here, with their takeover counts."""
+        """Map each valid replica that the hub assigned to this device to its takeover counter."""
         assignment = self.ledger.assignment
         replicas = assignment.replicas if assignment else ()
         return {Slot(each.slot): each.term for each in replicas if each.slot in self._offered}
@@ -202,30 +190,25 @@ class Agent:
         return not self.receiver.needs_resend
 
     def handle_clock_jump(self) -> None:
-        """Log a wall clock jump, and re-request documents that the wrong time may have rejected."""
+        """Log a wall clock jump, and re-request documents that were perhaps wrongly rejected."""
         if seconds := self.detect_clock_jump():
-            text = f"the clock jumped by {seconds:.0f} s"
-            self.emit_event("clock", self.device.name, text)
+            self.emit_event("clock", self.device.name, f"the clock jumped by {seconds:.0f} s")
             self.receiver.needs_resend = True
 
     def device_status(self) -> DeviceStatus:
-        """Return the device's site, labels (detected ones included) and scheduling state.
-
-        The result does not include failover decisions.
-        """
+        """Return this device's site, labels and scheduling state, without failover decisions."""
         cached, ledger = self._status_cache, self.ledger
         if cached is None or (cached[0], cached[1]) != (ledger.revision, self.facts):
             me, name = self.device.identity.device, self.device.name
             status = assigned.device_status(ledger, me, name, self.facts)
-            cached = (ledger.revision, self.facts, status)
-            self._status_cache = cached
+            cached = self._status_cache = (ledger.revision, self.facts, status)
         return cached[2]
 
     def _rollback_policy(self) -> RollbackPolicy:
         """Build the rollback policy from placement limits, failover state and health results."""
         ownership, gates = self.site_decision.ownership, self.rollouts.revision_change_conditions()
         status = replace(self.device_status(), ownership=ownership, rollout_gates=gates)
-        limits = SignedPlacementLimits(
+        limits = PlacementRules(
             deployments=self.ledger.deployments, device=status, revisions=self.revisions
         )
         return RollbackPolicy(bake=self.rollouts.bake, controls=self.ledger.controls, limits=limits)
@@ -245,11 +228,9 @@ class Agent:
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
-        site, places = (
-            self.site_decision,
-            self._rollback_policy().allowed_old_replica_ids(self.assigned),
-        )
-        replicas = desired_replicas.mark_as_blue_green_old(self._replicas(places))
+        site = self.site_decision
+        places = self._rollback_policy().allowed_old_replicas(self.assigned)
+        replicas = desired_replicas.mark_as_old_in_blue_green(self._replicas(places))
         return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
 
     def replica(self, slot: str) -> Replica | None:
@@ -258,7 +239,7 @@ class Agent:
         return next(iter(self._replicas((place,) if place else ())), None)
 
     def standby_replicas(self) -> tuple[Replica, ...]:
-        """Return the replicas to prepare: failover candidates and pending updates.
+        """Return the replicas whose images to pull in advance, for a failover or an update.
 
         Each has the revision that it would run on this device.
         """
@@ -276,21 +257,16 @@ class Agent:
 
     def is_update_ready(self, slot: str, version: int) -> bool:
         """Return whether the image and secrets of a replica's next revision are on this device."""
-        return all(
-            self._has_image(each) and not each.waits_for
-            for each in self.standby_replicas()
-            if (each.slot, each.version) == (slot, version)
-        )
+        updates = (e for e in self.standby_replicas() if (e.slot, e.version) == (slot, version))
+        return all(self._has_image(each) and not each.waits_for for each in updates)
 
     def _has_image(self, replica: Replica) -> bool:
         images = container_spec.image_ids(replica, self.facts.architecture)
         return bool(images) and self.observed.images.issuperset(images)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
-        proved = self.rollouts.bake.state.proved
-        replicas = desired_replicas.build_replicas(
-            places, self.revisions, self.device.secret_versions(), proved
-        )
+        secrets, proved = self.device.secret_versions(), self.rollouts.bake.state.proved
+        replicas = desired_replicas.build_replicas(places, self.revisions, secrets, proved)
         replicas = desired_replicas.substitute_labels(replicas, self.device_status())
         return self.image_ids.fill_in_image_ids(replicas)
 
@@ -304,7 +280,7 @@ class Agent:
 
     def evaluate_rollout_health(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Check whether updated replicas stayed healthy long enough; ``now`` is CLOCK_BOOTTIME."""
-        results = self.rollouts.evaluate_revision_health(samples, now)
+        results = self.rollouts.evaluate_health(samples, now)
         if results.passed:
             self._clear_cache()
         return results
@@ -324,9 +300,8 @@ class Agent:
 
     def apply_due_updates(self) -> bool:
         """Apply updates whose maintenance window has opened; return whether there were any."""
-        if not self.deferred or not self.rollouts.has_update_in_open_window(
-            self.deferred, self.device.name
-        ):
+        deferred = self.deferred
+        if not deferred or not self.rollouts.has_update_in_open_window(deferred, self.device.name):
             return False
         self.recompute_desired_state()
         return True
@@ -335,22 +310,19 @@ class Agent:
         self._desired, self._standbys = None, None
 
     def active_deployments(self) -> tuple[str, ...]:
-        """Return the names of deployments not removed, including damaged ones."""
+        """Return the names of all existing deployments, even those that are corrupt on disk."""
         missing = (each.rpartition("/")[2] for each in self.device.store.missing)
         return (*self.ledger.deployments, *missing)
 
     def replicas_missing_revision(self) -> frozenset[str]:
         """Return the replicas whose revision is missing on disk; their containers stay as is."""
-        return frozenset(
-            slot
-            for slot, place in self.assigned.items()
-            if (place.deployment, place.version) not in self.revisions
-        )
+        needed = {slot: (each.deployment, each.version) for slot, each in self.assigned.items()}
+        return frozenset(slot for slot, key in needed.items() if key not in self.revisions)
 
     def _unreadable(self) -> dict[str, ReplicaPlace]:
-        """Return the replicas of deployments whose newest revision is damaged on disk.
+        """Return the replicas whose newest deployment revision is corrupt on disk.
 
-        They stay in `frozen_slots` until the hub has resent the document.
+        Their containers are left unchanged until the hub has resent the deployment.
         """
         ledger, missing = self.ledger, self.device.store.missing
         if ledger.is_revoked(self.device.identity.device):

@@ -18,8 +18,8 @@ Rules:
 
 from collections.abc import Container, Mapping
 
-import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
 from edge.model import Facts, ReplicaPlace
@@ -27,7 +27,7 @@ from edge.names import deployment_of, workload_of
 from edge.placement import facts_labels, slot_kinds, volumes
 from edge.trust import Ledger, Refused
 from node.rollout import limits, revision_rules
-from node.rollout.limits import AssignedReplicas, DeviceStatus, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 
 
 class ValidatedAssignment(Struct, frozen=True, kw_only=True):
@@ -40,7 +40,7 @@ class ValidatedAssignment(Struct, frozen=True, kw_only=True):
 
 
 def apply_replica_assignment(
-    current: AssignedReplicas, assignment: Assignment | None, rules: SignedPlacementLimits
+    current: AssignedReplicas, assignment: Assignment | None, rules: PlacementRules
 ) -> ValidatedAssignment:
     """Return the replicas to run after applying the hub's replica list to ``current``.
 
@@ -54,48 +54,37 @@ def apply_replica_assignment(
         return ValidatedAssignment(places=valid)
     offered = {place.slot: place for place in assignment.replicas}
     accepted = _accept_offered(valid, offered, rules)
-    retained = {
-        slot: place
-        for slot, place in valid.items()
-        if slot not in offered and not _may_remove(place, rules)
-    }
-    slots = {*retained, *offered, *status.ownership.ours} - status.ownership.others
+    omitted = {slot: place for slot, place in valid.items() if slot not in offered}
+    kept = {slot: place for slot, place in omitted.items() if not _may_remove(place, rules)}
+    slots = {*kept, *offered, *status.ownership.ours} - status.ownership.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
-    retained = {
-        slot: place
-        for slot, place in retained.items()
-        if not _has_lost_service(place, present, rules)
-    }
+    kept = {slot: e for slot, e in kept.items() if not _has_lost_service(e, present, rules)}
     refused = tuple(
         _refuse_removal(place)
-        for slot, place in retained.items()
+        for slot, place in kept.items()
         if slot not in status.ownership.failover_replica_ids and not _is_autoscaled(place, rules)
     )
-    return ValidatedAssignment(
-        places={**retained, **accepted.places},
-        refused=(*accepted.refused, *refused),
-        deferred=accepted.deferred,
-    )
+    places = {**kept, **accepted.places}
+    return replace(accepted, places=places, refused=(*accepted.refused, *refused))
 
 
 def apply_failover(
-    validated: ValidatedAssignment, before: AssignedReplicas, rules: SignedPlacementLimits
+    validated: ValidatedAssignment, before: AssignedReplicas, rules: PlacementRules
 ) -> ValidatedAssignment:
     """Add the replicas that this device took over by failover, and drop those it handed over.
 
-    Takeovers are also checked against the signed placement limits. A replica that the hub removed
-    from this device for a valid cause is not added back.
+    Takeovers are also checked against the deployment's signed placement rules. A replica that the
+    hub validly removed from this device is not added back.
     """
     ownership = rules.device.ownership
     places = {slot: each for slot, each in validated.places.items() if slot not in ownership.others}
     refused = list(validated.refused)
     for slot, term in sorted(ownership.ours.items()):
         if slot in places:
-            places[slot] = msgspec.structs.replace(places[slot], term=term)
+            places[slot] = replace(places[slot], term=term)
         elif slot not in before:
             place = _taken_over(slot, term, rules)
-            problem = limits.check_placement_rules(place, rules)
-            if problem is None:
+            if (problem := limits.check_placement_rules(place, rules)) is None:
                 places[slot] = place
             else:
                 refused.append(problem)
@@ -104,14 +93,14 @@ def apply_failover(
 
 
 def failover_candidate_replicas(
-    slots: Mapping[str, int], rules: SignedPlacementLimits
+    slots: Mapping[str, int], rules: PlacementRules
 ) -> tuple[ReplicaPlace, ...]:
     """Return other devices' replicas as they would run on this device after a failover."""
     return tuple(_taken_over(slot, term, rules) for slot, term in slots.items())
 
 
-def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPlace:
-    name = deployment_of(slot)
+def _taken_over(slot: str, term: int, rules: PlacementRules) -> ReplicaPlace:
+    name, workload = deployment_of(slot), workload_of(slot)
     newest, status = rules.deployments.get(name), rules.device
     version = 0
     if newest is not None:
@@ -119,15 +108,13 @@ def _taken_over(slot: str, term: int, rules: SignedPlacementLimits) -> ReplicaPl
         version = revision_rules.revision_for_failover(
             newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
-    return ReplicaPlace(
-        slot=slot, deployment=name, workload=workload_of(slot), version=version, term=term
-    )
+    return ReplicaPlace(slot=slot, deployment=name, workload=workload, version=version, term=term)
 
 
 def _accept_offered(
-    valid: AssignedReplicas, offered: AssignedReplicas, rules: SignedPlacementLimits
+    valid: AssignedReplicas, offered: AssignedReplicas, rules: PlacementRules
 ) -> ValidatedAssignment:
-    """Accept the hub's replicas that meet the signed limits; refused ones keep their revision."""
+    """Accept the assigned replicas that obey the placement rules; leave the rest unchanged."""
     accepted: dict[str, ReplicaPlace] = {}
     deferred: dict[str, ReplicaPlace] = {}
     refused: list[Refused] = []
@@ -146,31 +133,26 @@ def _accept_offered(
 
 
 def _check_offer(
-    place: ReplicaPlace, current: ReplicaPlace | None, rules: SignedPlacementLimits
+    place: ReplicaPlace, current: ReplicaPlace | None, rules: PlacementRules
 ) -> Refused | revision_rules.RevisionDecision:
     """Check whether the hub may assign this revision of a replica to this device."""
-    newest, status = (rules.deployments.get(place.deployment), rules.device)
+    newest, gates = rules.deployments.get(place.deployment), rules.device.rollout_gates
     if newest is None:
         problem = f"this device has no signed deployment {place.deployment!r}"
-        return limits.placement_violation_refusal(place, problem)
+        return limits.refuse_placement(place, problem)
     decision = revision_rules.check_revision_change(
-        place, current, newest, status.rollout_gates, status.name
+        place, current, newest, gates, rules.device.name
     )
     if decision.problem:
-        return limits.placement_violation_refusal(place, decision.problem)
-    if (
-        current is not None
-        and current.version == place.version
-        and not rules.deployment_for_replica(place)
-    ):
+        return limits.refuse_placement(place, decision.problem)
+    is_unchanged = current is not None and current.version == place.version
+    if is_unchanged and not rules.deployment_for_replica(place):
         return decision  # its document was lost, so leave it running
     return limits.check_placement_rules(place, rules) or decision
 
 
-def _still_valid(
-    current: AssignedReplicas, rules: SignedPlacementLimits
-) -> dict[str, ReplicaPlace]:
-    """Return the current replicas that are neither deleted nor outside their placement limits."""
+def _still_valid(current: AssignedReplicas, rules: PlacementRules) -> dict[str, ReplicaPlace]:
+    """Return the replicas whose deployment still exists and still allows them on this device."""
     return {
         slot: place
         for slot, place in sorted(current.items())
@@ -179,31 +161,29 @@ def _still_valid(
     }
 
 
-def _is_within_limits(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
+def _is_within_limits(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether a running replica still meets the placement limits the operator signed.
 
     An older revision runs until the hub assigns the newer one, but only while this device meets the
     older revision's limits. So a label change takes effect without the hub.
     """
-    return (
-        rules.deployment_for_replica(place) is None
-        or limits.check_placement_rules(place, rules) is None
-    )
+    signed = rules.deployment_for_replica(place)
+    return signed is None or limits.check_placement_rules(place, rules) is None
 
 
-def _may_remove(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
-    """Return whether the hub may move this replica away."""
+def _may_remove(place: ReplicaPlace, rules: PlacementRules) -> bool:
+    """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
     is_old = newest.version > place.version
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
-    return is_old or is_drained or is_surplus or _is_dropped_by_rollback(place, newest, rules)
+    return is_old or is_drained or is_surplus or _rollback_removes(place, newest, rules)
 
 
 def _has_lost_service(
-    place: ReplicaPlace, present: Container[tuple[str, str]], rules: SignedPlacementLimits
+    place: ReplicaPlace, present: Container[tuple[str, str]], rules: PlacementRules
 ) -> bool:
-    """Return whether a job shares a volume with services of which none is on this device."""
+    """Return whether a job needs a service's volume, but no such service is on this device."""
     signed = rules.deployment_for_replica(place)
     job = limits.workload_of_replica(place, signed) if signed else None
     if signed is None or job is None or signed.together or slot_kinds.is_per_device(job):
@@ -212,20 +192,18 @@ def _has_lost_service(
     return bool(services) and not any((signed.name, e.name) in present for e in services)
 
 
-def _is_autoscaled(place: ReplicaPlace, rules: SignedPlacementLimits) -> bool:
+def _is_autoscaled(place: ReplicaPlace, rules: PlacementRules) -> bool:
     signed = rules.deployment_for_replica(place)
     workload = limits.workload_of_replica(place, signed) if signed else None
     return workload is not None and slot_kinds.is_autoscaled_replica(workload, place.slot)
 
 
-def _is_dropped_by_rollback(
-    place: ReplicaPlace, newest: Deployment, rules: SignedPlacementLimits
-) -> bool:
+def _rollback_removes(place: ReplicaPlace, newest: Deployment, rules: PlacementRules) -> bool:
     """Return whether a rollback removes this replica from the device.
 
     The rollback revision may have fewer replicas, or require other sites or labels.
     """
-    back = msgspec.structs.replace(place, version=newest.fallback)
+    back = replace(place, version=newest.fallback)
     signed = rules.deployment_for_replica(back) if newest.fallback else None
     if signed is None or not rules.device.rollout_gates.has_revision_failed(newest):
         return False

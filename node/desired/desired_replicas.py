@@ -1,8 +1,7 @@
-"""Builds the replicas to run from the hub's scheduling and the signed deployment revisions.
+"""Builds the list of replicas to run from the hub's assignment and the signed deployments.
 
-A replica is not started until all its secrets have arrived, because a partial
-configuration is worse than none. A running replica keeps running while a newer version
-of a secret is on its way.
+A replica is not started until all its secrets have arrived, because a partial configuration is
+worse than none. A running replica keeps running while a newer version of a secret is on its way.
 """
 
 import hashlib
@@ -85,44 +84,37 @@ def _with_labels(replica: Replica, labels: Mapping[str, str]) -> Replica:
     damaged.
     """
     if missing := substitution.missing_label(replica.workload, labels):
-        return replace(replica, waits_for=f"this device's label {missing} is missing")
-    return replace(
-        replica, workload=substitution.substitute_workload_labels(replica.workload, labels)
-    )
+        return replace(replica, waits_for=f"label {missing} is missing on this device")
+    workload = substitution.substitute_workload_labels(replica.workload, labels)
+    return replace(replica, workload=workload)
 
 
-def mark_as_blue_green_old(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
+def mark_as_old_in_blue_green(replicas: Iterable[Replica]) -> tuple[Replica, ...]:
     """Mark the replicas as the old (blue) side of a blue-green rollout.
 
     Jobs are dropped, because they would run twice.
     """
-    return tuple(
-        replace(each, is_blue=True, starts_first=False, has_baked=False)
-        for each in replicas
-        if each.workload.run is None
-    )
+    services = (each for each in replicas if each.workload.run is None)
+    return tuple(replace(e, is_blue=True, starts_first=False, has_baked=False) for e in services)
 
 
 def with_job_progress(
     replicas: Iterable[Replica], ended: Mapping[str, int], notes: Mapping[str, str]
 ) -> tuple[Replica, ...]:
-    """Add to each job the runs that other devices have finished or started.
+    """Annotate each job replica with the runs that other devices have finished or started.
 
-    ``ended`` comes from the devices that ran the job before, and ``notes`` from the quorum members
-    that grant its lease.
+    Both mappings are keyed by replica ID. ``ended`` has the last finished run, as reported by the
+    job's previous device. ``notes`` has the last started attempt, as stored by the lease quorum.
     """
-    return tuple(
-        _with_progress(each, ended.get(each.slot, 0), notes.get(each.slot))
-        if each.workload.run
-        else each
-        for each in replicas
-    )
+    return tuple(_with_progress(e, ended.get(e.slot, 0), notes.get(e.slot)) for e in replicas)
 
 
-def _with_progress(job: Replica, ended: int, note: str | None) -> Replica:
-    if job.fills_volume:  # it still waits for its lease, but only its own record counts
-        return replace(job, note=None if note is None else "")
-    return replace(job, ended=max(job.ended, ended), note=note)
+def _with_progress(replica: Replica, ended: int, note: str | None) -> Replica:
+    if not replica.workload.run:
+        return replica
+    if replica.fills_volume:  # it still waits for its lease, but only its own record counts
+        return replace(replica, note=None if note is None else "")
+    return replace(replica, ended=max(replica.ended, ended), note=note)
 
 
 def apply_start_conditions(
@@ -130,9 +122,7 @@ def apply_start_conditions(
 ) -> tuple[Replica, ...]:
     """Record why each replica must wait to start, and drop replicas whose lease has expired."""
     return tuple(
-        replace(each, waits_for=waits[each.slot])
-        if each.slot in waits and not each.waits_for
-        else each
+        replace(each, waits_for=each.waits_for or waits[each.slot]) if each.slot in waits else each
         for each in replicas
         if each.slot not in lapsed
     )

@@ -11,6 +11,7 @@ from edge import documents
 from edge.errors import StoreError
 from edge.trust import Accepted, Known, Ledger, Refused
 from node.desired import inventory
+from node.desired.desired_replicas import RevisionKey
 from node.desired.verification import DocumentVerifier, VerifiedDocuments
 from node.device.device import Device
 
@@ -27,11 +28,11 @@ class DocumentReceiver:
     """Whether a document could not be stored and must be requested again."""
 
     def receive(
-        self, payload: bytes, revisions: Container[tuple[str, int]]
+        self, payload: bytes, revisions: Container[RevisionKey]
     ) -> tuple[VerifiedDocuments, bool] | None:
-        """Return a message's verified content and whether it held new documents.
+        """Verify and store a hub message's documents; return them, and whether any were new.
 
-        Returns None if storing failed. ``revisions`` are those the device has already.
+        Returns None if storing failed. ``revisions`` are the deployment revisions already stored.
         """
         received = self.intake.receive(payload, self.device.clock())
         for refused in received.refused:
@@ -52,23 +53,24 @@ class DocumentReceiver:
     def record_store_error(self, error: StoreError) -> None:
         """Count and log a failed disk write, and note that the hub must resend documents."""
         refused = Refused(reason="not-stored", problem=str(error), kind="store")
-        self.intake.count_rejected_assignment(refused)
+        self.intake.count_rejection(refused)
         self.emit("failed", "store", str(error))
         self.needs_resend = True
 
     def _missing(
-        self, rollbacks: Iterable[Accepted], revisions: Container[tuple[str, int]]
+        self, targets: Iterable[Accepted], stored: Container[RevisionKey]
     ) -> list[Accepted]:
-        """Return the received rollback target revisions that this device has not stored yet.
+        """Return the received rollback revisions that this device has not stored yet.
 
-        Skips deployments whose newest revision is damaged: their target is unknown.
+        A deployment is skipped if its newest revision is corrupt, because its rollback revision is
+        then unknown.
         """
         return [
             each
-            for each in rollbacks
+            for each in targets
             if isinstance(each.document, documents.Deployment)
             and each.document.stream not in self.device.store.missing
-            and (each.document.name, each.document.version) not in revisions
+            and (each.document.name, each.document.version) not in stored
         ]
 
     def _emit_accepted(self, accepted: Accepted | Known) -> None:

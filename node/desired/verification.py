@@ -1,16 +1,13 @@
 """Verifies each signed document in a message from the hub.
 
-The broker and the hub may send anything, in any order, any number of times. The result is the
-accepted documents, and refusals counted by reason. The store of verified documents (the ledger) is
-updated in memory at once; the caller stores the documents before acting, and reloads the ledger if
-that fails.
-
-Other devices' status reports show whether a rollout is healthy. Those reports, and their signers'
-enrolment records and join tokens, are trusted for one message only; storing them would fill the
-disk.
-
-An older deployment revision is refused, unless the newest revision names it as its
-rollback target. It is then stored without changing the ledger.
+The broker and the hub may send anything, in any order, any number of times. Accepted documents are
+added at once to the `Ledger`, the in-memory set of verified documents. The caller must save them
+before acting, and reload the `Ledger` from disk if saving fails.
+|| Other devices' status reports show whether a rollout is healthy. Those reports, and their
+signers' enrolment records and join tokens, are trusted for one message only, because storing them
+would fill the disk.
+|| An older deployment revision is refused, unless the newest revision names it as its rollback
+target. It is then saved to disk, but does not replace the newest revision.
 """
 
 from collections import Counter
@@ -26,12 +23,12 @@ from edge.model import ReplicaStatus
 from edge.trust import Accepted, Head, Known, Ledger, Refused, Verdict, judge
 
 REPORT_PAYLOAD_TYPE_PREFIX = f"{envelope.TYPE_PREFIX}{documents.kind_of(Report)}.v".encode()
-TRANSIENT_KINDS: tuple[type[Document], ...] = (Report, Member, Voucher)
-"""Document kinds that are trusted only within one message that carries status reports."""
+UNSTORED_DOCUMENT_TYPES: tuple[type[Document], ...] = (Report, Member, Voucher)
+"""Document kinds that are verified but not stored, if the message contains status reports."""
 
 
 class VerifiedDocuments(Struct, frozen=True, kw_only=True):
-    """The documents of one message, sorted into new, already known and refused."""
+    """The signed documents of one hub message, sorted into new, already known and refused."""
 
     accepted: tuple[Accepted, ...] = ()
     known: tuple[Known, ...] = ()
@@ -39,18 +36,18 @@ class VerifiedDocuments(Struct, frozen=True, kw_only=True):
     rollback_targets: tuple[Accepted, ...] = ()
     """Older revisions needed for rollback; they are stored but do not replace the newest."""
     evidence: tuple[Report, ...] = ()
-    """Other devices' signed reports; never stored."""
+    """Other devices' signed status reports, which show a rollout's health; never stored."""
 
 
 class DocumentVerifier(Struct, kw_only=True):
-    """Verifies incoming documents; ``refusals`` counts by ``kind: reason``."""
+    """Verifies incoming signed documents, and counts the rejections by document kind and reason."""
 
     ledger: Ledger
     refusals: Counter[str] = field(default_factory=Counter)
     local_check: Callable[[Document], Refused | None] = lambda _: None
     """Returns a refusal if a new document is not allowed on this particular device."""
     rejected_revisions: dict[tuple[str, int], str] = field(default_factory=dict)
-    """(Deployment, revision) → why that local check rejected it."""
+    """(Deployment name, revision) → why `local_check` rejected that revision."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
@@ -60,13 +57,13 @@ class DocumentVerifier(Struct, kw_only=True):
             envelopes = envelope.unbundle(payload)
         except WireError as error:
             malformed = Refused(reason="malformed", problem=str(error))
-            self.count_rejected_assignment(malformed)
+            self.count_rejection(malformed)
             return VerifiedDocuments(refused=(malformed,))
-        transient = TRANSIENT_KINDS if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
+        transient = UNSTORED_DOCUMENT_TYPES if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
         for each in refused:
-            self.count_rejected_assignment(each)
+            self.count_rejection(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]
         known = [each for each in verdicts if isinstance(each, Known)]
         older = [each for each in accepted if self._is_rollback_target(each.document)]
@@ -79,8 +76,8 @@ class DocumentVerifier(Struct, kw_only=True):
             evidence=tuple(e.document for e in accepted if isinstance(e.document, Report)),
         )
 
-    def count_rejected_assignment(self, refused: Refused) -> None:
-        """Count a rejected replica assignment (see `node.desired.assigned`) in the statistics."""
+    def count_rejection(self, refused: Refused) -> None:
+        """Count a rejected document or replica assignment in this device's statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
     def rejected_replica_statuses(
@@ -136,8 +133,7 @@ class DocumentVerifier(Struct, kw_only=True):
         if not isinstance(verdict, Accepted):
             return verdict
         document = verdict.document
-        refused = self.local_check(document)
-        if refused is None:
+        if (refused := self.local_check(document)) is None:
             return verdict
         if isinstance(document, Deployment):
             self.rejected_revisions[document.name, document.version] = refused.problem
@@ -145,7 +141,7 @@ class DocumentVerifier(Struct, kw_only=True):
         return Refused(reason=refused.reason, problem=refused.problem, kind=kind)
 
     def _allow_rollback_target(self, verdict: Verdict, data: bytes, now: float) -> Verdict:
-        """Verify an outdated revision again, in case it is the rollback target."""
+        """Accept a revision that was rejected as outdated, if it is the current rollback target."""
         cause = (verdict.kind, verdict.reason) if isinstance(verdict, Refused) else ()
         if cause != ("deployment", "rolled-back"):
             return verdict
@@ -154,14 +150,17 @@ class DocumentVerifier(Struct, kw_only=True):
         return again if is_named else verdict
 
     def _is_rollback_target(self, document: Document) -> bool:
-        """Return whether a deployment's newest revision rolls back to this one."""
+        """Return whether a document is the revision that its deployment would roll back to."""
         if not isinstance(document, Deployment):
             return False
         newest = self.ledger.deployments.get(document.name)
         return newest is not None and newest.version > document.version == newest.fallback
 
     def _is_allowed_kind(self, verdict: Accepted | Known) -> bool:
-        """Return False for this device's own status reports and new enrolment records."""
+        """Return whether a device accepts this kind of document from the network.
+
+        Its own status reports are refused, and so is a new enrolment record about itself.
+        """
         document = verdict.document
         if isinstance(document, Report):
             return document.device != self.ledger.me
@@ -172,14 +171,13 @@ class DocumentVerifier(Struct, kw_only=True):
 
 def _scratch_ledger(ledger: Ledger) -> Ledger:
     """Return a throwaway copy of the verified documents, for checking other devices' reports."""
-    uses = {voucher: set(devices) for voucher, devices in ledger.uses.items()}
     return replace(
         ledger,
         heads=dict(ledger.heads),
         vouchers=dict(ledger.vouchers),
         members=dict(ledger.members),
         names=dict(ledger.names),
-        uses=uses,
+        uses={voucher: set(devices) for voucher, devices in ledger.uses.items()},
     )
 
 
@@ -208,9 +206,6 @@ def _noteworthy(verdicts: list[Verdict]) -> tuple[Refused, ...]:
     """
     documents_seen = (each.document for each in verdicts if not isinstance(each, Refused))
     has_newest = any(isinstance(each, documents.Trust) for each in documents_seen)
-    return tuple(
-        each
-        for each in verdicts
-        if isinstance(each, Refused)
-        and not (has_newest and (each.kind, each.reason) == ("trust", "rolled-back"))
-    )
+    expected = ("trust", "rolled-back") if has_newest else None
+    refused = (each for each in verdicts if isinstance(each, Refused))
+    return tuple(each for each in refused if (each.kind, each.reason) != expected)

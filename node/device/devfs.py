@@ -17,18 +17,18 @@ from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
 from node.device.passthrough import DeviceNode, ResolvedDevice
 
-DEV = "/dev"
+DEV_FOLDER = "/dev"
 HOST_DEV_MOUNT = Path("/run/tutti-dev")
 """Where the systemd unit mounts the host's /dev."""
 DEV_SYMLINK_FOLDERS = frozenset({"block", "char", "disk"})
 """Folders in /dev that only hold aliases of disks, or names made of device numbers."""
 DeviceNumbers = dict[str, int]
-"""Name → device number (makedev(3)), which can change when a device is replugged."""
+"""Path in /dev → device number (makedev(3)), which can change when a device is replugged."""
 
 
 def host_dev_folder() -> Path:
     """Return the path at which this process sees the host's /dev."""
-    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV)
+    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV_FOLDER)
 
 
 def list_devices(root: Path) -> DeviceNumbers:
@@ -42,8 +42,7 @@ def list_devices(root: Path) -> DeviceNumbers:
             name = _host_path(entry.path, root)
             if ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or entry.is_dir():
                 continue
-            number = _number(entry)
-            if number is None:
+            if (number := _number(entry)) is None:
                 continue
             numbers[name] = number
             if not entry.is_symlink():
@@ -56,16 +55,14 @@ def resolve_device(name: str, root: Path) -> ResolvedDevice | None:
 
     Raises `ConfigError` if the path is not a character device or a folder of them.
     """
-    path = (root / name.removeprefix(f"{DEV}/")).resolve()
+    path = (root / name.removeprefix(f"{DEV_FOLDER}/")).resolve()
     is_folder = path.is_dir()
     nodes = tuple(_nodes(sorted(path.rglob("*")) if is_folder else [path]))
     if nodes:
         return ResolvedDevice(path=_host_path(str(path), root), nodes=nodes, is_folder=is_folder)
     if path.exists():
-        problem = f"cannot pass {name} to a container: not a character device"
-        raise ConfigError(
-            f"{problem}; for a disk, mount it on the host and list the folder in `volumes`"
-        )
+        advice = "for a disk, mount it on the host and list the folder in `volumes`"
+        raise ConfigError(f"cannot pass {name} to a container: not a character device; {advice}")
     return None
 
 
@@ -123,7 +120,7 @@ def _folders(path: str) -> Iterator[str]:
 
 def _parent_folders(name: str) -> Iterator[str]:
     """Yield the parent folders of a device: ``/dev/bus/usb``, then ``/dev/bus``."""
-    while (name := name.rpartition("/")[0]) != DEV:
+    while (name := name.rpartition("/")[0]) != DEV_FOLDER:
         yield name
 
 
@@ -167,4 +164,4 @@ def _nodes(paths: Iterable[Path]) -> Iterator[DeviceNode]:
 
 def _host_path(path: str, root: Path) -> str:
     """Translate a path below ``root`` to its path in the host's /dev."""
-    return f"{DEV}{path.removeprefix(str(root))}"
+    return f"{DEV_FOLDER}{path.removeprefix(str(root))}"

@@ -32,8 +32,8 @@ ARCHITECTURES = {
     "ppc64le": "ppc64le",
     "s390x": "s390x",
 }
-"""uname(2) machine → OCI architecture and variant, as `edge.ctl.registry` signs it."""
-ARCHITECTURES_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
+"""Machine name from uname(2) → OCI architecture and variant."""
+ARCHITECTURE_64_TO_32_BIT = {"arm64": "arm/v7", "amd64": "386"}
 """Architecture of a 64-bit kernel → that of a 32-bit userland on it."""
 INT32_MAX = 2**31 - 1
 FILESYSTEM_ROOT = Path("/")
@@ -52,10 +52,10 @@ IPV4_LOOPBACK_OCTET = 127  # the first byte of every IPv4 loopback address
 IPV6_LOOPBACK_HEX = "00000000000000000000000001000000"  # as /proc/net writes ::1
 IPV4_BYTES = 4  # bytes of an address
 FIRST_EPHEMERAL_PORT = 32_768
-"""Ports from here on belong to UDP clients and automatically bound sockets (ip(7))."""
-FIRST_PODMAN_WITH_NFTABLES = 5
+"""The start of the ephemeral port range, used by UDP clients and auto-bound sockets (ip(7))."""
+MIN_PODMAN_VERSION_FOR_NFTABLES = 5
 """The first major version of Podman whose network backend works without iptables."""
-IsProgramInstalled = Callable[[str], object]
+ProgramInstalledCheck = Callable[[str], object]
 """Returns a true value if the named program is installed."""
 
 
@@ -67,7 +67,7 @@ def architecture(machine: str | None = None, maxsize: int = sys.maxsize) -> str:
     """
     uname = machine or os.uname().machine
     oci_name = ARCHITECTURES.get(uname, uname)
-    return oci_name if maxsize > INT32_MAX else ARCHITECTURES_32_BIT.get(oci_name, oci_name)
+    return oci_name if maxsize > INT32_MAX else ARCHITECTURE_64_TO_32_BIT.get(oci_name, oci_name)
 
 
 def collect_facts(store: Path, own_ports: Iterable[Port] = ()) -> Facts:
@@ -110,8 +110,7 @@ def free_space(store: Path) -> FreeSpace:
         disk = os.statvfs(store)
         meminfo = Path("/proc/meminfo").read_text(encoding="ascii")
     except OSError as error:
-        problem = f"cannot read the free space of {store}: {error.strerror}"
-        raise RuntimeFailure(problem) from error
+        raise RuntimeFailure(f"cannot read the free space of {store}: {error.strerror}") from error
     memory = parse_meminfo(meminfo)
     return FreeSpace(
         disk_free=disk.f_bavail * disk.f_frsize,
@@ -177,7 +176,7 @@ def _loopback_address(word: str) -> str:
 
 
 def find_podman_problem(
-    info: Mapping[str, Any], architecture: str, is_installed: IsProgramInstalled
+    info: Mapping[str, Any], architecture: str, is_installed: ProgramInstalledCheck
 ) -> str:
     """Return why Podman cannot run containers here, or "" if it can.
 
@@ -186,14 +185,13 @@ def find_podman_problem(
     host = info.get("host") or {}
     podman_arch = str(host.get("arch") or "")
     if podman_arch and podman_arch != architecture.partition("/")[0]:
-        problem = f"cannot run containers: Podman is built for {podman_arch}"
-        return f"{problem}, but edge-node for {architecture}; install both for the same CPU"
+        problem = f"Podman is built for {podman_arch}, but edge-node for {architecture}"
+        return f"cannot run containers: {problem}; install both for the same CPU"
     version = str((info.get("version") or {}).get("Version") or "")
     major = int(digits) if (digits := version.partition(".")[0]).isdigit() else 0
     is_netavark = host.get("networkBackend") == "netavark"
-    if is_netavark and 0 < major < FIRST_PODMAN_WITH_NFTABLES and not is_installed("iptables"):
-        problem = "cannot set up container networking: iptables was not found"
-        return f"{problem}; install the package iptables"
+    if is_netavark and 0 < major < MIN_PODMAN_VERSION_FOR_NFTABLES and not is_installed("iptables"):
+        return "cannot set up container networking: iptables was not found; install iptables"
     return ""
 
 
@@ -202,5 +200,5 @@ def rootless_warning(info: Mapping[str, Any]) -> str:
     security = (info.get("host") or {}).get("security") or {}
     if not security.get("rootless"):
         return ""
-    problem = "Podman runs rootless: its containers have remapped users and cannot"
-    return f"{problem} read secrets; set `podman` to root's socket"
+    problem = "Podman runs rootless, so its containers have remapped users and cannot read secrets"
+    return f"{problem}; set `podman` to the socket of a rootful Podman"

@@ -30,10 +30,11 @@ class _Seeds(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class Identity(Struct, frozen=True, kw_only=True):
-    """The device's keys; ``tls`` is the 32-byte seed of its Ed25519 TLS key.
+    """The device's private keys, and their public halves.
 
-    ``mesh`` is the private X25519 key that encrypts mesh datagrams, and ``wireguard``
-    the key for tunnels to neighbours.
+    ``sign`` signs reports, ``seal`` decrypts secrets, ``mesh`` (X25519) encrypts datagrams to
+    neighbours, and ``wireguard`` is for tunnels. ``tls`` is the 32-byte seed of the Ed25519 TLS
+    key.
     """
 
     sign: sealing.SigningKey
@@ -64,11 +65,9 @@ def load(path: Path) -> Identity | None:
     except (StoreError, msgspec.MsgspecError, ValueError) as error:
         if isinstance(error.__cause__, OSError):
             raise
-        problem = (
-            f"cannot use the device's keys in {path}: the file is damaged; "
-            "restore it, or move the state folder aside and enrol again"
-        )
-        raise Damaged(problem) from error
+        problem = f"cannot use the device's keys in {path}: the file is damaged"
+        advice = "restore it, or move the state folder aside and enrol again"
+        raise Damaged(f"{problem}; {advice}") from error
 
 
 def create(path: Path, random: RandomBytes) -> Identity:

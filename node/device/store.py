@@ -56,26 +56,27 @@ class StateStore:
         self.documents = folder / "documents"
         self.copies = folder / "copies"
         self.damaged: list[str] = []
-        """Files moved aside at the last `load`, for the event log."""
+        """Corrupt files that the last `load` moved to ``damaged/``, for the event log."""
         self.repaired: list[str] = []
         """Damaged files that the last `load` restored from their copies."""
         self.missing: set[str] = set()
-        """Streams whose counter is known but whose newest document is not."""
+        """Names of the documents whose newest version number is known, but whose file is lost."""
         self.new_secrets: set[str] = set()
-        """Secrets received since their deployment's last removal; they are not pruned."""
+        """Secrets that arrived after their deployment was last removed; not to be deleted."""
 
     def load(self, ledger: Ledger) -> None:
-        """Verify all stored signed documents and add them to the in-memory store ``ledger``.
+        """Verify all signed documents on disk and add them to ``ledger``, their in-memory index.
 
-        Raises `Damaged` if the fleet's signed key lists do not lead back to its root key.
+        Raises `Damaged` if the signatures on the fleet's key lists do not lead back to its root
+        key.
         """
         self.damaged, self.repaired, self.missing = [], [], set()
         self.new_secrets = set()  # they are resent on the next connection
         for path in self._in_order():
             if _kind(path) != "trust" and ledger.trust is None:
-                problem = f"cannot use {self.folder}: the fleet's key lists or the file `anchor`"
+                problem = "the fleet's signed key lists or the file `anchor` are damaged"
                 advice = "restore them from a backup, or move the folder aside and enrol again"
-                raise Damaged(f"{problem} are damaged; {advice}")
+                raise Damaged(f"cannot use {self.folder}: {problem}; {advice}")
             self._replay(path, ledger)
         self._restore_counters(ledger)
 
@@ -101,7 +102,10 @@ class StateStore:
             self._write_heads(ledger)
 
     def document(self, stream: str) -> Document | None:
-        """Return the stored document with this name, or None; only for single-version kinds."""
+        """Return the stored document with this name, or None.
+
+        This works only for kinds of document of which a single version is kept.
+        """
         path = self.documents / f"{stream.replace('/', '+')}.json"
         data = files.read(path, at_most=envelope.ENVELOPE_MAX)
         if data is None:
@@ -149,11 +153,10 @@ class StateStore:
             self._remove_secrets(secrets, ledger)
 
     def lacks_deployment_secrets(self, document: Document) -> bool:
-        """Return whether a document is a deployment whose secrets this device has deleted."""
-        prefix = f"secret/{getattr(document, 'name', '')}/"
-        return isinstance(document, Deployment) and any(
-            each.startswith(prefix) for each in self.missing
-        )
+        """Return whether ``document`` is a deployment whose secrets are no longer on this disk."""
+        if not isinstance(document, Deployment):
+            return False
+        return any(each.startswith(f"secret/{document.name}/") for each in self.missing)
 
     def read_assigned_replicas(self) -> tuple[model.ReplicaPlace, ...]:
         """Return the saved list of replicas that this device was last running."""
@@ -201,8 +204,8 @@ class StateStore:
     def next_boot_number(self, at_least_after: int = 0) -> int:
         """Increment the boot counter on disk and return its new value.
 
-        ``at_least_after`` is the hub's last value, which a restored disk may lag
-        behind.
+        The result exceeds ``at_least_after``, the last value that the hub saw. That matters if the
+        disk was restored from a backup.
         """
         path = self.folder / "boot"
         content = files.read(path, at_most=32) or b"0"
@@ -237,9 +240,7 @@ class StateStore:
         names |= {each.name for each in self.copies.glob("*.json")}
         paths = [self.documents / each for each in names]
         ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
-        return sorted(
-            ours, key=lambda path: (kinds.verification_order_index(_kind(path)), *_revision(path))
-        )
+        return sorted(ours, key=lambda p: (kinds.verification_order_index(_kind(p)), *_revision(p)))
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
         data = _content(path)
@@ -294,7 +295,7 @@ class StateStore:
         checksum.write(self.folder / "heads.json", content)
 
     def _restore_counters(self, ledger: Ledger) -> None:
-        """Restore the version counters of lost documents, so older versions stay rejected."""
+        """Load the saved version numbers of lost documents, so older versions stay rejected."""
         path = self.folder / "heads.json"
         try:
             content = checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES)
@@ -305,13 +306,13 @@ class StateStore:
             self._set_aside(path)
             return
         ledger.floor = max(ledger.floor, state.floor)
-        for stream, head in state.heads.items():
-            current = ledger.head(stream)
+        for name, head in state.heads.items():
+            current = ledger.head(name)
             if current is None or current.counter < head.counter:
-                ledger.heads[stream] = Head(
+                ledger.heads[name] = Head(
                     counter=head.counter, digest=head.digest, scope=head.scope
                 )
-                self.missing.add(stream)
+                self.missing.add(name)
 
 
 def revisions_to_keep(ledger: Ledger, places: Iterable[model.ReplicaPlace]) -> set[tuple[str, int]]:
@@ -349,12 +350,9 @@ def _kind(path: Path) -> str:
 
 
 def _is_vital(path: Path, ledger: Ledger) -> bool:
-    """Return whether a document identifies or authorises this device, and so is stored twice.
-
-    The ledger's own device ID (``me``) is "" in tools and tests.
-    """
+    """Return whether a document identifies or authorises this device, and so is stored twice."""
     kind = _kind(path)
-    if kind in {"member", "node"} and ledger.me:
+    if kind in {"member", "node"} and ledger.me:  # the device ID is "" in tools and tests
         return path.name == f"{kind}+{ledger.me}.json"
     return kinds.STORED_KINDS[kind].is_vital
 

@@ -19,11 +19,11 @@ from node.failover.owners import OwnershipTable, ReplicaOwner
 from node.failover.state_machine import FailoverStateMachine
 
 ColocationGroups = Mapping[Slot, tuple[Slot, ...]]
-"""The first replica of each group → all its replicas, including the first."""
+"""Groups of replicas that must share a device, each keyed by its first replica's ID."""
 ValueT = TypeVar("ValueT")
 
 
-def run_failover_with_colocation(
+def run_grouped_failover(
     failover: FailoverStateMachine, inputs: FailoverInput, now: float
 ) -> FailoverOutcome:
     """Run the failover state machine once, treating co-located replicas as one replica."""
@@ -37,10 +37,11 @@ def run_failover_with_colocation(
         _seed_first_slot(ownership, slots)
     outcome = failover.step(keep_one_replica_per_group(inputs, groups), now)
     for first, slots in groups.items():
-        _copy_owner(ownership, first, slots)
+        if owner := ownership.owners.get(first):
+            ownership.owners.update(dict.fromkeys(slots, owner))
     ownership.versions |= versions
     ownership.ended |= ended
-    conflicts.record_peer_replica_revisions(ownership, conflicts.collect_ownership_claims(inputs))
+    conflicts.record_claimed_revisions(ownership, conflicts.collect_ownership_claims(inputs))
     return copy_result_to_group_members(outcome, inputs, groups, ownership)
 
 
@@ -56,41 +57,32 @@ def find_colocation_groups(movable: Mapping[Slot, MovableReplica]) -> dict[Slot,
 
 
 def _seed_first_slot(ownership: OwnershipTable, slots: tuple[Slot, ...]) -> None:
-    """Give a co-located group's first replica the owner of the group.
+    """Record the owner of a co-located group as the owner of its first replica.
 
-    Another revision may order the group differently. If an operator's order took one replica away
-    from a device, it took all of them.
+    The first replica may differ between revisions. If an operator removed any replica of the group
+    from its device, the whole group has no owner.
     """
     recorded = [ownership.owners[slot] for slot in slots if slot in ownership.owners]
     if not recorded:
         return
     newest = max(recorded, key=lambda each: (each.term, each.device))
-    is_given_up = any(not each.device for each in recorded)
-    if is_given_up:
+    if any(not each.device for each in recorded):  # one replica was given up
         ownership.owners[slots[0]] = ReplicaOwner(device="", term=newest.term)
     else:
         ownership.owners.setdefault(slots[0], newest)
 
 
-def _copy_owner(ownership: OwnershipTable, first: Slot, slots: tuple[Slot, ...]) -> None:
-    if owner := ownership.owners.get(first):
-        ownership.owners.update(dict.fromkeys(slots, owner))
-
-
 def keep_one_replica_per_group(inputs: FailoverInput, groups: ColocationGroups) -> FailoverInput:
     """Return the failover input with each co-located group reduced to its first replica."""
+    combined = {first: _combine([*map(inputs.local_state, e)]) for first, e in groups.items()}
     return replace(
         inputs,
         view=_collapse_claims(inputs.view, groups),
-        movable=_without_followers(inputs.movable, groups),
+        movable=_only_first(inputs.movable, groups),
         planned=_collapse_to_highest(inputs.planned, groups, lambda each: each[::-1]),
         versions=_collapse_to_highest(inputs.versions, groups, lambda each: each),
         assigned=_collapse_to_highest(inputs.assigned, groups, lambda each: each),
-        local=_without_followers(inputs.local, groups)
-        | {
-            first: _combine([inputs.local.get(slot, LocalReplicaState()) for slot in slots])
-            for first, slots in groups.items()
-        },
+        local=_only_first(inputs.local, groups) | combined,
     )
 
 
@@ -108,13 +100,13 @@ def copy_result_to_group_members(
     standby = tuple(_expand(dict.fromkeys(outcome.standby), groups))
     claims = {}
     for slot, claim in _expand(outcome.claims, groups).items():
-        local = inputs.local.get(slot, LocalReplicaState())
+        local = inputs.local_state(slot)
         version = local.version or claim.version
         claims[slot] = replace(claim, slot=slot, version=version, ended=local.ended)
     return replace(
         outcome,
         owned=places,
-        versions=ownership.last_revision_by_replica((*places, *standby), inputs.versions),
+        versions=ownership.last_revisions((*places, *standby), inputs.versions),
         ended={slot: ownership.ended[slot] for slot in places if slot in ownership.ended},
         waits=_expand(outcome.waits, groups),
         unschedulable=_expand(outcome.unschedulable, groups),
@@ -150,21 +142,15 @@ def _collapse_claims(view: MeshView, groups: ColocationGroups) -> MeshView:
 
 
 def _first_slot_claims(entries: Mapping[str, bytes], groups: ColocationGroups) -> dict[str, bytes]:
-    return {
-        first: entries[slot]
-        for first, slots in groups.items()
-        for slot in reversed(slots)
-        if slot in entries
-    }
+    members = ((first, slot) for first, slots in groups.items() for slot in reversed(slots))
+    return {first: entries[slot] for first, slot in members if slot in entries}
 
 
 def _only(values: Mapping[Slot, ValueT], slots: frozenset[Slot]) -> dict[Slot, ValueT]:
     return {slot: each for slot, each in values.items() if slot in slots}
 
 
-def _without_followers(
-    values: Mapping[Slot, ValueT], groups: ColocationGroups
-) -> dict[Slot, ValueT]:
+def _only_first(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:
     """Drop the values of all replicas in a co-located group but the first."""
     others = {slot for slots in groups.values() for slot in slots[1:]}
     return {slot: each for slot, each in values.items() if slot not in others}
@@ -179,7 +165,7 @@ def _collapse_to_highest(
         for first, slots in groups.items()
         if not values.keys().isdisjoint(slots)
     }
-    return _without_followers(values, groups) | highest
+    return _only_first(values, groups) | highest
 
 
 def _expand(values: Mapping[Slot, ValueT], groups: ColocationGroups) -> dict[Slot, ValueT]:

@@ -33,28 +33,30 @@ from msgspec.structs import replace
 
 from edge.model import Rejoin
 from edge.names import Slot
-from node.desired.site_config import MovableReplica
 from node.failover import claims
 from node.failover.claims import OwnershipClaim
-from node.failover.models import FailoverEvent, FailoverInput, LocalReplicaState
+from node.failover.models import FailoverEvent, FailoverInput
 from node.failover.owners import OwnershipTable
 
 UPTIME_TIE_TOLERANCE_SECONDS = 2.0
-"""Seconds by which running times may differ and count as equal; claims lag a little."""
+"""Two copies of a replica count as equally old if their uptimes differ by at most this.
+
+The tolerance is needed because gossiped uptimes lag a little.
+"""
 
 
-class CompetingReplicaOwner(Struct, frozen=True, kw_only=True):
+class CompetingOwner(Struct, frozen=True, kw_only=True):
     """One of several devices that run the same replica after a network split."""
 
     device: str
     term: int
     running_for: float
-    """In seconds; 0.0 while it is not running yet."""
+    """The replica's uptime on that device in seconds; 0.0 if it is not running yet."""
 
 
-def choose_winner(
-    policy: Rejoin, contenders: Iterable[CompetingReplicaOwner], original: str
-) -> CompetingReplicaOwner:
+def choose_surviving_owner(
+    policy: Rejoin, contenders: Iterable[CompetingOwner], original: str
+) -> CompetingOwner:
     """Choose which device keeps a duplicated replica; ``original`` is the former owner."""
     ordered = sorted(contenders, key=lambda contender: contender.device)
     if policy == "keep_original":
@@ -62,17 +64,15 @@ def choose_winner(
             if contender.device == original:
                 return contender
     if policy == "keep_longest":
-        longest = max(contender.running_for for contender in ordered)
-        ordered = [
-            each for each in ordered if each.running_for >= longest - UPTIME_TIE_TOLERANCE_SECONDS
-        ]
+        minimum = max(each.running_for for each in ordered) - UPTIME_TIE_TOLERANCE_SECONDS
+        ordered = [each for each in ordered if each.running_for >= minimum]
     return max(ordered, key=lambda contender: (contender.term, _device_hash(contender.device)))
 
 
-def break_tie(contenders: Iterable[CompetingReplicaOwner]) -> CompetingReplicaOwner:
-    """Choose by hash which device keeps a replica, if the ``rejoin`` policy leaves a dispute.
+def break_tie(contenders: Iterable[CompetingOwner]) -> CompetingOwner:
+    """Choose by hash which device keeps a duplicated replica, when the devices disagree.
 
-    That happens when a restored disk has lost the replica's original owner.
+    They can disagree if a disk was restored from a backup that lacks the replica's original owner.
     """
     return max(contenders, key=lambda each: _device_hash(each.device))
 
@@ -82,27 +82,27 @@ def _device_hash(device: str) -> bytes:
 
 
 TAKEOVER_RACE_WINDOW = 10.0
-"""Seconds after a takeover in which another device may prove to have taken the replica too.
+"""Seconds after a takeover in which another device's takeover counts as simultaneous.
 
-Claims can be lost, and the hub reassigns a revoked device's replicas.
+Such races happen when gossip is lost, or when the hub reassigns a revoked device's replicas.
 """
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
-"""How often a device raises its takeover counter in one conflict before a hash decides."""
+"""Rounds of a dispute over which device keeps a replica, after which a hash decides."""
 CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
-"""How often this device raises its takeover counter before it yields a replica.
+"""Rounds of a dispute over a replica, after which this device gives the replica up.
 
-The other device may not be allowed to yield.
+This ends the dispute if the rules forbid the other device to give it up.
 """
-MAX_OWNERSHIP_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
-"""How often this device raises its takeover counter against an unproven claim.
+MAX_CONFLICT_ROUNDS = 4 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
+"""The most rounds for which this device contests a peer's unjustified claim to a replica.
 
-Each raise is a disk write, and a lying device could otherwise cause them for ever.
+Each round is a disk write, and a malicious device could otherwise cause them for ever.
 """
 REACHABLE_STATES = frozenset({"alive", "suspect", "leaving"})
-OwnershipClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
+ClaimsByReplica = Mapping[Slot, tuple[OwnershipClaim, ...]]
 
 
-def collect_ownership_claims(snapshot: FailoverInput) -> OwnershipClaimsByReplica:
+def collect_ownership_claims(snapshot: FailoverInput) -> ClaimsByReplica:
     """Return the peers' claims to run each replica, by replica ID and sorted by device."""
     by_slot: dict[Slot, list[OwnershipClaim]] = {}
     for device, entries in sorted(snapshot.view.gossip.items()):
@@ -121,21 +121,17 @@ class ConflictResolver(Struct, kw_only=True):
     me: str
     ownership: OwnershipTable
     snapshot: FailoverInput
-    claimed: OwnershipClaimsByReplica
+    claimed: ClaimsByReplica
     now: float
     leased: frozenset[Slot] = frozenset()
-    """The ``strict`` replicas whose lease this device holds."""
+    """The at-most-once (``strict``) replicas whose lease this device holds."""
 
     def resolve(self) -> list[FailoverEvent]:
         """Apply the peers' valid ownership claims; return the resulting events."""
         events: list[FailoverEvent] = []
         for slot, slot_claims in sorted(self.claimed.items()):
-            holding = [
-                each
-                for each in slot_claims
-                if each.is_running_or_starting
-                and self.ownership.is_plausible_epoch(slot, each.term)
-            ]
+            active = (each for each in slot_claims if each.is_running_or_starting)
+            holding = [e for e in active if self.ownership.is_plausible_term(slot, e.term)]
             if self.ownership.owner_device_id(slot) == self.me:
                 events += self._defend(slot, holding)
             else:
@@ -145,7 +141,7 @@ class ConflictResolver(Struct, kw_only=True):
     def _follow(self, slot: Slot, holding: list[OwnershipClaim]) -> list[FailoverEvent]:
         """For another device's replica, accept the claim with the highest takeover counter."""
         owner = self.ownership.owner_device_id(slot)
-        better = [each for each in holding if each.term > self.ownership.ownership_epoch(slot)]
+        better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
         if not better or self._is_held_by(owner, holding, better):
@@ -154,15 +150,15 @@ class ConflictResolver(Struct, kw_only=True):
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
-        text = f"replica now owned by {self.snapshot.peer_name(best.device)} in term {best.term}"
+        text = f"replica moved to {self.snapshot.peer_name(best.device)} (term {best.term})"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:
         """Return whether the recorded owner of an at-most-once replica is out of date.
 
-        That owner took the replica without the lease, then yielded to a device whose claim was
-        missed or has a lower takeover counter. It has been reachable long enough to claim the
-        replica, and no failover plan is about to assign it.
+        It is if that device has been reachable for a while without claiming the replica, and the
+        failover plan does not name it. This happens after it failed to get the lease and gave the
+        replica up.
         """
         peer = self.snapshot.view.peers.get(owner)
         if self.snapshot.movable[slot].workload.failover != "strict" or peer is None:
@@ -173,22 +169,19 @@ class ConflictResolver(Struct, kw_only=True):
         return is_silent and is_reachable and not is_planned
 
     def _next_term(self, slot: Slot, holding: list[OwnershipClaim]) -> list[OwnershipClaim]:
-        """Return the claim to a replica, if exactly one reachable device claims it.
+        """Return the only reachable device's claim to a replica, with the next takeover counter.
 
-        The claim gets the takeover counter (term) that it would have after a takeover from the
-        recorded owner.
+        The list is empty unless exactly one reachable device claims the replica.
         """
         reachable = [each for each in holding if self._is_reachable(each.device)]
-        term = self.ownership.ownership_epoch(slot) + 1
+        term = self.ownership.current_term(slot) + 1
         return [replace(each, term=term) for each in reachable] if len(reachable) == 1 else []
 
     def _is_held_by(
         self, owner: str, holding: list[OwnershipClaim], better: list[OwnershipClaim]
     ) -> bool:
         """Return whether a replica's recorded owner is reachable and still claims to run it."""
-        if any(each.device == owner for each in better):
-            return False
-        if self._is_handing_over(owner):
+        if any(each.device == owner for each in better) or self._is_handing_over(owner):
             return False
         return self._is_reachable(owner) and any(each.device == owner for each in holding)
 
@@ -201,14 +194,9 @@ class ConflictResolver(Struct, kw_only=True):
             return self._outbid(slot, rivals)
         movable = self.snapshot.movable[slot]
         if movable.workload.failover == "strict":
-            return self._yield(slot, max(rivals, key=_by_term), "it holds the lease")
+            return self._yield(slot, max(rivals, key=_by_term), "that device holds the lease")
         self._note_race(slot, rivals)
-        mine = CompetingReplicaOwner(
-            device=self.me,
-            term=self.ownership.ownership_epoch(slot),
-            running_for=self._own(slot).running_for,
-        )
-        stays = self._surviving_device(slot, mine, rivals, movable)
+        stays = self._surviving_device(slot, rivals, movable.workload.rejoin)
         other = next((each for each in rivals if each.device == stays), None)
         if other is None:
             return self._keep(slot, rivals)
@@ -219,23 +207,19 @@ class ConflictResolver(Struct, kw_only=True):
     def _keep(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         """Keep a disputed replica, or yield to a device that is not allowed to give it up."""
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_GIVING_UP:
-            events = self._yield(slot, max(rivals, key=_by_term), "it cannot yield")
+            events = self._yield(slot, max(rivals, key=_by_term), "that device cannot give it up")
             if events:
                 return events
         return self._raise(slot, rivals)
 
-    def _surviving_device(
-        self,
-        slot: Slot,
-        mine: CompetingReplicaOwner,
-        rivals: Iterable[OwnershipClaim],
-        movable: MovableReplica,
-    ) -> str:
+    def _surviving_device(self, slot: Slot, rivals: list[OwnershipClaim], policy: Rejoin) -> str:
         if self.snapshot.is_leaving or self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return max(rivals, key=_by_term).device
         owner = self.ownership.owners[slot]
+        uptime = self.snapshot.local_state(slot).running_for
+        mine = CompetingOwner(device=self.me, term=owner.term, running_for=uptime)
         others = [
-            CompetingReplicaOwner(
+            CompetingOwner(
                 device=each.device,
                 term=each.term,
                 running_for=each.running_for if each.state == "running" else 0.0,
@@ -244,41 +228,40 @@ class ConflictResolver(Struct, kw_only=True):
         ]
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
-        policy = movable.workload.rejoin
-        return choose_winner(policy, (mine, *others), owner.original or self.me).device
+        return choose_surviving_owner(policy, (mine, *others), owner.original or self.me).device
 
     def _outbid(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
-        """Raise a replica's takeover counter above an unproven claim, a limited number of times."""
-        is_exhausted = (
-            self.ownership.conflict_round_count(slot, self.now) >= MAX_OWNERSHIP_CONFLICT_ROUNDS
-        )
-        return [] if is_exhausted else self._raise(slot, rivals)
+        """Keep a disputed replica by raising its takeover counter, a limited number of times."""
+        rounds = self.ownership.conflict_round_count(slot, self.now)
+        return [] if rounds >= MAX_CONFLICT_ROUNDS else self._raise(slot, rivals)
 
     def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
-        if highest < self.ownership.ownership_epoch(slot):
+        if highest < self.ownership.current_term(slot):
             return []
-        self.ownership.raise_ownership_epoch(slot, highest + 1)
+        self.ownership.raise_term(slot, highest + 1)
         self.ownership.record_conflict_round(slot, self.now)
         names = ", ".join(self.snapshot.peer_name(each.device) for each in rivals)
         text = f"this device keeps the replica (term {highest + 1}); {names} also ran a copy"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
 
     def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:
-        if claim.term <= self.ownership.ownership_epoch(slot) or not self._may_yield(slot, claim):
+        if claim.term <= self.ownership.current_term(slot) or not self._may_yield(slot, claim):
             return []
         self.ownership.update_owner(slot, claim.device, claim.term)
         text = f"yielded to {self.snapshot.peer_name(claim.device)} in term {claim.term} ({why})"
         return [FailoverEvent(kind="yielded", subject=slot, text=text)]
 
     def _may_yield(self, slot: Slot, claim: OwnershipClaim) -> bool:
-        return not self._own(slot).is_running or (
-            claim.is_healthy and not self._is_unproved(slot, claim)
-        )
+        is_running = self.snapshot.local_state(slot).is_running
+        return not is_running or (claim.is_healthy and not self._is_unproved(slot, claim))
 
     def _is_unproved(self, slot: Slot, claim: OwnershipClaim) -> bool:
-        """Return whether a peer's claim, though healthy, is no reason to stop the local copy."""
-        if not self._own(slot).is_running or not claim.is_healthy:
+        """Return whether a peer runs a healthy copy of a local replica without a valid reason.
+
+        Valid reasons include lost contact, a simultaneous takeover, and being the original owner.
+        """
+        if not self.snapshot.local_state(slot).is_running or not claim.is_healthy:
             return False
         if self.snapshot.is_unhealthy_with_podman_down(self.me, slot):
             return False
@@ -292,12 +275,11 @@ class ConflictResolver(Struct, kw_only=True):
     def _note_race(self, slot: Slot, rivals: Iterable[OwnershipClaim]) -> None:
         """Record the devices that took a replica at the same time as this one."""
         since = self.ownership.since.get(slot, float("-inf"))
-        term = self.ownership.ownership_epoch(slot)
+        term = self.ownership.current_term(slot)
         is_given = term == 1 or slot in self.ownership.raised  # not won by takeover
         if self.now > since + TAKEOVER_RACE_WINDOW or is_given:
             return
-        racing = {each.device for each in rivals if each.term >= term}
-        if racing:
+        if racing := {each.device for each in rivals if each.term >= term}:
             self.ownership.rivals.setdefault(slot, set()).update(racing)
 
     def _is_handing_over(self, owner: str) -> bool:
@@ -306,17 +288,12 @@ class ConflictResolver(Struct, kw_only=True):
         is_leaving = peer is not None and peer.state == "leaving"
         return is_leaving or is_drained(self.snapshot, owner)
 
-    def _own(self, slot: Slot) -> LocalReplicaState:
-        return self.snapshot.local.get(slot, LocalReplicaState())
-
     def _is_reachable(self, device: str) -> bool:
         peer = self.snapshot.view.peers.get(device)
         return peer is not None and peer.state in REACHABLE_STATES
 
 
-def record_peer_replica_revisions(
-    ownership: OwnershipTable, claimed: OwnershipClaimsByReplica
-) -> None:
+def record_claimed_revisions(ownership: OwnershipTable, claimed: ClaimsByReplica) -> None:
     """Record the revision and finished job runs that each replica's owner announces."""
     for slot, slot_claims in claimed.items():
         holder = ownership.owner_device_id(slot)
@@ -328,7 +305,7 @@ def record_peer_replica_revisions(
 
 
 def is_replica_claimed_by_peer(
-    snapshot: FailoverInput, claimed: OwnershipClaimsByReplica, slot: Slot, besides: str
+    snapshot: FailoverInput, claimed: ClaimsByReplica, slot: Slot, besides: str
 ) -> bool:
     """Return whether a reachable device other than ``besides`` claims to run a replica."""
     peers = snapshot.view.peers

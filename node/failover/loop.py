@@ -20,7 +20,7 @@ from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.desired.agent import Agent
-from node.desired.decide import SiteCoordinationResult
+from node.desired.decide import FailoverDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
@@ -28,40 +28,32 @@ from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, 
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
-from node.failover.reporting.site_view import (
-    HEARTBEAT_FORWARD_INTERVAL,
-    HeartbeatForwarder,
-    IndirectPeerReportTimer,
-)
+from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
 from node.failover.state_machine import FailoverStateMachine
 from node.failover.state_store import STATE_FILE, FailoverStore
-from node.failover.update_permits import (
-    DisruptionPermitExchange,
-    DisruptionPermitInput,
-    GossipSender,
-)
+from node.failover.update_permits import GossipSender, PermitExchangeInput, UpdatePermitExchange
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
 from node.lease.manager import RecipientAndLeaseMessage
-from node.lease.protocol import LastJobRunRecord, Lease, Voter
+from node.lease.protocol import JobRunRecord, Lease, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import ReplicaOwnership
 from node.rollout.update_permits import UpdatePermits
 
 InspectContainerCallback = Callable[[str], Awaitable[tuple[str, Path]]]
-"""Container → its full ID and its PID file."""
+"""A callback that takes a container's name and returns its full ID and its PID file."""
 IDLE_POLL_INTERVAL = 5.0
-"""Seconds between iterations when nothing happens; ranks and standbys change slowly."""
+"""Seconds between iterations of the failover loop when nothing happens."""
 RETRY_DELAY = 1.0
 """Seconds before a failed write is retried."""
-MAX_QUEUED_MESSAGES = 256
-"""Latest messages kept while the disk is failing; neighbours resend the rest."""
+MAX_INBOX_SIZE = 256
+"""The most neighbour messages queued while disk writes fail; dropped ones are resent."""
 LEASE_FILE_MIN_CHANGE_SECONDS = 0.2
-"""Seconds by which a lease deadline must move before the guard's file is rewritten."""
+"""Seconds by which a lease deadline must move before the watchdog's lease file is rewritten."""
 
 
-class GossipMeshProtocol(GossipSender, Protocol):
+class FailoverMesh(GossipSender, Protocol):
     """The part of `netmesh.mesh` that the failover loop uses."""
 
     @property
@@ -80,7 +72,7 @@ class FailoverLoop:
     """Runs failover for this device; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
-    mesh: GossipMeshProtocol
+    mesh: FailoverMesh
     leases: LeaseGuard
     store: FailoverStore
     port: int
@@ -90,29 +82,25 @@ class FailoverLoop:
     request_report: Callable[[], None]
     """Called when the hub should get a new report about the neighbours."""
     on_owner_change: Callable[[], None]
-    """Called when replica owners changed, to refresh the local status only."""
+    """Called when a replica's owner changed, so that the local status file is refreshed."""
     wakeup: asyncio.Event
-    """Set when documents, containers or neighbours may need another iteration."""
+    """Set when documents, containers or neighbours changed, to run the loop again."""
     on_takeover_likely: Callable[[], None] = lambda: None
-    """Called while a peer whose replicas this device may take over is suspected."""
-    forward_interval: float = HEARTBEAT_FORWARD_INTERVAL
+    """Called while a peer is possibly down and this device is a standby for its replicas."""
+    forward_interval: float = site_view.HEARTBEAT_FORWARD_INTERVAL
     """Seconds between reports that only forward neighbours' heartbeats."""
     is_leaving: bool = False
     outcome: FailoverOutcome = field(default_factory=FailoverOutcome)
     site_config: SiteConfig = field(init=False)
     failover: FailoverStateMachine = field(init=False)
-    permits: DisruptionPermitExchange = field(init=False)
-    _permit_inbox: deque[PeerMessage] = field(
-        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
-    )
+    permits: UpdatePermitExchange = field(init=False)
+    _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
-    _fault_announcer: podman_faults.PodmanFaultAnnouncer = field(init=False)
+    _faults: podman_faults.PodmanFaultAnnouncer = field(init=False)
     _unsent: list[RecipientAndLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
-    _inbox: deque[tuple[str, bytes]] = field(
-        default_factory=lambda: deque(maxlen=MAX_QUEUED_MESSAGES)
-    )
+    _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _roster: SiteMemberList = field(default_factory=SiteMemberList)
     _announcer: ReplicaOwnershipAnnouncer = field(default_factory=ReplicaOwnershipAnnouncer)
     _peer_events: PeerEventTracker = field(default_factory=PeerEventTracker)
@@ -120,7 +108,7 @@ class FailoverLoop:
     _sleep: asyncio.Timeout | None = None
     _owners: dict[Slot, ReplicaOwner] = field(default_factory=dict)
     _guarded: dict[Slot, tuple[Path, str, float]] = field(default_factory=dict)
-    """Replica → the PID file, container and deadline last written for the guard."""
+    """Replica ID → the PID file, container and deadline last given to the lease watchdog."""
 
     def __post_init__(self) -> None:
         """Restore the saved replica owners, lease votes and leases."""
@@ -128,19 +116,15 @@ class FailoverLoop:
         self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
         saved = self._load_state()
         me = self.agent.device.identity.device
-        notes = {slot: LastJobRunRecord(*each) for slot, each in saved.notes.items()}
+        notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}
         voter = Voter(me=me, longest_lease=saved.longest, terms=dict(saved.promised), notes=notes)
-        ownership = OwnershipTable(owners=dict(saved.owners))
-        self.failover = FailoverStateMachine(
-            me=me, started_at=now, voter=voter, ownership=ownership
-        )
+        owners = OwnershipTable(owners=dict(saved.owners))
+        self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
-        self.permits = DisruptionPermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
-        self._fault_announcer = podman_faults.PodmanFaultAnnouncer(
-            self.mesh.announce, self.mesh.withdraw
-        )
+        self._faults = podman_faults.PodmanFaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
         if (promises := self.store.read_lease_votes()) is None:
             voter.suspend_voting(now)  # the promises made since boot are unknown
         else:
@@ -161,7 +145,7 @@ class FailoverLoop:
                     break
 
     def _reschedule_sleep(self) -> None:
-        """Sleep until the next iteration or lease deadline; lease replies postpone the latter."""
+        """Move the loop's wake-up to the next iteration or lease deadline, whichever is first."""
         if self._sleep is not None and not self._sleep.expired():
             remaining = min(self._step_at, self.next_lease_deadline()) - self.clock()
             now = asyncio.get_running_loop().time()
@@ -183,7 +167,8 @@ class FailoverLoop:
     def maintain_leases(self) -> bool:
         """Answer lease requests and renew leases; return False if a full iteration is needed.
 
-        A quiet site wakes for little else, and a full iteration examines every replica.
+        Most wake-ups are only for leases, and this is cheaper than `step`, which examines every
+        replica.
         """
         now, leasing = self.clock(), self.failover.leasing
         self._unsent += [*self._process_inbox(now), *leasing.renew(now)]
@@ -208,22 +193,18 @@ class FailoverLoop:
         self._update_roster()
         outgoing = [*self._unsent, *self._process_inbox(now)]
         self._unsent.clear()
-        view = self.mesh.view
-        recovered = self._peer_events.replica_recovered_events(
-            self.outcome.owned, self.agent.observed, now
-        )
+        view, observed = self.mesh.view, self.agent.observed
+        recovered = self._peer_events.replica_recovered_events(self.outcome.owned, observed, now)
         if events := (*self._peer_events.peer_state_change_events(view), *recovered):
             self._emit(events)
             self.request_report()
-        self._fault_announcer.update(self.agent.facts.trouble)
+        self._faults.update(self.agent.facts.trouble)
         if self._forwarder.is_due(view, now) or self._detours.is_due(view, now):
             self.request_report()
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
             self.failover.release_replica(Slot(slot))
-        outcome = colocation.run_failover_with_colocation(
-            self.failover, self._build_input(view), now
-        )
+        outcome = colocation.run_grouped_failover(self.failover, self._build_input(view), now)
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
@@ -245,9 +226,7 @@ class FailoverLoop:
             self.request_report()
         self._send([*outgoing, *outcome.messages])
         self._announce(view, outcome)
-        permit_messages_in = [*self._permit_inbox]
-        self._permit_inbox.clear()
-        permits_at = self._step_permits(permit_messages_in, view)
+        permits_at = self._step_permits(view)
         if not self._update_guard():
             return now + RETRY_DELAY
         times = (outcome.wake_at, permits_at, now + IDLE_POLL_INTERVAL)
@@ -258,7 +237,7 @@ class FailoverLoop:
     ) -> None:
         """Check that a container may start; raise `RuntimeFailure` if it may not.
 
-        An at-most-once (``strict``) replica needs its lease, and a running lease guard to kill it
+        An at-most-once (``strict``) replica needs its lease, and a running watchdog to kill it
         when the lease expires. ``note`` identifies a job's attempt, which a majority of the lease
         quorum must record first.
         """
@@ -274,9 +253,7 @@ class FailoverLoop:
         self._guarded[slot] = (pidfile, identity, held.container_kill_time)
         written_at = self.clock()
         if not await wait_until(self.clock, lambda: self.leases.has_seen(written_at)):
-            raise RuntimeFailure(
-                f"cannot start {slot}: the lease watchdog has not read the lease file"
-            )
+            raise RuntimeFailure(f"cannot start {slot}: the lease watchdog has not read the lease")
         leasing = self.failover.leasing
         if note:
             self.record_job_run(slot, note)
@@ -303,9 +280,8 @@ class FailoverLoop:
 
     def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
-        return self._detours.record_reported_neighbours(
-            site_view.build_neighbour_report(self.mesh.view)
-        )
+        neighbours = site_view.build_neighbour_report(self.mesh.view)
+        return self._detours.record_report(neighbours)
 
     def status(self) -> dict[str, Any]:
         """Return the site's peers and replicas for ``edge-node status``."""
@@ -327,29 +303,26 @@ class FailoverLoop:
         self.mesh.leave()
         self.wakeup.set()
 
-    def _site_decision(self) -> SiteCoordinationResult:
+    def _site_decision(self) -> FailoverDecision:
         """Return the last failover result in the form that the container reconciler needs."""
-        outcome, me = self.outcome, self.failover.me
-        owners = self.failover.ownership.owners.items()
+        outcome, me, ownership = self.outcome, self.failover.me, self.failover.ownership
+        owners = ownership.owners.items()
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
         )
-        return SiteCoordinationResult(
+        return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={
-                str(slot): self.failover.ownership.ownership_epoch(slot) + 1
-                for slot in outcome.standby
-            },
+            standby={str(slot): ownership.current_term(slot) + 1 for slot in outcome.standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},
         )
 
-    def _apply_to_agent(self, decision: SiteCoordinationResult) -> None:
+    def _apply_to_agent(self, decision: FailoverDecision) -> None:
         """Pass the failover result to the device's agent, and trigger reconciliation."""
         self.agent.site_decision = decision
         self.agent.recompute_desired_state()
@@ -433,10 +406,12 @@ class FailoverLoop:
             else:
                 self.mesh.announce(slot, body)
 
-    def _step_permits(self, messages: list[PeerMessage], view: MeshView) -> float | None:
+    def _step_permits(self, view: MeshView) -> float | None:
         """Ask neighbours for permission to stop replicas for updates; return when to retry."""
+        messages = [*self._permit_inbox]
+        self._permit_inbox.clear()
         owners = {s: each.device for s, each in self.failover.ownership.owners.items()}
-        inputs = DisruptionPermitInput(view=view, site_config=self.site_config, owners=owners)
+        inputs = PermitExchangeInput(view=view, site_config=self.site_config, owners=owners)
         result = self.permits.step(inputs, messages, self.clock())
         decision = replace(self.agent.site_decision, permits=result.permits)
         if result.permits - self.agent.site_decision.permits:
@@ -458,7 +433,7 @@ class FailoverLoop:
         return True
 
     def _write_guard_files(self, outcome: FailoverOutcome) -> None:
-        """Update the lease guard's files for renewed leases, and remove finished ones."""
+        """Update the watchdog's files for renewed leases, and delete those of ended leases."""
         for slot, (pidfile, container, deadline) in sorted(self._guarded.items()):
             held = outcome.leases.get(slot)
             if held is None:
@@ -497,7 +472,7 @@ class FailoverLoop:
         return True
 
     def _restore_leases(self) -> None:
-        """Restore the leases of running containers from the lease guard's files."""
+        """Restore the leases of running containers from the lease watchdog's files."""
         restored: list[Lease] = []
         lengths: dict[Slot, float] = {}
         for slot, guarded in self.leases.read_all().items():

@@ -1,13 +1,13 @@
 """The failover state machine: a site's devices all compute which device runs each replica.
 
 It does no I/O. `step` takes a `FailoverInput` and returns a `FailoverOutcome`. The caller must
-write `saved` to disk before acting on the outcome. `receive` handles lease messages.
+write `persistent_state` to disk before acting on the outcome. `receive` handles lease messages.
 
 A step processes the hub's documents, the neighbours' claims, orphaned replicas and leases, in that
 order.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from edge.names import Slot
@@ -15,37 +15,42 @@ from edge.placement import Load
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim
-from node.failover.conflicts import ConflictResolver, OwnershipClaimsByReplica, is_drained
-from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome, LocalReplicaState
+from node.failover.conflicts import ClaimsByReplica, ConflictResolver, is_drained
+from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
-from node.failover.takeover_order import NetworkPartitionState, TakeoverRanking
+from node.failover.takeover_order import PartitionState, TakeoverRanking
 from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
 
 STARTUP_WAIT = 3.0
-"""Seconds after start-up for which an ``available`` replica waits for the neighbours'
-claims, since one of them may be running it by now."""
+"""The longest time, in seconds, that replicas wait to start after the daemon starts.
+
+The device first checks whether a neighbour has taken them over in the meantime.
+"""
 GOSSIP_PROPAGATION_DELAY = 0.4
-"""Seconds that a neighbour must be reachable before a missing claim means anything.
+"""Seconds after a neighbour becomes reachable, by which its gossip has normally arrived.
 
 Gossip follows the first contact within a round trip or two.
 """
 NEVER_SEEN_PEER_TIMEOUT = 10.0
-"""Seconds, from start-up or its first listing in the plan, until a peer that was never
-seen counts as down. A whole site boots within that after a power cut."""
-UNCLAIMED_REPLICA_TIMEOUT = 15.0
-"""Seconds that a live owner may leave its replica unclaimed before it is taken over.
+"""Seconds after which a peer that has never been seen counts as down.
 
-That happens if two devices yielded to each other, or an assignment never arrived.
+They count from start-up, or from when the peer joined the site. After a power cut, a whole site
+boots within this time.
+"""
+UNCLAIMED_REPLICA_TIMEOUT = 15.0
+"""Seconds after which a replica fails over if its live owner does not announce running it.
+
+That happens if two devices gave the replica up to each other, or an assignment never arrived.
 """
 REPLICA_RECLAIM_DELAY = 3.0
-"""Seconds for which another device must claim this device's ``strict`` replica.
+"""Seconds for which a peer must claim a local at-most-once replica before it is handed back.
 
-When a peer returns, its old claims are still around for a moment.
+The delay is needed because a returning peer's outdated claims are visible for a moment.
 """
 LEASE_BACKOFF = 0.7
-"""Seconds of back-off after a failed lease request, per position in the quorum list."""
+"""Seconds to wait after a denied lease, multiplied by this device's index in the quorum."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,11 +66,11 @@ class FailoverStateMachine:
     """When each replica was first seen without an owner."""
     _unschedulable: dict[Slot, str] = field(default_factory=dict)
     _reclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when another device has claimed a ``strict`` replica that this one took."""
+    """Replica ID → since when a peer has claimed an at-most-once replica that this device took."""
     _unclaimed_since: dict[Slot, float] = field(default_factory=dict)
-    """Since when each replica's owner has been alive without claiming it."""
+    """Replica ID → since when its owner has been alive without announcing that it runs it."""
     _standby_cache: tuple[object, tuple[Slot, ...]] = (None, ())
-    """The input of the last standby computation, and its result."""
+    """The cached list of replicas that this device is a standby for, after its cache key."""
     _is_isolated: bool = False
     _is_synced: bool = False
 
@@ -78,20 +83,18 @@ class FailoverStateMachine:
         return SavedFailoverState(
             owners={**self.ownership.owners},
             promised=dict(self.voter.terms),
-            notes={
-                slot: (each.term, each.serial, each.text) for slot, each in self.voter.notes.items()
-            },
+            notes={slot: (e.term, e.serial, e.text) for slot, e in self.voter.notes.items()},
             longest=self.voter.longest_lease,
         )
 
     def receive(
         self, device: str, message: LeaseMessage, now: float
     ) -> list[RecipientAndLeaseMessage]:
-        """Handle a lease message; the caller must store `saved` before sending the reply."""
+        """Handle a peer's lease message; save `persistent_state` before sending the reply."""
         return self.leasing.receive(device, message, now)
 
     def release_replica(self, slot: Slot) -> None:
-        """Release a replica that an operator's order took from this device."""
+        """Give up ownership of a replica that an operator has removed from this device."""
         owner = self.ownership.owners.get(slot)
         if owner is not None and owner.device == self.me:
             self.ownership.owners[slot] = ReplicaOwner(device="", term=owner.term)
@@ -100,18 +103,18 @@ class FailoverStateMachine:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
         self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_ownership_claims(inputs)
-        conflicts.record_peer_replica_revisions(self.ownership, claimed)
+        conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
         waits = self._startup_waits(inputs, now) | waits
         leases = self.leasing.held_leases(now)
-        owned = {slot: self.ownership.ownership_epoch(slot) for slot in self._owned_slots(inputs)}
+        owned = {slot: self.ownership.current_term(slot) for slot in self._owned_slots(inputs)}
         standby = self._standby(inputs)
         return FailoverOutcome(
             owned=owned,
-            versions=self.ownership.last_revision_by_replica((*owned, *standby), inputs.versions),
+            versions=self.ownership.last_revisions((*owned, *standby), inputs.versions),
             ended={s: self.ownership.ended[s] for s in owned if s in self.ownership.ended},
             waits=waits,
             lapsed=self._lapsed(inputs, now),
@@ -140,7 +143,7 @@ class FailoverStateMachine:
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
             is_ours = self.ownership.owner_device_id(slot) == self.me
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
-                if is_ours and device != self.me and self._is_running(inputs, slot):
+                if is_ours and device != self.me and inputs.local_state(slot).is_running:
                     continue
                 if self.ownership.update_owner(slot, device, term) and device == self.me:
                     self.ownership.since[slot] = now
@@ -150,7 +153,7 @@ class FailoverStateMachine:
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
 
     def _apply_claims(
-        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> list[FailoverEvent]:
         """Update replica owners from neighbours' claims and from denied lease requests."""
         events: list[FailoverEvent] = []
@@ -159,7 +162,7 @@ class FailoverStateMachine:
             if not denial or self.leasing.held_leases(now).get(slot):
                 continue  # a quorum backs this device, whatever one voter says
             device, term = denial
-            if not self.ownership.is_plausible_epoch(slot, term):
+            if not self.ownership.is_plausible_term(slot, term):
                 continue
             # Two devices that took it in the same term must not both yield.
             is_higher = (term, device) > (owner.term, self.me) and device != self.me
@@ -170,23 +173,18 @@ class FailoverStateMachine:
                 events.append(FailoverEvent(kind="yielded", subject=slot, text=text))
             elif term > owner.term or (term == owner.term and device != self.me):
                 # Voters remember a former owner, and grant only a higher term.
-                self.ownership.raise_ownership_epoch(slot, term + 1)
+                self.ownership.raise_term(slot, term + 1)
         leased = frozenset(self.leasing.held_leases(now))
+        me, ownership = self.me, self.ownership
         resolver = ConflictResolver(
-            me=self.me,
-            ownership=self.ownership,
-            snapshot=inputs,
-            claimed=claimed,
-            now=now,
-            leased=leased,
+            me=me, ownership=ownership, snapshot=inputs, claimed=claimed, now=now, leased=leased
         )
         return events + resolver.resolve()
 
     def _is_reclaimed(self, inputs: FailoverInput, slot: Slot, device: str, now: float) -> bool:
-        """Return whether another device has kept claiming an at-most-once replica.
+        """Return whether a peer has claimed a local at-most-once replica long enough to get it.
 
-        It was unreachable for less than its lease, is not drained, and the hub did not assign the
-        replica to this device.
+        The claim does not count if the peer is drained, or if the hub assigned the replica here.
         """
         if not self._claims_ownership(inputs, slot, device):
             self._reclaimed_since.pop(slot, None)
@@ -210,11 +208,11 @@ class FailoverStateMachine:
         if is_drained(inputs, device):
             return False
         claim = self._claim_of(inputs, slot, device)
-        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.ownership_epoch(slot)
+        is_assigned_here = inputs.assigned.get(slot, 0) >= self.ownership.current_term(slot)
         return claim is not None and claim.is_running_or_starting and not is_assigned_here
 
     def _rankings(
-        self, inputs: FailoverInput, claimed: OwnershipClaimsByReplica, now: float
+        self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
     ) -> dict[Slot, TakeoverRanking]:
         """Return, for each replica without an owner, the order in which devices take it over.
 
@@ -231,17 +229,14 @@ class FailoverStateMachine:
         ]
         if not orphans:
             return {}
-        loads = takeover_order.loads_by_device(
-            {slot: each for slot, each in holders.items() if slot not in orphans}, inputs.movable
-        )
-        candidates = self._candidates(inputs)
+        placed = {slot: each for slot, each in holders.items() if slot not in orphans}
+        loads = takeover_order.loads_by_device(placed, inputs.movable)
+        alive = self._candidates(inputs)
         rankings: dict[Slot, TakeoverRanking] = {}
         # Jobs that follow a service come after it.
         for slot in sorted(orphans, key=lambda each: bool(inputs.movable[each].follows)):
             movable = inputs.movable[slot]
-            ranking = takeover_order.rank_candidates(
-                movable, candidates, inputs.nodes, loads, holders
-            )
+            ranking = takeover_order.rank_candidates(movable, alive, inputs.nodes, loads, holders)
             rankings[slot] = ranking
             if ranking.order:
                 first = ranking.order[0]
@@ -265,9 +260,7 @@ class FailoverStateMachine:
                 events.append(self._take(inputs, slot, now))
         return events
 
-    def _turn_at(
-        self, slot: Slot, ranking: TakeoverRanking, isolation: NetworkPartitionState
-    ) -> float:
+    def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: PartitionState) -> float:
         """Return when this device may take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
@@ -289,12 +282,10 @@ class FailoverStateMachine:
         for slot in strict:
             if not self._is_handed_over(inputs, slot):
                 backoff = LEASE_BACKOFF * self._rank_among_voters()
-                term, lease = (
-                    self.ownership.ownership_epoch(slot),
-                    inputs.movable[slot].workload.lease,
-                )
+                term = self.ownership.current_term(slot)
+                lease = inputs.movable[slot].workload.lease
                 wanted[slot] = DesiredLease(term=term, lease=lease, backoff=backoff)
-        running = frozenset(slot for slot in inputs.local if self._is_running(inputs, slot))
+        running = frozenset(slot for slot in inputs.local if inputs.local_state(slot).is_running)
         messages = self.leasing.step(wanted, running, now)
         held = self.leasing.held_leases(now)
         waits = {slot: self.leasing.wait_reason(slot, now) for slot in strict if slot not in held}
@@ -305,9 +296,7 @@ class FailoverStateMachine:
         if not inputs.is_leaving:
             return False
         peer_claims = (self._claim_of(inputs, slot, device) for device in inputs.view.gossip)
-        return any(
-            each and each.term > self.ownership.ownership_epoch(slot) for each in peer_claims
-        )
+        return any(each and each.term > self.ownership.current_term(slot) for each in peer_claims)
 
     def _rank_among_voters(self) -> int:
         order = sorted(self.voter.voters)
@@ -319,7 +308,7 @@ class FailoverStateMachine:
             slot
             for slot in self._strict_slots(inputs)
             if (slot not in held or self._is_handed_over(inputs, slot))
-            and self._is_running(inputs, slot)
+            and inputs.local_state(slot).is_running
         )
 
     def _startup_waits(self, inputs: FailoverInput, now: float) -> dict[Slot, str]:
@@ -327,11 +316,10 @@ class FailoverStateMachine:
         self._is_synced = self._is_synced or self._has_synced(inputs, now)
         if self._is_synced:
             return {}
-        return {
-            slot: "checking whether another device runs this replica"
-            for slot in self._owned_slots(inputs)
-            if not self._is_running(inputs, slot)
-        }
+        stopped = (
+            slot for slot in self._owned_slots(inputs) if not inputs.local_state(slot).is_running
+        )
+        return dict.fromkeys(stopped, "checking whether another device runs this replica")
 
     def _has_synced(self, inputs: FailoverInput, now: float) -> bool:
         if now >= self.started_at + STARTUP_WAIT:
@@ -379,11 +367,8 @@ class FailoverStateMachine:
         return frozenset(alive | {self.me} if is_candidate else alive)
 
     def _owned_slots(self, inputs: FailoverInput) -> list[Slot]:
-        return [
-            slot
-            for slot, owner in sorted(self.ownership.owners.items())
-            if owner.device == self.me and slot in inputs.movable
-        ]
+        owners = sorted(self.ownership.owners.items())
+        return [slot for slot, each in owners if each.device == self.me and slot in inputs.movable]
 
     def _strict_slots(self, inputs: FailoverInput) -> list[Slot]:
         """Return this device's replicas that may only run under a lease."""
@@ -416,25 +401,21 @@ class FailoverStateMachine:
                 slots.append(slot)
         return tuple(slots)
 
-    def _claims(
-        self, inputs: FailoverInput, waits: Mapping[Slot, str]
-    ) -> dict[Slot, OwnershipClaim]:
+    def _claims(self, inputs: FailoverInput, waits: Container[Slot]) -> dict[Slot, OwnershipClaim]:
         own_claims: dict[Slot, OwnershipClaim] = {}
         for slot in self._owned_slots(inputs):
             if inputs.is_unhealthy_with_podman_down(self.me, slot):
                 continue  # unclaimed, so the neighbours take it over
-            local = inputs.local.get(slot, LocalReplicaState())
+            local = inputs.local_state(slot)
             state: ClaimedReplicaState = "running" if local.is_running else "starting"
             if not local.is_running and slot in waits:
-                if inputs.movable[slot].workload.failover != "strict":
-                    continue  # ownership is not confirmed yet
-                if not local.is_prepared:
-                    continue
+                if inputs.movable[slot].workload.failover != "strict" or not local.is_prepared:
+                    continue  # ownership is not confirmed yet, or the replica cannot start
                 state = "prepared"
             own_claims[slot] = OwnershipClaim(
                 slot=slot,
                 device=self.me,
-                term=self.ownership.ownership_epoch(slot),
+                term=self.ownership.current_term(slot),
                 version=local.version or inputs.movable[slot].version,
                 state=state,
                 is_healthy=local.is_healthy,
@@ -454,16 +435,15 @@ class FailoverStateMachine:
         return min(times, default=None)
 
     def _isolation_events(
-        self, inputs: FailoverInput, isolation: NetworkPartitionState, has_orphans: bool
+        self, inputs: FailoverInput, isolation: PartitionState, has_orphans: bool
     ) -> list[FailoverEvent]:
         is_isolated = isolation == "held" and has_orphans
         if is_isolated == self._is_isolated:
             return []
         self._is_isolated = is_isolated
         reached, site = inputs.view.reachable_count + 1, len(inputs.view.peers) + 1
-        if not is_isolated:
-            return [FailoverEvent(kind="brake", subject="site", text="takeovers are allowed again")]
-        text = f"failover suspended: only {reached} of {site} devices are reachable"
+        suspended = f"failover suspended: only {reached} of {site} devices are reachable"
+        text = suspended if is_isolated else "failover is allowed again"
         return [FailoverEvent(kind="brake", subject="site", text=text)]
 
     def _unschedulable_events(
@@ -474,11 +454,6 @@ class FailoverStateMachine:
         holder = inputs.peer_name(self.ownership.owner_device_id(slot))
         text = f"{holder} is down and no device can take over: {self._unschedulable[slot]}"
         return [FailoverEvent(kind="homeless", subject=slot, text=text)]
-
-    @staticmethod
-    def _is_running(inputs: FailoverInput, slot: Slot) -> bool:
-        local = inputs.local.get(slot)
-        return local is not None and local.is_running
 
 
 def _unschedulable_reason(ranking: TakeoverRanking) -> str:

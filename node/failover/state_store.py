@@ -1,7 +1,7 @@
 """Stores the failover state: replica owners on disk, and lease votes on a tmpfs.
 
-Owners and their takeover counters (terms) survive a reboot. The votes (promises) survive only a
-daemon restart, so after a reboot this device abstains from voting.
+Replica owners survive a reboot. Lease votes survive only a daemon restart, so after a reboot this
+device abstains from voting until its earlier votes have expired.
 """
 
 from collections.abc import Mapping
@@ -70,11 +70,11 @@ class FailoverStore:
         try:
             self._store_promises(promises)
         except StoreError as error:
-            raise StoreError(f"cannot save the lease promises: {error}") from error
+            raise StoreError(f"cannot save this device's lease votes: {error}") from error
         self._promises = dict(promises)
 
     def _load(self) -> bytes | None:
-        return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.STATE_FILE_MAX)
+        return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.MAX_STATE_BYTES)
 
     def _store(self, content: bytes) -> None:
         checksum.write(self._disk / STATE_FILE, content)

@@ -1,6 +1,6 @@
-"""Asks neighbours for a permit before a replica stops for an update, and answers theirs.
+"""Exchanges permission to stop replicas for updates with neighbours (disruption budget).
 
-Neighbours count a replica as down as soon as its permit is granted, before it stops. The rules are
+Neighbours count a replica as down as soon as its update is allowed, before it stops. The rules are
 in `node.rollout.update_permits`.
 """
 
@@ -13,14 +13,9 @@ from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
-from node.rollout import budget_messages
+from node.rollout import budget_messages, update_permits
 from node.rollout.disruption_budget import PeerMessage
-from node.rollout.update_permits import (
-    WAITING_FOR_PERMIT_STATUS,
-    LocalReplica,
-    UpdatePermitInput,
-    UpdatePermits,
-)
+from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits
 
 WAITING_FOR_IMAGE_REASON = "waiting for the replica's image and secrets"
 
@@ -38,26 +33,26 @@ class GossipSender(Protocol):
         """Send one message to a peer, best effort."""
 
 
-class DisruptionPermitInput(Struct, frozen=True, kw_only=True):
-    """The state of the site, as input for requesting permits to stop replicas for updates."""
+class PermitExchangeInput(Struct, frozen=True, kw_only=True):
+    """The site's devices and replica owners, needed to ask for permission to update replicas."""
 
     view: MeshView
     site_config: SiteConfig
     owners: Mapping[Slot, str]
 
 
-class DisruptionPermitResult(Struct, frozen=True, kw_only=True):
-    """The result of one round of requesting and granting permits to update replicas."""
+class PermitExchangeResult(Struct, frozen=True, kw_only=True):
+    """The replicas that the site's disruption budget now allows this device to update."""
 
     permits: frozenset[tuple[str, int]]
     """The replicas that may stop now, each with the revision that replaces it."""
     waits_changed: bool = False
-    """Whether the reasons for waiting have changed."""
+    """Whether the reason why any replica's update is waiting has changed."""
     wake_at: float | None = None
 
 
-class DisruptionPermitExchange(Struct, kw_only=True):
-    """Asks neighbours for permits to stop replicas, once replacements are ready."""
+class UpdatePermitExchange(Struct, kw_only=True):
+    """Asks neighbours for permission to stop a replica, once its new revision is ready to start."""
 
     agent: Agent
     mesh: GossipSender
@@ -76,18 +71,15 @@ class DisruptionPermitExchange(Struct, kw_only=True):
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):
             return WAITING_FOR_IMAGE_REASON
-        return self.permits.outcome.waits.get(slot, WAITING_FOR_PERMIT_STATUS)
+        return self.permits.outcome.waits.get(slot, update_permits.WAITING_FOR_PERMIT_STATUS)
 
     def step(
-        self, inputs: DisruptionPermitInput, messages: list[PeerMessage], now: float
-    ) -> DisruptionPermitResult:
-        """Request permits to update this device's replicas, and answer neighbours' requests."""
+        self, inputs: PermitExchangeInput, messages: list[PeerMessage], now: float
+    ) -> PermitExchangeResult:
+        """Ask for permission to update local replicas, and answer the neighbours' requests."""
         before, previous_waits = self.permits.outcome, self.wait_reasons_by_replica
-        ready = {
-            Slot(slot): each.version
-            for slot, each in self.agent.disruptive_updates.items()
-            if self.agent.is_update_ready(slot, each.version)
-        }
+        updates = [(Slot(slot), e.version) for slot, e in self.agent.disruptive_updates.items()]
+        ready = dict(update for update in updates if self.agent.is_update_ready(*update))
         self.permits.set_pending_updates(ready)
         outcome = self.permits.step(self._permit_input(inputs), messages, now)
         for key in sorted(before.intents.keys() - outcome.intents.keys()):
@@ -97,15 +89,14 @@ class DisruptionPermitExchange(Struct, kw_only=True):
                 self.mesh.announce(key, body)
         for device, message in outcome.messages:
             self.mesh.send_message(device, budget_messages.encode_message(message))
-        return DisruptionPermitResult(
+        return PermitExchangeResult(
             permits=frozenset(outcome.granted.items()),
             waits_changed=self.wait_reasons_by_replica != previous_waits,
             wake_at=outcome.wake_at,
         )
 
-    def _permit_input(self, inputs: DisruptionPermitInput) -> UpdatePermitInput:
-        deployments = self.agent.ledger.deployments
-        places = self.agent.assigned
+    def _permit_input(self, inputs: PermitExchangeInput) -> UpdatePermitInput:
+        deployments, places = self.agent.ledger.deployments, self.agent.assigned
         return UpdatePermitInput(
             replicas={Slot(slot): self._replica_info(slot, inputs) for slot in places},
             roster=inputs.site_config.roster,
@@ -114,7 +105,7 @@ class DisruptionPermitExchange(Struct, kw_only=True):
             rollouts={name: each.rollout for name, each in deployments.items()},
         )
 
-    def _replica_info(self, slot: str, inputs: DisruptionPermitInput) -> LocalReplica:
+    def _replica_info(self, slot: str, inputs: PermitExchangeInput) -> LocalReplica:
         place = self.agent.assigned[slot]
         return LocalReplica(
             deployment=place.deployment,

@@ -18,7 +18,7 @@ revision is switched. If it is lost, running revisions bake again but are not ro
 back.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from types import MappingProxyType
 
 import msgspec
@@ -34,7 +34,7 @@ from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.failures import EMPTY_LOG, FailureLog, failure_key
 
 MAX_CONTAINER_FAILURES = 2
-MAX_DAEMON_STARTS_IN_BAKE = 3
+MAX_DAEMON_RESTARTS = 3
 
 
 class BakingRevision(
@@ -49,7 +49,7 @@ class BakingRevision(
     version: Counter
     starts: Counter = 0
     has_begun: bool = False
-    """Whether its container was ever started; until then restarts do not count."""
+    """Whether the revision's container was ever started; earlier daemon restarts do not count."""
 
 
 class BakeState(
@@ -60,19 +60,19 @@ class BakeState(
 
     watched: dict[SlotName, BakingRevision] = {}
     proved: dict[SlotName, Counter] = {}
-    """The last revision that stayed healthy for the required period."""
+    """Replica ID → the last revision that stayed healthy for the required period."""
     bad: dict[Short, Failure] = {}
-    """Failed revisions, by `failure_key`."""
+    """The revisions that failed on this device, keyed by replica ID and revision."""
     lines: dict[Short, str] = {}
     """The failures' last log lines in plain text; shown only on the device."""
     before: dict[SlotName, Counter] = {}
-    """The revision that ran before the one whose health is now being watched."""
+    """Replica ID → the revision that ran before the update that is now being watched."""
     elders: dict[SlotName, BlueReplica] = {}
     """The old (blue) replicas of blue-green rollouts."""
 
 
 class BakeCriteria(Struct, frozen=True, kw_only=True):
-    """How long a new revision must stay healthy, and its deadline to become so, in seconds."""
+    """How many seconds a new revision must stay healthy, and may take to become healthy."""
 
     version: int
     healthy_for: float
@@ -86,14 +86,14 @@ class HealthSample(Struct, frozen=True, kw_only=True):
     slot: str
     version: int
     has_begun: bool
-    """Whether a start of its container was attempted."""
+    """Whether the device has tried to start the replica's container."""
     is_healthy: bool
     is_unhealthy: bool
-    """Whether its health check failed; a starting replica is neither."""
+    """Whether the replica's health check failed; False while the replica is still starting."""
     failures: int
     reason: str
     consecutive_failures: int = 0
-    """Exits and failed starts since its last stable run."""
+    """The number of exits and failed starts since the replica last ran stably."""
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
@@ -101,7 +101,7 @@ class BakeResults(Struct, frozen=True, kw_only=True):
 
     passed: tuple[str, ...] = ()
     failing: Mapping[str, str] = field(default_factory=dict)
-    """Repeated until the failure is recorded, which first needs the container's log."""
+    """Replica ID → why its revision failed; repeated until the caller records the failure."""
 
 
 class _Timer(Struct, frozen=True, kw_only=True):
@@ -115,14 +115,13 @@ class BakeTracker(Struct):
 
     state: BakeState = field(default_factory=BakeState)
     criteria: Mapping[str, BakeCriteria] = field(default_factory=dict)
-    """By replica, from the last call of `set_slots`."""
+    """Replica ID → how long its new revision must stay healthy, and its deadline."""
     _timers: dict[str, _Timer] = field(default_factory=dict)
 
     @property
     def failed_revisions(self) -> frozenset[tuple[str, int]]:
         """Return (deployment, revision) of each revision that failed on this device."""
-        failed = self.state.bad.values()
-        return frozenset((each.deployment, each.version) for each in failed)
+        return frozenset((each.deployment, each.version) for each in self.state.bad.values())
 
     @property
     def failed_replica_revisions(self) -> frozenset[tuple[str, int]]:
@@ -155,16 +154,12 @@ class BakeTracker(Struct):
         ``at`` is seconds since the epoch by the device's clock.
         """
         watched = {
-            slot: msgspec.structs.replace(each, starts=each.starts + each.has_begun)
+            slot: replace(each, starts=each.starts + each.has_begun)
             for slot, each in self.state.watched.items()
         }
-        self.state = msgspec.structs.replace(self.state, watched=watched)
-        exhausted = [
-            slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_STARTS_IN_BAKE
-        ]
-        reason = (
-            f"device or daemon started {MAX_DAEMON_STARTS_IN_BAKE} times before the revision passed"
-        )
+        self.state = replace(self.state, watched=watched)
+        exhausted = [slot for slot, each in watched.items() if each.starts >= MAX_DAEMON_RESTARTS]
+        reason = f"the device or its daemon restarted {MAX_DAEMON_RESTARTS} times during the update"
         failed = (self.mark_failed(slot, reason, at) for slot in exhausted)
         return tuple(each for each in failed if each is not None)
 
@@ -172,9 +167,8 @@ class BakeTracker(Struct):
         """Record that a revision's container is being started."""
         watch = self.state.watched.get(slot)
         if watch is not None and watch.version == version:
-            begun = msgspec.structs.replace(watch, has_begun=True)
-            watched = {**self.state.watched, slot: begun}
-            self.state = msgspec.structs.replace(self.state, watched=watched)
+            watched = {**self.state.watched, slot: replace(watch, has_begun=True)}
+            self.state = replace(self.state, watched=watched)
 
     def set_watched_replicas(
         self,
@@ -196,24 +190,17 @@ class BakeTracker(Struct):
             for slot, each in sorted(criteria.items())
             if each is not NO_BAKE_TIME and self._is_undecided(slot, each)
         }
-        bad = {
-            name: each
-            for name, each in state.bad.items()
-            if _is_reported(each, heads, is_here=each.slot in criteria)
-        }
+        bad = {key: each for key, each in state.bad.items() if _is_reported(each, heads, criteria)}
         self.state = BakeState(
             watched=watched,
             proved={slot: each for slot, each in state.proved.items() if slot in criteria},
             bad=bad,
-            lines=failures.keep_newest_failure_logs(bad, state.lines),
+            lines=failures.newest_failure_logs(bad, state.lines),
             before=self._previous_revisions(watched, previous),
             elders=dict(blues),
         )
-        self._timers = {
-            slot: each
-            for slot, each in self._timers.items()
-            if slot in watched and watched[slot].version == each.version
-        }
+        timers = ((slot, each) for slot, each in self._timers.items() if slot in watched)
+        self._timers = {slot: e for slot, e in timers if watched[slot].version == e.version}
 
     def evaluate(self, samples: Iterable[HealthSample], now: float) -> BakeResults:
         """Decide which new revisions pass or fail; a replica without a sample is not healthy."""
@@ -223,7 +210,7 @@ class BakeTracker(Struct):
         for slot, watch in self.state.watched.items():
             sample, criteria = by_slot.get(slot), self.criteria.get(slot)
             if criteria is None or criteria.version != watch.version:
-                continue  # `set_slots` has not supplied its criteria yet
+                continue  # `set_watched_replicas` has not supplied its criteria yet
             timer = self._update_timer(slot, watch.version, sample, now)
             if timer.healthy_since is not None:
                 if now >= timer.healthy_since + criteria.healthy_for:
@@ -248,17 +235,10 @@ class BakeTracker(Struct):
         watch = watched.pop(slot, None)
         if watch is None:
             return None
-        failure = Failure(
-            slot=slot,
-            deployment=deployment_of(slot),
-            version=watch.version,
-            at=max(0.0, at),
-            reason=reason,
-        )
+        name, at = deployment_of(slot), max(0.0, at)
+        failure = Failure(slot=slot, deployment=name, version=watch.version, at=at, reason=reason)
         history = failures.add_failure(self.state.bad, self.state.lines, failure, log)
-        self.state = msgspec.structs.replace(
-            self.state, watched=watched, bad=history.bad, lines=history.lines
-        )
+        self.state = replace(self.state, watched=watched, bad=history.bad, lines=history.lines)
         self._timers.pop(slot, None)
         return history.bad.get(failure_key(slot, watch.version), failure)
 
@@ -324,24 +304,20 @@ class BakeTracker(Struct):
         watched, before = {**self.state.watched}, {**self.state.before}
         version = watched.pop(slot).version
         before.pop(slot, None)
-        bad = {
-            name: each
-            for name, each in self.state.bad.items()
-            if each.slot != slot or each.version > version
-        }
-        self.state = msgspec.structs.replace(
+        bad = {key: e for key, e in self.state.bad.items() if e.slot != slot or e.version > version}
+        self.state = replace(
             self.state,
             watched=watched,
             proved={**self.state.proved, slot: version},
             bad=bad,
-            lines=failures.keep_newest_failure_logs(bad, self.state.lines),
+            lines=failures.newest_failure_logs(bad, self.state.lines),
             before=before,
         )
         self._timers.pop(slot, None)
 
 
 NO_BAKE_TIME = BakeCriteria(version=0, healthy_for=0.0, deadline=0.0, can_roll_back=False)
-"""The criteria of a replica whose deployment has no rollout."""
+"""The placeholder health criteria for a deployment without a ``[rollout]`` section."""
 
 
 def bake_criteria(deployment: Deployment, *, can_roll_back: bool) -> BakeCriteria:
@@ -367,7 +343,7 @@ def decode_bake_state(content: bytes) -> BakeState:
     try:
         return msgspec.json.decode(content, type=BakeState)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        raise WireError(f"cannot read the bake time state: {error}") from error
+        raise WireError(f"cannot read the state of the rollout health checks: {error}") from error
 
 
 def _failure_reason(
@@ -387,6 +363,6 @@ def _failure_reason(
     return ""
 
 
-def _is_reported(failure: Failure, heads: Mapping[str, int], *, is_here: bool) -> bool:
+def _is_reported(failure: Failure, heads: Mapping[str, int], local: Container[str]) -> bool:
     newest = heads.get(failure.deployment)
-    return newest is not None and (is_here or newest <= failure.version)
+    return newest is not None and (failure.slot in local or newest <= failure.version)

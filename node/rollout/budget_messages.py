@@ -1,8 +1,8 @@
 """The messages with which the devices of a site enforce a disruption budget.
 
-A `ReplicaUpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how
-many are down, and whether the device is waiting to stop another. `DisruptionBudgetRequest` and
-`DisruptionBudgetReply` are sent directly between two devices (`node.rollout.disruption_budget`).
+A `UpdateIntent` is a gossip entry, one per deployment: how many replicas cannot move, how
+many are down, and whether the device is waiting to stop another. `BudgetRequest` and
+`BudgetReply` are sent directly between two devices (`node.rollout.disruption_budget`).
 They use MessagePack, like failover messages, because a datagram has only 1,200 bytes.
 """
 
@@ -14,7 +14,7 @@ from msgspec import Meta, Struct
 from edge.names import Counter, Name
 
 GOSSIP_KEY_PREFIX = "switch:"
-"""Precedes the deployment's name in a gossip key; replica keys contain a slash."""
+"""The prefix of the gossip key for a deployment's update state; its name follows."""
 MAX_UPDATE_INTENT_BYTES = 32  # bytes of a body; a real one has about 10
 MAX_MESSAGE_BYTES = 128  # bytes; a deployment's name has at most 63
 ReplicaCount = Annotated[int, Meta(ge=0, le=1024)]
@@ -26,38 +26,38 @@ class _Body(msgspec.Struct, frozen=True, array_like=True):
     ticket: Counter
 
 
-class ReplicaUpdateIntent(Struct, frozen=True, kw_only=True):
+class UpdateIntent(Struct, frozen=True, kw_only=True):
     """What a device gossips about a deployment: replicas down, and whether it wants to stop one."""
 
     fixed: int = 0
-    """Replicas that no neighbour can take over; they are down if the device is."""
+    """The number of the device's replicas that cannot fail over."""
     down: int = 0
-    """Replicas that are not healthy, or about to be stopped."""
+    """The number of the device's replicas that are unhealthy or about to be stopped."""
     ticket: int = 0
-    """Identifies the current wait to stop a replica; 0 if it is not waiting."""
+    """The ID of the device's pending request to stop a replica; 0 if there is none."""
 
 
-class DisruptionBudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
+class BudgetRequest(msgspec.Struct, frozen=True, array_like=True, tag="ask"):
     """Asks a neighbour how many of its replicas are down, and not to stop any more for now."""
 
     deployment: Name
     ticket: Counter
     round: Counter
-    """Echoed in the reply."""
+    """The request's sequence number, which the reply echoes."""
 
 
-class DisruptionBudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
+class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     """A neighbour's promise that at most ``taken`` of its replicas will be down."""
 
     deployment: Name
     ticket: Counter
     round: Counter
     replicas: ReplicaCount
-    """How many replicas it runs."""
+    """How many replicas of the deployment the replying device runs."""
     taken: ReplicaCount
 
 
-DisruptionBudgetMessage = DisruptionBudgetRequest | DisruptionBudgetReply
+DisruptionBudgetMessage = BudgetRequest | BudgetReply
 
 
 def gossip_key(deployment: str) -> str:
@@ -65,11 +65,11 @@ def gossip_key(deployment: str) -> str:
     return f"{GOSSIP_KEY_PREFIX}{deployment}"
 
 
-def encode_update_intent(intent: ReplicaUpdateIntent) -> bytes:
+def encode_update_intent(intent: UpdateIntent) -> bytes:
     return msgspec.msgpack.encode(_Body(intent.fixed, intent.down, intent.ticket))
 
 
-def decode_update_intent(body: bytes) -> ReplicaUpdateIntent | None:
+def decode_update_intent(body: bytes) -> UpdateIntent | None:
     """Decode a peer's gossiped update state; return None if it is withdrawn or invalid."""
     if not body or len(body) > MAX_UPDATE_INTENT_BYTES:
         return None
@@ -77,7 +77,7 @@ def decode_update_intent(body: bytes) -> ReplicaUpdateIntent | None:
         fields = msgspec.msgpack.decode(body, type=_Body)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
-    return ReplicaUpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
+    return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
 
 
 def encode_message(message: DisruptionBudgetMessage) -> bytes:

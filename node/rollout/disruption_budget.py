@@ -27,22 +27,25 @@ from edge.rollout import waves
 from edge.rollout.shapes import Limit
 from netmesh.view import NEVER_TIMESTAMP
 from node.rollout.budget_messages import (
+    BudgetReply,
+    BudgetRequest,
     DisruptionBudgetMessage,
-    DisruptionBudgetReply,
-    DisruptionBudgetRequest,
-    ReplicaUpdateIntent,
+    UpdateIntent,
 )
 
 BUDGET_REPLY_TTL = 3.0
-"""Seconds that a reply is valid, counted from when the request was sent."""
-KEEP_RUNNING_PROMISE_TTL = 4.0
-"""Seconds that a promise binds; it outlasts the reply despite delay and clock drift."""
+"""Seconds for which a neighbour's reply is valid, counted from when the request was sent."""
+BUDGET_PROMISE_TTL = 4.0
+"""Seconds for which a device stops no more replicas, after promising that to a neighbour.
+
+It exceeds `BUDGET_REPLY_TTL`, to allow for network delay and clock drift.
+"""
 MIN_REQUEST_INTERVAL, MAX_REQUEST_INTERVAL = 0.3, 2.0
-"""Seconds between requests, which grow with the time spent waiting."""
-REPLY_RENEW_BEFORE_EXPIRY = 1.5  # seconds before expiry at which a reply is requested again
+"""Limits of the seconds between requests to stop a replica; the interval grows over time."""
+REPLY_RENEWAL_MARGIN = 1.5  # seconds before expiry at which a reply is requested again
 SILENT_PEER_GRACE_PERIOD = 3.0
-"""Seconds after which a silent device with no known replicas counts as having none."""
-STARTUP_GRACE = 10.0
+"""Seconds for which a peer that does not reply is assumed to run at least one replica."""
+STARTUP_GRACE_PERIOD = 10.0
 """Seconds after startup in which a never-seen device is assumed to have a replica.
 
 A site that lost power boots within this time.
@@ -53,6 +56,9 @@ PeerMessage = tuple[str, DisruptionBudgetMessage]
 """The ID of the sending or receiving device, and the message."""
 
 
+Inbox = Iterable[PeerMessage]
+
+
 class BudgetPeer(Struct, frozen=True, kw_only=True):
     """Another device of the site, with its replica counts for the disruption budget."""
 
@@ -60,8 +66,8 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
     name: str
     is_reachable: bool = True
     since: float = NEVER_TIMESTAMP
-    """When it became unreachable; `NEVER` if it was not seen since startup."""
-    intent: ReplicaUpdateIntent | None = None
+    """When the peer became unreachable; `NEVER_TIMESTAMP` if it was not seen since startup."""
+    intent: UpdateIntent | None = None
     movable_replicas: int = 0
     """How many failover replicas the peer runs, according to the failover plan and gossip."""
 
@@ -77,7 +83,7 @@ class BudgetPeer(Struct, frozen=True, kw_only=True):
 
 
 class BudgetInput(Struct, frozen=True, kw_only=True):
-    """The input for one deployment's disruption budget; only ``others`` is costly to compute."""
+    """The replica counts and limits from which one deployment's disruption budget is computed."""
 
     wants_update: bool = False
     """Whether a local replica is ready to be stopped for a newer revision."""
@@ -85,11 +91,11 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
     fixed: int = 0
     """How many of the local replicas cannot fail over."""
     down: int = 0
-    """Local replicas that are unhealthy or updating, except the one to be stopped."""
+    """How many local replicas are unhealthy or updating, not counting the one to be stopped."""
     is_down: bool = False
     """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, BudgetPeer] = field(default_factory=dict)
-    """By device id."""
+    """The site's other devices, by device ID."""
     limit: Limit = DEFAULT_MAX_UNAVAILABLE
     is_one_per_site: bool = False
     timeout: float = 600.0
@@ -105,7 +111,7 @@ class BudgetDecision(Struct, frozen=True, kw_only=True):
     is_granted: bool = False
     waits: str = ""
     """Why the stop is not granted yet, as a message for users."""
-    intent: ReplicaUpdateIntent = field(default_factory=ReplicaUpdateIntent)
+    intent: UpdateIntent = field(default_factory=UpdateIntent)
     """This device's update state, to gossip to its peers."""
     messages: tuple[PeerMessage, ...] = ()
     wake_at: float | None = None
@@ -116,7 +122,7 @@ class _Promise(Struct, frozen=True):
     taken: int
     until: float
     round: int
-    """Our own request round at the time of the promise."""
+    """The number of this device's latest request when it made the promise."""
 
 
 class _Reply(Struct, frozen=True):
@@ -148,41 +154,41 @@ class DisruptionBudget(Struct, kw_only=True):
     _issued: int = 0
     _round: int = 0
     _sent: dict[int, float] = field(default_factory=dict)
-    """Round → send time, for rounds whose replies are still valid."""
+    """Request number → send time, for the requests whose replies are still valid."""
     _asks_at: float = NEVER_TIMESTAMP
     _asking_since: float | None = None
     _answers: dict[str, _Reply] = field(default_factory=dict)
     _counts_from: dict[str, int] = field(default_factory=dict)
-    """Device → first round whose reply counts, after we yielded to that device."""
+    """Peer → the first request whose reply counts, after we let that peer update first."""
     _promises: dict[str, _Promise] = field(default_factory=dict)
     _silent: dict[str, float] = field(default_factory=dict)
-    """Device → since when it has not replied."""
+    """Peer's device ID → since when it has left our requests unanswered."""
     _ahead: dict[str, float] = field(default_factory=dict)
-    """Device → since when it has been waiting ahead of us."""
+    """Peer's device ID → since when it has been ahead of this device in the update queue."""
 
-    def step(self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float) -> BudgetDecision:
+    def step(self, inputs: BudgetInput, inbox: Inbox, now: float) -> BudgetDecision:
         """Process received messages, and decide whether a replica may be stopped."""
         self._update_queue(inputs, now)
         messages = self._read(inputs, inbox, now)
         taken = inputs.down + inputs.is_down
         if not inputs.wants_update:
-            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=taken)
+            intent = UpdateIntent(fixed=inputs.fixed, down=taken)
             return BudgetDecision(intent=intent, messages=tuple(messages))
         reason = self._blocker(inputs, now)
         if not reason:
             self._leave_queue()
-            intent = ReplicaUpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
+            intent = UpdateIntent(fixed=inputs.fixed, down=inputs.down + 1)
             return BudgetDecision(is_granted=True, intent=intent, messages=tuple(messages))
         messages += self._ask(inputs, now)
         return BudgetDecision(
             waits=reason,
-            intent=ReplicaUpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
+            intent=UpdateIntent(fixed=inputs.fixed, down=taken, ticket=self.ticket),
             messages=tuple(messages),
             wake_at=self._wake_at(now),
         )
 
     def has_no_pending_permits(self, now: float) -> bool:
-        """Return whether this state machine can be discarded without loss."""
+        """Return whether this device has no open request to stop a replica, and no open promise."""
         return not self.ticket and all(now >= each.until for each in self._promises.values())
 
     def _update_queue(self, inputs: BudgetInput, now: float) -> None:
@@ -212,37 +218,32 @@ class DisruptionBudget(Struct, kw_only=True):
         ours = waves.lot(self.deployment, self.name)
         return (theirs, other.name) < (ours, self.name)
 
-    def _read(
-        self, inputs: BudgetInput, inbox: Iterable[PeerMessage], now: float
-    ) -> list[PeerMessage]:
+    def _read(self, inputs: BudgetInput, inbox: Inbox, now: float) -> list[PeerMessage]:
         answers: list[PeerMessage] = []
         for device, message in inbox:
-            if isinstance(message, DisruptionBudgetReply):
+            if isinstance(message, BudgetReply):
                 self._record_reply(device, message)
-                continue
-            answer = self._reply_to(inputs, device, message, now)
-            if answer is not None:
+            elif (answer := self._reply_to(inputs, device, message, now)) is not None:
                 answers.append((device, answer))
         return answers
 
-    def _record_reply(self, device: str, answer: DisruptionBudgetReply) -> None:
+    def _record_reply(self, device: str, answer: BudgetReply) -> None:
         sent_at = self._sent.get(answer.round)
         previous = self._answers.get(device)
         is_newer = previous is None or answer.round > previous.round
         is_valid = answer.ticket == self.ticket and answer.round >= self._counts_from.get(device, 0)
         if sent_at is not None and is_valid and is_newer:
-            self._answers[device] = _Reply(
-                answer.replicas, answer.taken, sent_at + BUDGET_REPLY_TTL, answer.round
-            )
+            until = sent_at + BUDGET_REPLY_TTL
+            self._answers[device] = _Reply(answer.replicas, answer.taken, until, answer.round)
             self._silent.pop(device, None)
 
     def _reply_to(
-        self, inputs: BudgetInput, device: str, ask: DisruptionBudgetRequest, now: float
-    ) -> DisruptionBudgetReply | None:
-        """Promise a peer to stop no more replicas; return None if the peer must wait for us.
+        self, inputs: BudgetInput, device: str, ask: BudgetRequest, now: float
+    ) -> BudgetReply | None:
+        """Answer a peer's request to stop a replica; return None if this device updates first.
 
-        Only a peer that gossips its wish to update gets a reply, because withdrawing that gossip
-        entry ends the promise.
+        The reply is a promise to stop no more replicas here. A peer gets it only while it gossips
+        its wish to update, because withdrawing that gossip ends the promise.
         """
         other = inputs.others.get(device)
         if other is None or other.intent is None or other.intent.ticket != ask.ticket:
@@ -250,21 +251,21 @@ class DisruptionBudget(Struct, kw_only=True):
         if self.ticket and not self._is_before(other):
             return None
         taken = inputs.down + inputs.is_down
-        until = now + KEEP_RUNNING_PROMISE_TTL
+        until = now + BUDGET_PROMISE_TTL
         self._promises[device] = _Promise(ask.ticket, taken, until, self._round)
         # The peer goes first, so it is released from its promise to us.
         self._answers.pop(device, None)
         self._counts_from[device] = self._round + 1
-        return DisruptionBudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
+        return BudgetReply(self.deployment, ask.ticket, ask.round, inputs.replicas, taken)
 
     def _blocker(self, inputs: BudgetInput, now: float) -> str:
         """Return why no replica may be stopped now, or "" if one may."""
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
-            own = f"{inputs.down} other replicas here are not ready"
+            own = f"{inputs.down} other replicas on this device are not ready"
             return f"waiting: {own}" if inputs.down >= allowed else ""
-        if now < self.started_at + KEEP_RUNNING_PROMISE_TTL:
-            return "waiting for neighbours: just started"
+        if now < self.started_at + BUDGET_PROMISE_TTL:
+            return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)
         weights = [self._weigh(each, inputs, now) for each in _sorted(inputs)]
         replicas = inputs.replicas + sum(each.replicas for each in weights)
@@ -285,14 +286,9 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _promised_to(self, inputs: BudgetInput, now: float) -> list[str]:
         """Return the peers to which this device has promised not to stop more replicas."""
-        self._promises = {
-            device: each
-            for device, each in self._promises.items()
-            if not self._is_over(device, each, inputs, now)
-        }
-        return [
-            device for device, each in sorted(self._promises.items()) if each.taken <= inputs.down
-        ]
+        promises = self._promises.items()
+        self._promises = {d: e for d, e in promises if not self._is_over(d, e, inputs, now)}
+        return [d for d, each in sorted(self._promises.items()) if each.taken <= inputs.down]
 
     def _is_over(self, device: str, promise: _Promise, inputs: BudgetInput, now: float) -> bool:
         if now >= promise.until:
@@ -320,7 +316,7 @@ class DisruptionBudget(Struct, kw_only=True):
         is_unseen = other.since == NEVER_TIMESTAMP
         gone_for = now - (self.started_at if is_unseen else other.since)
         count = 0 if gone_for >= inputs.timeout else other.replicas
-        if is_unseen and gone_for < STARTUP_GRACE:
+        if is_unseen and gone_for < STARTUP_GRACE_PERIOD:
             count = max(1, count)
         return _Weight(other.name, count, count, "is unreachable")
 
@@ -338,7 +334,7 @@ class DisruptionBudget(Struct, kw_only=True):
         return _Weight(other.name, count, count, why)
 
     def _ask(self, inputs: BudgetInput, now: float) -> list[PeerMessage]:
-        """Return the due requests for permission to stop a replica, if this device may be next."""
+        """Return the requests to send to peers for permission to stop a replica, if any are due."""
         if not self._is_our_turn(inputs, now):
             self._asking_since = None
             self._silent.clear()
@@ -357,12 +353,12 @@ class DisruptionBudget(Struct, kw_only=True):
         self._sent[self._round] = now
         for device in asked:
             self._silent.setdefault(device, now)
-        ask = DisruptionBudgetRequest(self.deployment, self.ticket, self._round)
+        ask = BudgetRequest(self.deployment, self.ticket, self._round)
         return [(device, ask) for device in asked]
 
     def _is_fresh(self, other: BudgetPeer, now: float) -> bool:
         reply = self._answers.get(other.device)
-        return reply is not None and now < reply.until - REPLY_RENEW_BEFORE_EXPIRY
+        return reply is not None and now < reply.until - REPLY_RENEWAL_MARGIN
 
     def _is_our_turn(self, inputs: BudgetInput, now: float) -> bool:
         """Return whether this device is first in the update queue and the budget has room.
@@ -384,7 +380,7 @@ class DisruptionBudget(Struct, kw_only=True):
 
     def _wake_at(self, now: float) -> float | None:
         times = [each.until for each in self._promises.values()]
-        times.append(self.started_at + KEEP_RUNNING_PROMISE_TTL)
+        times.append(self.started_at + BUDGET_PROMISE_TTL)
         if self._asking_since is not None:
             times.append(self._asks_at)
         return min((each for each in times if each > now), default=None)
@@ -400,7 +396,7 @@ def _sorted(inputs: BudgetInput) -> list[BudgetPeer]:
 
 
 def _wait_reason(reasons: list[str]) -> str:
-    shown = reasons[:MAX_PEER_NAMES_IN_STATUS] or ["asking them"]
+    shown = reasons[:MAX_PEER_NAMES_IN_STATUS] or ["requesting permission to update"]
     more = len(reasons) - MAX_PEER_NAMES_IN_STATUS
     rest = [f"{more} more"] if more > 0 else []
     return f"waiting for neighbours: {', '.join([*shown, *rest])}"

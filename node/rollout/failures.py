@@ -6,7 +6,8 @@ plain text for the device, and encrypted (`edge.sealed_text`) for reports.
 
 from collections.abc import Iterable, Mapping
 
-from msgspec import Struct, structs
+from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model import Failure, SealedText
 from edge.text_utils import sanitise_output
@@ -16,9 +17,9 @@ MAX_REASON_LENGTH = 300  # characters
 MAX_LOG_LINES = 40
 MAX_LOG_BYTES = 4096  # bytes of the last lines of a failing container
 MAX_FAILURES_WITH_LOGS = 8
-"""Failures that keep their log lines, all of which must fit into one report."""
+"""The most failures that keep their log lines, so that all fit into one status report."""
 MAX_REPORTED_FAILURES = 64
-"""Failures in a report (`edge.documents.Report.failures`)."""
+"""The most failed revisions listed in one status report to the hub."""
 
 
 class FailureLog(Struct, frozen=True, kw_only=True):
@@ -48,18 +49,14 @@ def add_failure(
 ) -> FailureHistory:
     """Return the history with one more failure, trimmed to its limits."""
     name = failure_key(failure.slot, failure.version)
-    failure = structs.replace(
-        failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed
-    )
+    failure = replace(failure, reason=failure.reason[:MAX_REASON_LENGTH], sealed_log=log.sealed)
     recent = _drop_oldest({**bad, name: failure}, failure.slot)
-    logs = keep_newest_failure_logs(recent, {**lines, name: log.plain})
+    logs = newest_failure_logs(recent, {**lines, name: log.plain})
     trimmed = {name: each if name in logs else _without_log(each) for name, each in recent.items()}
     return FailureHistory(bad=trimmed, lines=logs)
 
 
-def keep_newest_failure_logs(
-    bad: Mapping[str, Failure], lines: Mapping[str, str]
-) -> dict[str, str]:
+def newest_failure_logs(bad: Mapping[str, Failure], lines: Mapping[str, str]) -> dict[str, str]:
     """Return the log lines of the newest failures that have any."""
     with_logs = sorted(name for name in bad if lines.get(name))
     newest = sorted(with_logs, key=lambda name: -bad[name].at)[:MAX_FAILURES_WITH_LOGS]
@@ -89,4 +86,4 @@ def _drop_oldest(bad: Mapping[str, Failure], slot: str) -> dict[str, Failure]:
 
 
 def _without_log(failure: Failure) -> Failure:
-    return structs.replace(failure, sealed_log=None)
+    return replace(failure, sealed_log=None)

@@ -6,23 +6,22 @@ before, or the old (blue) side of a blue-green rollout.
 
 from collections.abc import Iterator, Mapping
 
-from msgspec import Struct, structs
+from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Control
 from edge.model import ReplicaPlace
 from node.rollout import bake_time, blue_green, limits
 from node.rollout.bake_time import NO_BAKE_TIME, BakeCriteria, BakeState, BakeTracker
 from node.rollout.blue_green import BlueReplica, GreenRevision
-from node.rollout.limits import AssignedReplicas, SignedPlacementLimits
+from node.rollout.limits import AssignedReplicas, PlacementRules
 
 
-def blue_green_old_placements(
-    places: AssignedReplicas, state: BakeState
-) -> tuple[ReplicaPlace, ...]:
+def old_blue_green_replicas(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return the replicas whose old blue-green side still runs, at that old revision."""
     blues = state.elders
     return tuple(
-        structs.replace(each, version=blues[slot].version)
+        replace(each, version=blues[slot].version)
         for slot, each in places.items()
         if slot in blues and blues[slot].version
         if blues[slot].beside == each.version
@@ -31,18 +30,15 @@ def blue_green_old_placements(
 
 def rollback_targets(places: AssignedReplicas, state: BakeState) -> tuple[ReplicaPlace, ...]:
     """Return each replica at its previous revision, and at its old blue-green revision."""
-    previous = (
-        structs.replace(each, version=state.before[slot])
-        for slot, each in places.items()
-        if slot in state.before
-    )
-    return (*previous, *blue_green_old_placements(places, state))
+    before = state.before
+    previous = (replace(e, version=before[slot]) for slot, e in places.items() if slot in before)
+    return (*previous, *old_blue_green_replicas(places, state))
 
 
-def apply_rollback_changes_only(
+def apply_only_rollbacks(
     places: AssignedReplicas, current: AssignedReplicas, bake: BakeTracker
 ) -> dict[str, ReplicaPlace]:
-    """Return the current replicas, applying only changes that move off a failed revision."""
+    """Return the ``current`` replicas, taking from ``places`` only those whose revision failed."""
     return {
         slot: places[slot] if slot in places and bake.has_failed(slot, place.version) else place
         for slot, place in current.items()
@@ -60,7 +56,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
 
     bake: BakeTracker
     controls: Mapping[str, Control]
-    limits: SignedPlacementLimits
+    limits: PlacementRules
 
     def roll_back_failed_revisions(
         self, places: AssignedReplicas, current: AssignedReplicas
@@ -72,7 +68,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
                 continue
             before = current.get(slot)
             if before is not None and before.version < place.version:
-                result[slot] = structs.replace(place, version=before.version)
+                result[slot] = replace(place, version=before.version)
             else:
                 result[slot] = self._rollback_target(place) or place
         return result
@@ -85,13 +81,9 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         can_roll_back = self._rollback_target(place) is not None
         return bake_time.bake_criteria(signed, can_roll_back=can_roll_back)
 
-    def allowed_old_replica_ids(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
+    def allowed_old_replicas(self, places: AssignedReplicas) -> tuple[ReplicaPlace, ...]:
         """Return the old blue-green replicas that still meet their signed placement rules."""
-        return tuple(
-            each
-            for each in blue_green_old_placements(places, self.bake.state)
-            if self._is_allowed(each)
-        )
+        return tuple(filter(self._is_allowed, old_blue_green_replicas(places, self.bake.state)))
 
     def choose_old_replicas_to_keep(
         self, places: AssignedReplicas, current: AssignedReplicas
@@ -114,8 +106,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         return blues
 
     def _green_revision(self, place: ReplicaPlace, previous: int, fallback: int) -> GreenRevision:
-        signed_back = structs.replace(place, version=fallback)
-        back = fallback if self._is_allowed(signed_back) else 0
+        back = fallback if self._is_allowed(replace(place, version=fallback)) else 0
         name = place.deployment
         return GreenRevision(
             version=place.version,
@@ -134,7 +125,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
             return None
         for version in self._candidates(place, signed.fallback):
             is_good = not self.bake.has_failed(place.slot, version)
-            back = structs.replace(place, version=version)
+            back = replace(place, version=version)
             if 0 < version < place.version and is_good and self._is_allowed(back):
                 return back
         return None
@@ -147,7 +138,7 @@ class RollbackPolicy(Struct, frozen=True, kw_only=True):
         failed here too.
         """
         state = self.bake.state
-        yield from (each.version for each in blue_green_old_placements({place.slot: place}, state))
+        yield from (each.version for each in old_blue_green_replicas({place.slot: place}, state))
         yield fallback
         yield state.before.get(place.slot, 0)
 

@@ -16,17 +16,9 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from edge import documents, files, sealing, tls
+from edge import documents, errors, files, sealing, tls
 from edge.documents import CertificateRequest, Member, Trust, Voucher
-from edge.errors import (
-    ConfigError,
-    EdgeError,
-    RequestError,
-    StoreError,
-    TrustError,
-    Unreachable,
-    WireError,
-)
+from edge.errors import ConfigError, RequestError, StoreError, TrustError, Unreachable, WireError
 from edge.joinfile import JoinFile
 from edge.names import LABEL_MAX, NAME_RULE, NO_DEVICE, is_name
 from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
@@ -36,10 +28,10 @@ from node.uplink.https import HubApi
 
 INVALID_NAME_CHARACTER = re.compile(r"[^a-z0-9-]")
 CERTIFICATE_SERIAL_FILE = "certificate.serial"
-SERIAL_SKIP_ON_CONFLICT = 900
-"""How far to skip if the hub has seen a higher serial, as after a disk restore.
+CERT_SERIAL_CONFLICT_STEP = 900
+"""How much to raise the certificate request's serial number if the hub has seen a higher one.
 
-It stays below what `edge.trust.versions` rejects as a jump.
+That happens after a disk restore. The hub rejects much larger jumps (`edge.trust.versions`).
 """
 MAX_CERT_SERIAL_RETRIES = 8
 
@@ -73,7 +65,9 @@ def enrol(device: Device, join: JoinFile, name: str, hubs: Iterator[str]) -> str
     if name in NO_DEVICE:
         problem = f"cannot enrol as {name!r}: that name is reserved for the hub"
         raise ConfigError(f"{problem}; choose another with --name")
-    last: EdgeError = Unreachable("cannot enrol: no hub URL is configured and mDNS found no hub")
+    last: errors.EdgeError = Unreachable(
+        "cannot enrol: no hub URL is configured and mDNS found no hub"
+    )
     for url in hubs:
         try:
             _enrol_at(device, join, name, url)
@@ -97,7 +91,10 @@ def _enrol_at(device: Device, join: JoinFile, name: str, url: str) -> None:
 
 
 def _find_trust(device: Device, url: str) -> None:
-    """Fetch the fleet's signed key list from an unverified server, whose refusal is not final."""
+    """Fetch the fleet's signed key list from a server that is not authenticated yet.
+
+    Its errors are raised as `TrustError`, so that the caller goes on to the next hub.
+    """
     try:
         fetch_trusted_keys(device, HubApi(url, tls.unverified_context()))
     except (RequestError, WireError) as error:
@@ -105,12 +102,11 @@ def _find_trust(device: Device, url: str) -> None:
 
 
 def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
-    """Delete a used join file, unless it is another fleet's; return whether it did.
+    """Delete a used join file, unless it is another fleet's; return whether it was deleted.
 
-    The file is not overwritten first, because flash would write to another block. A leaked file is
-    limited by its join token's permissions and expiry.
-
-    Raises `StoreError` if it cannot be deleted.
+    The file is not overwritten first, because flash storage would keep the old block anyway. Its
+    join token's permissions and expiry limit the harm of a leak. Raises `StoreError` if it cannot
+    be deleted.
     """
     if join is None or (join.fleet, join.root) != (ledger.fleet, ledger.anchor):
         return False
@@ -120,7 +116,7 @@ def remove_join_file(path: Path, join: JoinFile | None, ledger: Ledger) -> bool:
     try:
         files.remove(secret)
     except StoreError as error:
-        advice = "remove it yourself: anyone with this join file can add devices"
+        advice = "delete the join file by hand, because anyone who has it can add devices"
         raise StoreError(f"{error}; {advice}") from error
     return True
 
@@ -148,7 +144,7 @@ def renew_certificate(device: Device, url: str, learned: list[bytes]) -> None:
                 _record_documents(device, hub.fetch_revocation_list(), learned)
             if error.reason not in {"rolled-back", "conflict"}:
                 raise
-            _next_serial(device.store.folder, skip=SERIAL_SKIP_ON_CONFLICT)
+            _next_serial(device.store.folder, skip=CERT_SERIAL_CONFLICT_STEP)
         else:
             return
 
@@ -208,10 +204,10 @@ def _verified_hub(device: Device, url: str) -> HubApi:
 
 
 def _expected_name(url: str, trust: Trust) -> str:
-    """Return the host name to expect in the hub's certificate: always that of a known hub.
+    """Return the host name to expect in the hub's certificate.
 
-    A URL with another host belongs to a neighbour that proxies the hub, or is an address local to
-    this network.
+    If the URL does not name a known hub, it is a neighbour's proxy or a LAN address, and the first
+    known hub's name is expected.
     """
     hosts = [urlsplit(hub.url).hostname or "" for hub in trust.hubs]
     own = urlsplit(url).hostname or ""

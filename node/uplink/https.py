@@ -20,13 +20,13 @@ from edge.errors import RequestError
 from edge.web import addresses, client
 
 IDLE_TIMEOUT = 10.0
-"""Seconds without data; a small board needs about one for the TLS handshake."""
+"""Seconds without data until a request fails; a small board's TLS handshake takes about 1 s."""
 REQUEST_TIMEOUT = 60.0
-"""Total seconds for one request.
+"""The total seconds allowed for one HTTPS request to the hub.
 
-Enrolment makes two, and the supervisor's watchdog allows three minutes.
+The two requests of an enrolment must fit into the systemd watchdog's three minutes.
 """
-RESPONSE_MAX = 2 * envelope.BUNDLE_MAX
+MAX_RESPONSE_BYTES = 2 * envelope.BUNDLE_MAX
 DEFAULT_PORT = 8443
 
 
@@ -102,11 +102,8 @@ class HubApi:
             with raw, client.connection_deadline(raw, REQUEST_TIMEOUT):
                 return self._exchange(raw, method, path, body, headers or {})
 
-        problem = f"cannot reach the hub at {self.url}"
-        with (
-            client.translate_network_errors(problem),
-            client.translate_certificate_errors(self.url),
-        ):
+        network_errors = client.translate_network_errors(f"cannot reach the hub at {self.url}")
+        with network_errors, client.translate_certificate_errors(self.url):
             *others, last = addresses.resolve(self._host, self._port)
             for address in others:  # a frozen hub accepts connections but never responds
                 try:
@@ -130,11 +127,9 @@ class HubApi:
                 self._check_certificate(secure.getpeercert() or {})
             connection = http.client.HTTPConnection(self._host, self._port)
             connection.sock = secure
-            content_type = {"Content-Type": "application/json"} if body else {}
-            response = client.send_request(
-                connection, method, path, body, {**content_type, **headers}
-            )
-            return response.status, client.read_body(response, RESPONSE_MAX, self.url)
+            headers = {"Content-Type": "application/json", **headers} if body else dict(headers)
+            response = client.send_request(connection, method, path, body, headers)
+            return response.status, client.read_body(response, MAX_RESPONSE_BYTES, self.url)
 
 
 def _decode(body: bytes) -> _Response:

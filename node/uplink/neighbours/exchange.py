@@ -14,11 +14,7 @@ from typing import Protocol
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.uplink.neighbours import messages, sync_server
-from node.uplink.neighbours.messages import (
-    ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
-)
+from node.uplink.neighbours.messages import ChunkRequest, VersionsReply, VersionsRequest
 from node.uplink.neighbours.sync_client import OutgoingRequest, SyncClient
 
 
@@ -35,7 +31,7 @@ class SyncTransport(Protocol):
 
 @dataclass(slots=True, kw_only=True)
 class DocumentSync:
-    """Fetches and serves documents over the mesh; ``clock`` is CLOCK_BOOTTIME."""
+    """Exchanges signed documents with neighbours over the mesh; ``clock`` is CLOCK_BOOTTIME."""
 
     agent: Agent
     mesh: SyncTransport
@@ -65,10 +61,10 @@ class DocumentSync:
         match message:
             case None:
                 return False
-            case CompareVersionsRequest():
+            case VersionsRequest():
                 ledger, missing = self.agent.ledger, self.agent.device.store.missing
                 streams = sync_server.newer_document_names(message.held, ledger, missing, device)
-                answer = messages.encode(CompareVersionsReply(message.number, streams))
+                answer = messages.encode(VersionsReply(message.number, streams))
                 self.mesh.send_message(device, answer)
             case ChunkRequest():
                 chunk = sync_server.build_chunk_reply(message, self._bundle_for(device, message))
@@ -86,11 +82,8 @@ class DocumentSync:
             return b""
         key = (request.stream, request.above)
         if self._served is None or self._served[0] != key:
-            envelopes = self.agent.device.store.envelopes
-            self._served = (
-                key,
-                sync_server.build_document_batch(request, self.agent.ledger, envelopes),
-            )
+            ledger, envelopes = self.agent.ledger, self.agent.device.store.envelopes
+            self._served = (key, sync_server.build_document_batch(request, ledger, envelopes))
         return self._served[1]
 
     def _on_reply(self, bundle: bytes) -> None:
@@ -109,7 +102,7 @@ class DocumentSync:
             self._wake()
 
     def _wake(self) -> None:
-        """Schedule the next request, unless it is rescheduled in the meantime."""
+        """Set a timer for the next sync request; it does nothing if the request is rescheduled."""
         at = self._client.wake_at
 
         def poll() -> None:

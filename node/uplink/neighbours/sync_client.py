@@ -1,8 +1,8 @@
-"""The pure state machine that fetches newer documents from one neighbour at a time.
+"""The pure state machine that fetches newer signed documents from one neighbour at a time.
 
-One request is open at a time, and is repeated until it is answered. A neighbour that
-does not answer, such as one of the first release, is skipped for a while. Fetched
-documents are verified like those from the broker.
+One request is open at a time, and is repeated until it is answered. A neighbour that does not
+answer, perhaps because it runs an older release, is skipped for a while. Fetched documents are
+verified like those from the broker.
 """
 
 from collections.abc import Callable, Iterable
@@ -13,44 +13,41 @@ from msgspec import Struct, field
 from edge import envelope
 from edge.documents import kinds
 from node.uplink.neighbours import messages
-from node.uplink.neighbours.messages import (
-    ChunkReply,
-    ChunkRequest,
-    CompareVersionsReply,
-    CompareVersionsRequest,
-    DocumentVersions,
-)
+from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, VersionsReply, VersionsRequest
 
 SYNC_INTERVAL, SYNC_INTERVAL_WITH_HUB = 60.0, 3600.0
-"""Seconds between idle rounds. They also run with a hub, which may be outdated."""
+"""Seconds between document syncs with a neighbour, without and with a hub connection.
+
+Devices sync even while connected, because the hub may have outdated documents.
+"""
 SYNC_ROUND_TIMEOUT = 300.0
-"""Seconds allowed for one neighbour; another may be faster or more honest."""
+"""Seconds after which a sync with one neighbour is abandoned, so that another can be tried."""
 REPLY_TIMEOUT = 1.0
 """Seconds before a request is repeated."""
 MAX_TRIES = 4
 REQUEST_INTERVAL = 0.02
-"""Seconds between requests; a peer accepts 150 datagrams/s, heartbeats included."""
+"""Seconds between sync requests, to stay below a peer's limit of 150 datagrams per second."""
 NO_DEADLINE = float("inf")
-OutgoingRequest = tuple[str, CompareVersionsRequest | ChunkRequest]
+OutgoingRequest = tuple[str, VersionsRequest | ChunkRequest]
 
 
 class SyncClient(Struct, kw_only=True):
-    """Fetches newer documents from neighbours; ``held`` returns each one's stored version."""
+    """Fetches newer signed documents from neighbours; ``held`` lists the versions stored here."""
 
     rng: Random
-    held: Callable[[], DocumentVersions]
+    held: Callable[[], messages.DocumentVersions]
     wake_at: float = NO_DEADLINE
-    """When to call `poll` next."""
+    """When to call `next_request_to_send` again."""
     _peer: str = ""
     _silent: set[str] = field(default_factory=set)
     """Neighbours that did not answer; skipped until no other is left."""
-    _asked: DocumentVersions = ()
+    _asked: messages.DocumentVersions = ()
     _asked_at: float = -NO_DEADLINE
     _ends_at: float = NO_DEADLINE
-    _request: CompareVersionsRequest | ChunkRequest | None = None
+    _request: VersionsRequest | ChunkRequest | None = None
     _tries: int = 0
     _number: int = 0
-    _pages: list[DocumentVersions] = field(default_factory=list)
+    _pages: list[messages.DocumentVersions] = field(default_factory=list)
     _wanted: list[str] = field(default_factory=list)
     _content: bytearray = field(default_factory=bytearray)
     _mark: bytes = b""
@@ -94,14 +91,12 @@ class SyncClient(Struct, kw_only=True):
             return None
         return self._send(now)
 
-    def handle_reply(
-        self, device: str, answer: CompareVersionsReply | ChunkReply, now: float
-    ) -> bytes:
+    def handle_reply(self, device: str, answer: VersionsReply | ChunkReply, now: float) -> bytes:
         """Process a neighbour's reply; return the downloaded documents if complete, else b""."""
         request, bundle = self._request, b""
         if request is None or (device, answer.number) != (self._peer, request.number):
             return b""
-        if isinstance(answer, CompareVersionsReply) and isinstance(request, CompareVersionsRequest):
+        if isinstance(answer, VersionsReply) and isinstance(request, VersionsRequest):
             asked = {stream for stream, _ in request.held}
             newer = asked.intersection(answer.streams)
             self._wanted = kinds.in_verification_order([*self._wanted, *newer])
@@ -132,12 +127,11 @@ class SyncClient(Struct, kw_only=True):
         """Choose the next request to the neighbour, or None when the sync is complete."""
         self._number, self._tries = self._number + 1, 0
         if self._pages:
-            self._request = CompareVersionsRequest(self._number, self._pages.pop(0))
+            self._request = VersionsRequest(self._number, self._pages.pop(0))
         elif self._wanted:
             stream = self._wanted[0]
             above = dict(self._asked)[stream]
-            offset = len(self._content)
-            self._request = ChunkRequest(self._number, stream, above, offset)
+            self._request = ChunkRequest(self._number, stream, above, len(self._content))
         else:
             self._request = None
 
