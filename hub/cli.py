@@ -175,7 +175,7 @@ def _list_hubs(options: argparse.Namespace, config: Settings, meta: dict[str, st
     from hub.store import connect
 
     with closing(connect.connect_postgres(config, writes=False)) as postgres:
-        rows = roles.hub_status_rows(postgres.hub_sessions(), meta)
+        rows = roles.hub_rows(postgres.hub_sessions(), meta)
     if options.o == "json":
         return msgspec.to_builtins(rows)
     lines = (f"{each.summary} since {time.ctime(each.since)}" for each in rows)

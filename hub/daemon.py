@@ -42,7 +42,7 @@ from hub.intake import adoption
 from hub.intake.work_queue import wait_for_event
 from hub.intake.writer import StateWriter
 from hub.keys import identity
-from hub.leader_election.candidate import ElectedLeaderContext, LeaderCandidate
+from hub.leader_election.candidate import LeaderCandidate, LeaderContext
 from hub.placement.gateways import RelayAddress
 from hub.relay import supervisor as relay
 from hub.settings import WILDCARD_HOSTS, Settings, format_edge_hub_command
@@ -105,9 +105,7 @@ async def run(settings: Settings) -> None:
             log("restarting with the restored keys of the previous hub")
 
 
-async def _run_hub(
-    settings: Settings, stop: asyncio.Event, leader: ElectedLeaderContext | None
-) -> bool:
+async def _run_hub(settings: Settings, stop: asyncio.Event, leader: LeaderContext | None) -> bool:
     """Run the hub until it stops; return True if it must restart with a lost hub's keys.
 
     An operator sends those keys when this hub replaces the lost one.
@@ -127,7 +125,7 @@ async def _run_hub(
         udp = settings.relay_address
         writer.state.relay = RelayAddress(host=udp.host, port=udp.port) if udp else None
         require_plausible_clock(writer.state, time.time())
-        storage.load_metrics_history(writer.history, settings.state, time.time(), log)
+        storage.load_history(writer.history, settings.state, time.time(), log)
         # Exclude long-lived objects from garbage collection, which delays every response.
         gc.freeze()
         gc.set_threshold(GC_THRESHOLD)
@@ -188,10 +186,7 @@ def require_plausible_clock(state: HubState, now: float) -> None:
 
 
 async def _serve(
-    settings: Settings,
-    writer: StateWriter,
-    stop: asyncio.Event,
-    leader: ElectedLeaderContext | None,
+    settings: Settings, writer: StateWriter, stop: asyncio.Event, leader: LeaderContext | None
 ) -> None:
     hub_info = ApiInfo(
         url=settings.url,

@@ -24,7 +24,7 @@ from edge.placement import volumes
 from edge.services import firewalls
 from node import status
 from node.containers import private_folders, processes
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.desired.agent import Agent
@@ -147,9 +147,9 @@ class _Daemon:
         self.telemetry = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
 
-    def _build_host_config(self) -> ContainerHostSettings:
+    def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run
-        return ContainerHostSettings(
+        return HostSettings(
             ulimits=processes.hard_ulimits(),
             fleet=self.device.ledger.fleet,
             node=self.device.name,
@@ -377,7 +377,7 @@ class _Daemon:
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
         statuses = self.reconciler.statuses
-        return (*statuses, *self.agent.intake.rejected_replica_statuses(statuses))
+        return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
         self.custom_metrics.open_workload_sockets()  # before the container connects to it

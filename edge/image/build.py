@@ -56,11 +56,9 @@ def build_image(
     check_cpu_emulation(recipe.architecture)
     with temporary_build_dir() as folder:
         (folder / "stage").mkdir()
-        report_parts = scaled_progress_callback(report, 0.0, PROGRESS_AFTER_ROOTFS)
+        report_parts = scale_progress(report, 0.0, PROGRESS_AFTER_ROOTFS)
         parts = debian.build_image_parts(recipe, options, folder / "stage", report_parts)
-        return write_image(
-            parts, card, output, scaled_progress_callback(report, PROGRESS_AFTER_ROOTFS, 1.0)
-        )
+        return write_image(parts, card, output, scale_progress(report, PROGRESS_AFTER_ROOTFS, 1.0))
 
 
 def check_output_path(output: Path) -> None:
@@ -97,17 +95,17 @@ def write_image(
     with temporary_build_dir() as folder, compression.atomic_output_file(output) as part:
         if output.suffix == compression.ZSTD_SUFFIX:
             raw = folder / "raw.img"
-            assemble_image(parts, card, raw, scaled_progress_callback(report, 0.0, 0.3))
-            compression.compress(raw, part, scaled_progress_callback(report, 0.3, 1.0))
+            assemble_image(parts, card, raw, scale_progress(report, 0.0, 0.3))
+            compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
         else:
             assemble_image(parts, card, part, report)
     sidecars = {PACKAGES_SUFFIX: parts.packages, SBOM_SUFFIX: parts.sbom}
     for suffix, source in sidecars.items():
-        path = companion_file_path(output, suffix)
+        path = sidecar_path(output, suffix)
         with compression.atomic_output_file(path, compression.PUBLIC_FILE_MODE) as part:
             shutil.copyfile(source, part)
     digest = write_checksum(output)
-    paths = tuple(companion_file_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX))
+    paths = tuple(sidecar_path(output, each) for each in (*sidecars, CHECKSUM_SUFFIX))
     size = output.stat().st_size
     return BuildResult(image=output, bytes=size, sha256=digest, sidecar_files=paths)
 
@@ -115,12 +113,12 @@ def write_image(
 def write_checksum(image: Path) -> str:
     """Write ``IMAGE.sha256`` in the format of sha256sum; return the digest."""
     digest = tools.sha256_file(image)
-    path = companion_file_path(image, CHECKSUM_SUFFIX)
+    path = sidecar_path(image, CHECKSUM_SUFFIX)
     files.write(path, f"{digest}  {image.name}\n".encode(), mode=compression.PUBLIC_FILE_MODE)
     return digest
 
 
-def companion_file_path(image: Path, suffix: str) -> Path:
+def sidecar_path(image: Path, suffix: str) -> Path:
     """Return the path of a file that accompanies an image, such as its SBOM."""
     return image.with_name(image.name + suffix)
 
@@ -141,8 +139,6 @@ def temporary_build_dir() -> Iterator[Path]:
             raise ImageError(f"cannot build in {parent}: {error}") from error
 
 
-def scaled_progress_callback(
-    report: ProgressCallback, first: float, last: float
-) -> ProgressCallback:
+def scale_progress(report: ProgressCallback, first: float, last: float) -> ProgressCallback:
     """Return a callback that scales a step's progress (0 to 1) to ``first``…``last``."""
     return lambda activity, fraction: report(activity, first + fraction * (last - first))

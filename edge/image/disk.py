@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from edge.errors import ConfigError, ImageError
-from edge.image.build import scaled_progress_callback, temporary_build_dir
+from edge.image.build import scale_progress, temporary_build_dir
 from edge.image.content import tools
 from edge.image.layout import assemble, card, compression, fat, gpt
 from edge.image.layout.assemble import ProgressCallback
@@ -90,9 +90,9 @@ def configure_image(
             return _rewrite_card(part, change, now)
     with temporary_build_dir() as folder, compression.atomic_output_file(image) as part:
         raw = folder / "raw.img"
-        compression.decompress(image, raw, scaled_progress_callback(report, 0.0, 0.3))
+        compression.decompress(image, raw, scale_progress(report, 0.0, 0.3))
         new_card = _rewrite_card(raw, change, now)
-        compression.compress(raw, part, scaled_progress_callback(report, 0.3, 1.0))
+        compression.compress(raw, part, scale_progress(report, 0.3, 1.0))
         return new_card
 
 

@@ -16,7 +16,7 @@ from typing import IO
 
 from edge.errors import ImageError
 from edge.image import target
-from edge.image.build import scaled_progress_callback
+from edge.image.build import scale_progress
 from edge.image.content import tools
 from edge.image.layout import gpt
 from edge.image.layout.assemble import ProgressCallback
@@ -73,10 +73,8 @@ def flash_image_to_disk(raw: Path, device: Path, report: ProgressCallback) -> st
     """
     try:
         with _open(device) as disk, raw.open("rb") as image:
-            written = _write(
-                image, disk, scaled_progress_callback(report, 0.0, PROGRESS_AFTER_WRITE)
-            )
-            report_verified = scaled_progress_callback(report, PROGRESS_AFTER_WRITE, 1.0)
+            written = _write(image, disk, scale_progress(report, 0.0, PROGRESS_AFTER_WRITE))
+            report_verified = scale_progress(report, PROGRESS_AFTER_WRITE, 1.0)
             read = _read_digest(disk, raw.stat().st_size, report_verified)
             _try_ioctl(disk, BLKRRPART)
     except OSError as error:

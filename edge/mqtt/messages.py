@@ -21,12 +21,10 @@ class Question(Struct, frozen=True, omit_defaults=True):
         Meta(description="names of the documents that a restored hub lost, at most 256"),
     ]
     behind: Annotated[
-        int,
-        Meta(description="for a restored device: the boot count its reports must exceed"),
+        int, Meta(description="for a restored device: the boot count its reports must exceed")
     ] = 0
     schema: Annotated[
-        int,
-        Meta(description="schema version for status reports; also on topic fleet/reads"),
+        int, Meta(description="schema version for status reports; also on topic fleet/reads")
     ] = 0
     hub: Annotated[
         int, Meta(description="the hub's schema version; also published on topic fleet/reads")

@@ -17,7 +17,7 @@ from edge.trust.device_rules import device_id
 from edge.units import DAY, GIB
 
 FLEET_NAME = "simulated"
-SIM_START_UNIX_TIME = 1_800_000_000.0
+SIM_START_TIME = 1_800_000_000.0
 """The wall clock time at which a simulation starts: January 2027."""
 SECONDS_PER_YEAR = 365 * DAY
 MESH_PORT = 7946
@@ -121,12 +121,12 @@ def signed_trust_document() -> bytes:
         name="operator",
         key=signing_key("operator").public,
         seal=decryption_key("operator").public,
-        expires_at=SIM_START_UNIX_TIME + SECONDS_PER_YEAR,
+        expires_at=SIM_START_TIME + SECONDS_PER_YEAR,
     )
     document = documents.Trust(
         fleet=FLEET_NAME,
         version=1,
-        issued_at=SIM_START_UNIX_TIME,
+        issued_at=SIM_START_TIME,
         root=KeySet(keys=(signing_key("root").public,)),
         operators=(operator,),
         hubs=(hub,),
@@ -143,9 +143,9 @@ def signed_join_token(site: str) -> bytes:
         key=signing_key(f"join {site}").public,
         site=site,
         uses=1000,
-        opens_at=SIM_START_UNIX_TIME - SECONDS_PER_YEAR,
-        closes_at=SIM_START_UNIX_TIME + SECONDS_PER_YEAR,
-        issued_at=SIM_START_UNIX_TIME,
+        opens_at=SIM_START_TIME - SECONDS_PER_YEAR,
+        closes_at=SIM_START_TIME + SECONDS_PER_YEAR,
+        issued_at=SIM_START_TIME,
     )
     return sign_as_operator(document)
 
@@ -175,7 +175,7 @@ def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> b
         version=1,
         member=envelope.digest(documents.type_of(member), documents.encode(member)),
         site=site,
-        issued_at=SIM_START_UNIX_TIME,
+        issued_at=SIM_START_TIME,
         labels=dict(labels),
     )
     return sign_as_operator(document)
@@ -189,7 +189,7 @@ def signed_quorum_member_list(site: str, names: tuple[str, ...], version: int = 
         site=site,
         version=version,
         voters=tuple(sorted(_device(each) for each in names)),
-        issued_at=SIM_START_UNIX_TIME,
+        issued_at=SIM_START_TIME,
     )
     return sign_as_operator(document)
 
@@ -202,7 +202,7 @@ def signed_deployment(
         fleet=FLEET_NAME,
         name=name,
         version=version,
-        issued_at=SIM_START_UNIX_TIME,
+        issued_at=SIM_START_TIME,
         workloads=workloads,
         together=together,
     )
@@ -223,7 +223,7 @@ def signed_secret(name: str, device: str) -> bytes:
         version=1,
         recipient=recipient,
         box=box,
-        issued_at=SIM_START_UNIX_TIME,
+        issued_at=SIM_START_TIME,
     )
     return sign_as_operator(document)
 

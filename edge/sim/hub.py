@@ -61,7 +61,7 @@ class SimHub:
     @property
     def now(self) -> float:
         """Return the hub's wall clock."""
-        return fleet.SIM_START_UNIX_TIME + self.kernel.now
+        return fleet.SIM_START_TIME + self.kernel.now
 
     def submit(self, *envelopes: bytes) -> str:
         """Submit an operator's documents; return why they were rejected, or ""."""

@@ -32,7 +32,7 @@ class LinkQuality:
     """The maximum random extra delay in seconds. Large values reorder datagrams."""
 
 
-GOOD_LAN_QUALITY = LinkQuality()
+GOOD_LAN = LinkQuality()
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class SimNetwork:
     """Decides whether a packet arrives, and after what delay."""
 
     rng: Random
-    link_quality: LinkQuality = GOOD_LAN_QUALITY
+    link_quality: LinkQuality = GOOD_LAN
     cuts: Counter[DirectedLink] = field(default_factory=Counter)
     """How many active faults block each network link. A link works again when none is left."""
     sent: Counter[str] = field(default_factory=Counter)

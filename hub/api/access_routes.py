@@ -21,7 +21,7 @@ from hub.api.requests import HTTP_BAD_REQUEST, HTTP_CONFLICT, HTTP_FORBIDDEN
 from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
 from hub.intake.writer import StateWriter
 from hub.keys import links, readers, viewers
-from hub.keys.links import DashboardShareLink
+from hub.keys.links import ShareLink
 
 LINK_REQUEST_MAX_BYTES = 4096  # bytes
 LINK_SECRET_BYTES = 10
@@ -50,7 +50,7 @@ class DashboardLinkRoutes(Struct):
         spec = await _read_link_request(request)
         secret = base64.b32encode(secrets.token_bytes(LINK_SECRET_BYTES)).decode().lower()
         now = self._writer.clock()
-        link = DashboardShareLink(
+        link = ShareLink(
             name=spec.name,
             digest=links.hash_share_link_secret(secret),
             shows=spec.shows,
@@ -73,11 +73,11 @@ class DashboardLinkRoutes(Struct):
         self._writer.emit_event("link", name, "the dashboard link was revoked", operator=operator)
         return await self.list(request)
 
-    def _valid_links(self) -> tuple[DashboardShareLink, ...]:
+    def _valid_links(self) -> tuple[ShareLink, ...]:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
         return links.valid_share_links(stored, self._writer.state.ledger, self._writer.clock())
 
-    def _add(self, link: DashboardShareLink) -> str:
+    def _add(self, link: ShareLink) -> str:
         """Return the encoded list of valid dashboard links, with this link added."""
         valid = self._valid_links()
         if any(each.name == link.name for each in valid):

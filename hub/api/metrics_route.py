@@ -16,7 +16,7 @@ from hub.api import requests, rows
 from hub.api.requests import HTTP_UNAUTHORISED
 from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
-from hub.integrations.exposition import CONTENT_TYPE, PrometheusExposition
+from hub.integrations.exposition import CONTENT_TYPE, MetricsPage
 from hub.store.credentials import REVOKED_TOKENS_DB_KEY
 
 DEVICES_PER_RENDER_BATCH = 50
@@ -49,8 +49,8 @@ class MetricsRoutes(Struct):
         names = tokens.revoked_integration_names(ledger, revoked)
         return requests.as_json(RevokedIntegrations(names=names))
 
-    async def _exposition(self) -> PrometheusExposition:
-        exposition, view = PrometheusExposition(), self._writer.state.view(self._writer.clock())
+    async def _exposition(self) -> MetricsPage:
+        exposition, view = MetricsPage(), self._writer.state.view(self._writer.clock())
         metrics.add_hub_metrics(exposition, self._version, self._writer.backlog.counters)
         metrics.add_deployment_metrics(exposition, rows.deployment_rows(view))
         for count, (name, device) in enumerate(view.statuses.items()):

@@ -18,7 +18,7 @@ from hub.fleet.revisions import RevisionHistory
 from hub.placement.assignments import CurrentPlacement
 from hub.rollouts import units
 from hub.rollouts.manager import RolloutState
-from hub.rollouts.models import Phase, RolloutReplica, RolloutStepResult, StoredRolloutProgress
+from hub.rollouts.models import Phase, RolloutProgress, RolloutReplica, RolloutStep
 from hub.rollouts.units import RolloutSpec
 from hub.store.state import FleetView, HubState
 
@@ -128,7 +128,7 @@ def _assigned(snapshot: RolloutSnapshot, name: str) -> dict[Slot, NodeName]:
     }
 
 
-def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStepResult:
+def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) -> RolloutStep:
     """Return the progress of a deployment that updates everywhere at once.
 
     It stays in progress if it has a revision to roll back to, or if no replica is online.
@@ -139,17 +139,17 @@ def _all_at_once_step(newest: Deployment, replicas: Iterable[RolloutReplica]) ->
     if online and not newest.fallback:
         is_done = all(unit.proved for unit in online)
         phase = "failed" if bad else "done" if is_done else "rolling"
-    memory = StoredRolloutProgress(
+    memory = RolloutProgress(
         since=newest.issued_at,
         progress_at=newest.issued_at,
         phase=phase,
         reason=f"{bad.slot} failed on {bad.node}: {bad.reason}" if bad else "",
     )
     unhealthy = sum(not unit.healthy for unit in online)
-    return RolloutStepResult(memory=memory, versions={}, unavailable=unhealthy, allowed=len(online))
+    return RolloutStep(memory=memory, versions={}, unavailable=unhealthy, allowed=len(online))
 
 
-def _replica_row(unit: RolloutReplica, step: RolloutStepResult) -> UnitRow:
+def _replica_row(unit: RolloutReplica, step: RolloutStep) -> UnitRow:
     return UnitRow(
         slot=unit.slot,
         node=unit.node,

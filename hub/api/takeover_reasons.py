@@ -56,7 +56,7 @@ class FailoverCandidates:
         fails over. ``is_drained`` means that the replica is on a drained device.
         """
         held = self._held_undrained if is_drained else self._held
-        workload = moves.workload_spec_for_replica(self._inputs.deployments, slot)
+        workload = moves.find_replica_spec(self._inputs.deployments, slot)
         if workload is None or not moves.can_fail_over(workload[1], slot) or slot in held:
             return {}
         key = (workload[0].name, workload[1].name)
@@ -87,7 +87,7 @@ def _slots_on(device: DeviceStatus, inputs: FailoverCheckInput) -> frozenset[Slo
 def _load(held: Iterable[Slot], inputs: FailoverCheckInput) -> Load:
     load = Load()
     for slot in sorted(held):
-        workload = moves.workload_spec_for_replica(inputs.deployments, slot)
+        workload = moves.find_replica_spec(inputs.deployments, slot)
         if workload is not None:
             load.add(slot, workload[1])
     return load

@@ -65,5 +65,5 @@ def _select_keys(values: Mapping[str, float], wanted: frozenset[str]) -> Iterabl
 def traffic_and_flash_rows(view: FleetView, history: MetricsHistory, traffic: MqttTraffic) -> Costs:
     """Return the network traffic and flash writes of each unrevoked device."""
     devices = ((name, each.site) for name, each in view.statuses.items() if not each.is_revoked)
-    costs = tuple(cost.traffic_and_flash_row(history, traffic, *each) for each in devices)
+    costs = tuple(cost.device_cost_row(history, traffic, *each) for each in devices)
     return Costs(counted_at=traffic.since, nodes=costs)

@@ -118,7 +118,7 @@ def messages_for_device(
     deleted = (owner for owner in owners if _is_deleted(cache, owner))
     streams = dict.fromkeys((*streams, *deleted))
     documents = prepend_rollback_revisions(cache, _cached_documents(cache, streams))
-    supported = status.filter_by_supported_schema(documents)
+    supported = status.filter_readable(documents)
     missing = missing_documents([*supported, *evidence.documents], held)
     last = _cached_documents(cache, [f"assignment/{status.device}"])
     reserved = sum(len(each.envelope) + JSON_COMMA_BYTES for each in last)

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
-from hub.fleet.devices import DeviceLivenessData
+from hub.fleet.devices import LivenessData
 
 REPLY_TIMEOUTS = (20.0, 60.0, 300.0)
 """Seconds to wait for a device's reply before the first, second and third resend.
@@ -30,7 +30,7 @@ class DeviceReplyTracker(Struct):
         self.sent_at.update(dict.fromkeys(nodes, now))
 
     def overdue_devices(
-        self, ids: Mapping[str, str], signals: DeviceLivenessData, now: float
+        self, ids: Mapping[str, str], signals: LivenessData, now: float
     ) -> tuple[str, ...]:
         """Return the devices whose reply is overdue; ``ids`` maps names to device ids."""
         to_retry: list[str] = []
@@ -45,7 +45,7 @@ class DeviceReplyTracker(Struct):
         return tuple(to_retry)
 
 
-def _is_settled(device: str, signals: DeviceLivenessData, asked_at: float) -> bool:
+def _is_settled(device: str, signals: LivenessData, asked_at: float) -> bool:
     """Return whether the hub can stop waiting for a device, because it replied or is offline.
 
     A retained MQTT message may be old, so it does not count as a reply.

@@ -65,7 +65,7 @@ def failover_plan_message(
     is_current = listed is not None and listed.digest == signed_plan.digest and bool(has_digests)
     streams = () if is_current else document_cache.identity_document_names(source.ledger, plan)
     needed = _possibly_missing(source, plan, streams, has_digests)
-    candidates = status.filter_by_supported_schema(needed)
+    candidates = status.filter_readable(needed)
     missing = tuple(messages.missing_documents(candidates, held))
     reserved = len(signed_plan.envelope) + JSON_COMMA_BYTES
     fitted = document_cache.documents_within_size_limit(iter(missing), reserved, 1)

@@ -22,7 +22,7 @@ from hub.dashboard.routes import HTML_MEDIA_TYPE, PAGE_HEADERS, Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.keys.links import DashboardShareLink
+from hub.keys.links import ShareLink
 
 GUEST_COOKIE_NAME = "__Host-tutti"
 """The cookie that holds a share link's secret. ``__Host-`` limits it to this host and HTTPS."""
@@ -85,7 +85,7 @@ class SharedDashboardApp:
 
         return guarded
 
-    def _link(self, request: Request, secret: str) -> DashboardShareLink:
+    def _link(self, request: Request, secret: str) -> ShareLink:
         """Return the share link that has this secret; rate-limit clients with invalid secrets."""
         link = self._find(secret) if secret else None
         if link is not None:
@@ -98,10 +98,10 @@ class SharedDashboardApp:
         )
         raise RequestError(requests.HTTP_UNAUTHORISED, "no-link", f"{reason}; {NEW_LINK_HINT}")
 
-    def _find(self, secret: str) -> DashboardShareLink | None:
+    def _find(self, secret: str) -> ShareLink | None:
         stored = links.decode_share_links(self._writer.get_db_metadata(links.SHARE_LINKS_DB_KEY))
         now, ledger = self._writer.clock(), self._writer.state.ledger
-        return links.find_share_link_by_secret(links.valid_share_links(stored, ledger, now), secret)
+        return links.find_share_link(links.valid_share_links(stored, ledger, now), secret)
 
 
 async def _refused(_request: Request, error: Exception) -> Response:

@@ -8,7 +8,7 @@ from hub.api.routes import RATE_LIMIT, Api, ApiInfo
 from hub.dashboard import certificate
 from hub.dashboard.guest_access import SharedDashboardApp
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
@@ -40,7 +40,7 @@ class DashboardService:
 
     async def _take_snapshot(self) -> DashboardSnapshot:
         now = self._writer.clock()
-        extras = ExtraDashboardData(
+        extras = DashboardExtras(
             version=self._info.version,
             url=self._info.url,
             hubs=self._writer.hubs,

@@ -63,7 +63,7 @@ class ReceivedReport(Struct, frozen=True, kw_only=True, gc=False):
     """The neighbouring devices that the report lists in any state other than alive."""
 
 
-class DeviceOnlineState(Struct, frozen=True, kw_only=True, gc=False):
+class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
     """Whether a device is online according to its last MQTT message, and when that arrived."""
 
     is_online: bool
@@ -122,9 +122,9 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         """Return the device's edge-node version, or "" until it reports one."""
         return schemas.reported_edge_node_version(self.latest.report.schemas) if self.latest else ""
 
-    def filter_by_supported_schema(self, documents: Iterable[VersionedT]) -> Iterator[VersionedT]:
+    def filter_readable(self, documents: Iterable[VersionedT]) -> Iterator[VersionedT]:
         """Yield the signed documents that this device's edge-node version can parse."""
-        return filter_by_supported_schema(documents, self.schema or schemas.FIRST_SCHEMA)
+        return filter_readable(documents, self.schema or schemas.FIRST_SCHEMA)
 
     @property
     def all_labels(self) -> dict[str, str]:
@@ -132,12 +132,12 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         return {**self.labels, **self.facts_labels}
 
 
-class DeviceLivenessData(Struct, frozen=True, kw_only=True):
+class LivenessData(Struct, frozen=True, kw_only=True):
     """The data from which the hub determines which devices are online."""
 
     reports: Mapping[str, ReceivedReport] = field(default_factory=dict)
     """Each device's latest status report, by device id."""
-    presence: Mapping[str, DeviceOnlineState] = field(default_factory=dict)
+    presence: Mapping[str, DevicePresence] = field(default_factory=dict)
     """Whether the broker showed each device online, by device id."""
     broker_since: float = 0.0
     """When the MQTT broker last restarted and so lost all connections; 0.0 if unknown."""
@@ -148,9 +148,7 @@ class DeviceLivenessData(Struct, frozen=True, kw_only=True):
     """
 
 
-def filter_by_supported_schema(
-    documents: Iterable[VersionedT], schema: int
-) -> Iterator[VersionedT]:
+def filter_readable(documents: Iterable[VersionedT], schema: int) -> Iterator[VersionedT]:
     """Yield the signed documents that a device with this schema version can parse."""
     return (each for each in documents if each.schema <= schema)
 
@@ -194,7 +192,7 @@ def _intern(neighbour: Neighbour) -> Neighbour:
 
 
 def device_statuses(
-    ledger: Ledger, signals: DeviceLivenessData, now: float
+    ledger: Ledger, signals: LivenessData, now: float
 ) -> dict[NodeName, DeviceStatus]:
     """Return the status of every enrolled device, keyed and sorted by name.
 
@@ -208,7 +206,7 @@ def device_statuses(
     return {each.name: each for each in sorted(statuses, key=lambda each: each.name)}
 
 
-def time_when_liveness_is_known(ledger: Ledger, signals: DeviceLivenessData) -> float:
+def liveness_known_at(ledger: Ledger, signals: LivenessData) -> float:
     """Return when a restarted hub will know which devices are online, or 0.0 if it knows.
 
     Until then it assumes that every device with a recent status report is online, unless that
@@ -221,7 +219,7 @@ def time_when_liveness_is_known(ledger: Ledger, signals: DeviceLivenessData) -> 
 
 
 def device_status(
-    ledger: Ledger, signals: DeviceLivenessData, name: str, now: float
+    ledger: Ledger, signals: LivenessData, name: str, now: float
 ) -> DeviceStatus | None:
     """Return the status of the device with this name, if any."""
     enrolled = ledger.member_named(name)
@@ -270,7 +268,7 @@ def to_scheduler_node(
 
 
 def _build_status(
-    ledger: Ledger, member: Member, signals: DeviceLivenessData, now: float
+    ledger: Ledger, member: Member, signals: LivenessData, now: float
 ) -> DeviceStatus:
     node = ledger.nodes.get(member.device)
     operator_info = ledger.word_on(member.device)

@@ -86,7 +86,7 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
     records, states = state.rollout_records, {}
     targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
     placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    known_at = devices.time_when_liveness_is_known(state.ledger, state.device_liveness_data)
+    known_at = devices.liveness_known_at(state.ledger, state.device_liveness_data)
     for _ in range(MAX_ROLLOUT_PASSES if specs else 0):
         fleet = units.take_fleet_snapshot(inputs, known_at)
         states = manager.advance_all_rollouts(specs, records, fleet, desired.places, now)

@@ -40,7 +40,7 @@ class PendingEvent(Struct, frozen=True, kw_only=True):
     parts: EventFields = field(default_factory=EventFields)
 
 
-def events_for_scheduling(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
+def scheduling_events(state: HubState, decision: SchedulingDecision) -> list[PendingEvent]:
     """Return the events for a scheduling decision; ``state`` is the state before it."""
     return [
         *_placement_events(state, decision),
@@ -116,7 +116,7 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
         if slot in state.slot_owners and state.slot_owners[slot].node != owner.node
     }
     for slot, (old, new) in moved.items():
-        spec = moves.workload_spec_for_replica(decision.deployments, slot)
+        spec = moves.find_replica_spec(decision.deployments, slot)
         latest = state.reports.get(state.ledger.names.get(old, ""))
         if spec is None or latest is None:
             continue

@@ -9,7 +9,7 @@ from edge.api.hub import Event
 from edge.documents import Report
 from edge.events.details import DeviceEvent, EventFields, parse_event_subject
 from edge.units import DAY
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 
 MAX_PLAUSIBLE_EVENT_AGE = 400 * DAY
 """Longest plausible time, in seconds, that a device queued an event.
@@ -52,7 +52,7 @@ def to_event_log_entry(event: DeviceEvent, node: str, site: str, now: float) -> 
 
 
 def online_or_offline_event(
-    before: DeviceOnlineState, after: DeviceOnlineState, node: str, site: str, now: float
+    before: DevicePresence, after: DevicePresence, node: str, site: str, now: float
 ) -> Event:
     """Return the event for a device that went offline or came back."""
     seconds = round(now - before.at)

@@ -30,7 +30,7 @@ from edge.telemetry import messages as telemetry
 from edge.telemetry.messages import MetricsMessage
 from edge.trust import Accepted, Known, Refused, judge
 from hub.fleet import neighbours
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
@@ -119,7 +119,7 @@ class MessageHandler(Struct, kw_only=True):
         return structs.replace(effects, events=(*effects.events, *events)) if events else effects
 
     def _presence_events(
-        self, state: HubState, node: NodeName, before: DeviceOnlineState | None, now: float
+        self, state: HubState, node: NodeName, before: DevicePresence | None, now: float
     ) -> tuple[Event, ...]:
         """Return an event if a device went offline or came back, subject to the rate limit."""
         device = state.ledger.names[node]
@@ -238,7 +238,7 @@ class MessageHandler(Struct, kw_only=True):
             return False
         device = state.ledger.names[node]
         before = state.presence.get(device)
-        state.presence[device] = DeviceOnlineState(is_online=True, at=now)
+        state.presence[device] = DevicePresence(is_online=True, at=now)
         self.reconnects[node] += before is not None and not before.is_online
         return before is None or not before.is_online
 
@@ -308,7 +308,7 @@ class MessageHandler(Struct, kw_only=True):
             is_due = came_back and self._is_waited_for(state, device)
             name = "" if message.retain else node
             return MessageEffects(connected=name, is_change=came_back, needs_decision=is_due)
-        state.presence[device] = DeviceOnlineState(is_online=False, at=now)
+        state.presence[device] = DevicePresence(is_online=False, at=now)
         # A rollout does not wait for offline devices.
         assigned = state.assignments.get(device)
         is_involved = manager.is_device_in_rollout(state.rollout_states, assigned)

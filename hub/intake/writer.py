@@ -52,7 +52,7 @@ DB_COMMIT_BACKOFF_FACTOR = 4.0
 """After a failed commit, writes are refused for this many times the duration of a state reload."""
 
 
-class DocumentBatchResponse(Struct, frozen=True, kw_only=True):
+class BatchResponse(Struct, frozen=True, kw_only=True):
     """The API's response to a submitted batch of signed documents."""
 
     results: tuple[Result, ...]
@@ -110,7 +110,7 @@ class StateWriter:
 
     async def submit(
         self, body: bytes, code: str = "", keys: str = "", certificate: str = ""
-    ) -> DocumentBatchResponse:
+    ) -> BatchResponse:
         """Process a batch of signed documents; raise `StoreError` if it cannot be stored.
 
         ``code`` is the one-time adoption code, and ``keys`` are those of a lost hub to replace.
@@ -286,9 +286,7 @@ class StateWriter:
         # Rollout states are only rebuilt by the next decision.
         self.queue.decision_due.set()
 
-    async def _accept_bundle(
-        self, envelopes: Sequence[bytes], certificate: str
-    ) -> DocumentBatchResponse:
+    async def _accept_bundle(self, envelopes: Sequence[bytes], certificate: str) -> BatchResponse:
         now = self.clock()
         bearer = certificates.certificate_owner(certificate, self.state) if certificate else None
         bundle = bundles.verify_and_apply_documents(self.state, envelopes, now, bearer)
@@ -304,11 +302,9 @@ class StateWriter:
         if bundle.first_refusal:
             self.backlog.record_rejected_message(bundle.first_refusal, now)
         self._after_commit(signed, bundle)
-        return DocumentBatchResponse(
-            results=results, status=bundles.http_status(bundle.first_refusal)
-        )
+        return BatchResponse(results=results, status=bundles.http_status(bundle.first_refusal))
 
-    async def _adopt(self, request: AttachHubRequest) -> DocumentBatchResponse:
+    async def _adopt(self, request: AttachHubRequest) -> BatchResponse:
         hub = adoption.HubAwaitingFleet(
             key=self.identity.key.public, ca=self.identity.ca_pem.decode(), meta=self._meta
         )
@@ -320,9 +316,7 @@ class StateWriter:
         self._after_commit((), DocumentBatchResult(verdicts=adopted.chain))
         return _adoption_response(adopted)
 
-    async def _replace_lost_hub(
-        self, request: AttachHubRequest, text: str
-    ) -> DocumentBatchResponse:
+    async def _replace_lost_hub(self, request: AttachHubRequest, text: str) -> BatchResponse:
         """Make this hub replace a lost hub, by restarting it with that hub's keys."""
         try:
             keys = hubkeys.parse_hub_keys(text)
@@ -345,10 +339,7 @@ class StateWriter:
         """Sign a scheduling decision's documents, and apply the decision to the state."""
         key = self.identity.key
         scaled = decision_events.autoscaling_events(self.state, decided, self.clock())
-        self._pending_events = [
-            *scaled,
-            *decision_events.events_for_scheduling(self.state, decided),
-        ]
+        self._pending_events = [*scaled, *decision_events.scheduling_events(self.state, decided)]
         evidence = self.state.evidence
         signed = tuple(decision.sign_document(each, key) for each in decided.documents_to_sign)
         decision.apply_scheduling_decision(self.state, decided, signed)
@@ -420,10 +411,10 @@ class StateWriter:
         if effects.is_change:
             self.changes.notify()
 
-    def _refuse(self, refused: Refused) -> DocumentBatchResponse:
+    def _refuse(self, refused: Refused) -> BatchResponse:
         self.backlog.record_rejected_message(refused, self.clock())
         results = (bundles.to_api_result(refused),)
-        return DocumentBatchResponse(results=results, status=bundles.http_status(refused))
+        return BatchResponse(results=results, status=bundles.http_status(refused))
 
 
 def _batch(
@@ -444,9 +435,9 @@ def _batch(
     )
 
 
-def _adoption_response(adopted: AttachHubResult) -> DocumentBatchResponse:
+def _adoption_response(adopted: AttachHubResult) -> BatchResponse:
     results = tuple(bundles.to_api_result(each) for each in adopted.chain)
-    return DocumentBatchResponse(results=results, status=200)
+    return BatchResponse(results=results, status=200)
 
 
 def _adoption_batch(adopted: AttachHubResult, now: float) -> WriteBatch:

@@ -23,7 +23,7 @@ class Metric(Struct, frozen=True):
     kind: MetricType = "gauge"
 
 
-class PrometheusExposition(Struct):
+class MetricsPage(Struct):
     """The samples of one scrape, grouped by metric."""
 
     metrics: dict[str, Metric] = {}

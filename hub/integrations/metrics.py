@@ -13,7 +13,7 @@ from edge.model import ReplicaStatus
 from edge.names import replica_of
 from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
-from hub.integrations.exposition import Metric, MetricType, PrometheusExposition
+from hub.integrations.exposition import Metric, MetricsPage, MetricType
 
 UNIT_CONVERSIONS: Mapping[str, tuple[str, str, float]] = {
     "%": ("_percent", "_ratio", 0.01),
@@ -53,7 +53,7 @@ HUB_REJECTIONS_TOTAL = Metric(
 
 
 def add_device_metrics(
-    out: PrometheusExposition, row: NodeRow, latest: Mapping[str, float], expires_at: float
+    out: MetricsPage, row: NodeRow, latest: Mapping[str, float], expires_at: float
 ) -> None:
     """Add a device's status, and its latest metrics while it is online.
 
@@ -71,9 +71,7 @@ def add_device_metrics(
             _add_sample(out, key, value, labels)
 
 
-def add_job_metrics(
-    out: PrometheusExposition, row: NodeRow, replicas: Iterable[ReplicaStatus]
-) -> None:
+def add_job_metrics(out: MetricsPage, row: NodeRow, replicas: Iterable[ReplicaStatus]) -> None:
     """Add the Prometheus metrics of a device's jobs.
 
     Past results are still exported while the device is offline, so that an alert such as "last
@@ -95,7 +93,7 @@ def add_job_metrics(
                 out.add_sample(JOB_NEXT_RUN, job.next_at, labels)
 
 
-def add_deployment_metrics(out: PrometheusExposition, rows: Iterable[DeploymentRow]) -> None:
+def add_deployment_metrics(out: MetricsPage, rows: Iterable[DeploymentRow]) -> None:
     """Add each deployment's expected, healthy and unschedulable replicas."""
     for row in rows:
         labels = {"deployment": row.name}
@@ -104,16 +102,14 @@ def add_deployment_metrics(out: PrometheusExposition, rows: Iterable[DeploymentR
         out.add_sample(REPLICAS_UNSCHEDULABLE, row.unplaced, labels)
 
 
-def add_hub_metrics(out: PrometheusExposition, version: str, refused: Mapping[str, int]) -> None:
+def add_hub_metrics(out: MetricsPage, version: str, refused: Mapping[str, int]) -> None:
     """Add the hub's version and rejection counters."""
     out.add_sample(HUB_INFO, 1, {"version": version})
     for reason, count in sorted(refused.items()):
         out.add_sample(HUB_REJECTIONS_TOTAL, count, {"reason": reason})
 
 
-def _add_sample(
-    out: PrometheusExposition, path: str, value: float, labels: Mapping[str, str]
-) -> None:
+def _add_sample(out: MetricsPage, path: str, value: float, labels: Mapping[str, str]) -> None:
     workload, _, key = path.rpartition("/")
     if workload:
         deployment, _, name = workload.partition("/")

@@ -22,7 +22,7 @@ SHARE_LINKS_MAX = 200
 WALL_DISPLAY_PATHS = frozenset({"/wall", f"{pages.LIVE_PREFIX}/wall"})
 
 
-class DashboardShareLink(msgspec.Struct, frozen=True, kw_only=True):
+class ShareLink(msgspec.Struct, frozen=True, kw_only=True):
     """A read-only dashboard link as the hub stores it."""
 
     name: str
@@ -34,15 +34,15 @@ class DashboardShareLink(msgspec.Struct, frozen=True, kw_only=True):
     ends_at: float
 
 
-def decode_share_links(text: str) -> tuple[DashboardShareLink, ...]:
+def decode_share_links(text: str) -> tuple[ShareLink, ...]:
     """Decode the stored dashboard share links; corrupt data yields none, so access is denied."""
     try:
-        return msgspec.json.decode(text or "[]", type=tuple[DashboardShareLink, ...])
+        return msgspec.json.decode(text or "[]", type=tuple[ShareLink, ...])
     except (msgspec.MsgspecError, RecursionError):
         return ()
 
 
-def encode_share_links(links: Sequence[DashboardShareLink]) -> str:
+def encode_share_links(links: Sequence[ShareLink]) -> str:
     """Encode the dashboard share links as JSON for the database."""
     return msgspec.json.encode(links).decode()
 
@@ -53,33 +53,31 @@ def hash_share_link_secret(secret: str) -> str:
 
 
 def valid_share_links(
-    links: Sequence[DashboardShareLink], ledger: Ledger, now: float
-) -> tuple[DashboardShareLink, ...]:
+    links: Sequence[ShareLink], ledger: Ledger, now: float
+) -> tuple[ShareLink, ...]:
     """Return the dashboard share links that currently grant access, sorted by name."""
     keys = readers.fleet_wide_operator_keys(ledger)
     valid = (each for each in links if each.ends_at > now and each.key in keys)
     return tuple(sorted(valid, key=lambda each: each.name))
 
 
-def find_share_link_by_secret(
-    links: Sequence[DashboardShareLink], secret: str
-) -> DashboardShareLink | None:
+def find_share_link(links: Sequence[ShareLink], secret: str) -> ShareLink | None:
     """Return the dashboard share link that has this secret, or None."""
     wanted = hash_share_link_secret(secret)
     return next((each for each in links if each.digest == wanted), None)
 
 
-def share_link_allows_path(link: DashboardShareLink, path: str) -> bool:
+def share_link_allows_path(link: ShareLink, path: str) -> bool:
     """Return whether a dashboard share link grants access to the page at a URL path."""
     return link.shows == "all" or path in WALL_DISPLAY_PATHS
 
 
-def share_link_home_path(link: DashboardShareLink) -> str:
+def share_link_home_path(link: ShareLink) -> str:
     """Return the URL path of the page that a dashboard share link opens."""
     return "/" if link.shows == "all" else "/wall"
 
 
-def share_link_rows(links: Sequence[DashboardShareLink], ledger: Ledger) -> tuple[LinkRow, ...]:
+def share_link_rows(links: Sequence[ShareLink], ledger: Ledger) -> tuple[LinkRow, ...]:
     """Return the dashboard share links as rows of an API response."""
     operators = ledger.trust.operators if ledger.trust else ()
     names = {each.key: each.name for each in operators}

@@ -42,7 +42,7 @@ LogFunction = Callable[[str], None]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ElectedLeaderContext:
+class LeaderContext:
     """The resources that a newly elected leader starts with."""
 
     store: Database
@@ -60,13 +60,13 @@ class ElectedLeaderContext:
         keys = (LEADER_TERM_META_KEY, LEADER_SINCE_META_KEY)
         meta = {key: writer.get_db_metadata(key) for key in keys}
         while True:
-            before, writer.hubs = writer.hubs, roles.hub_status_rows(self.heartbeat.hubs, meta)
+            before, writer.hubs = writer.hubs, roles.hub_rows(self.heartbeat.hubs, meta)
             for address, text in roles.role_changes(before, writer.hubs):
                 writer.emit_event("leadership", address, text)
             await self.heartbeat.wait_for_next_heartbeat()
 
 
-RunAsLeaderCallback = Callable[[ElectedLeaderContext], Awaitable[bool]]
+RunAsLeaderCallback = Callable[[LeaderContext], Awaitable[bool]]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -122,7 +122,7 @@ class LeaderCandidate:
                     accepting.cancel()
                     await asyncio.wait({accepting})
                     proxy.is_accepting = False
-                    context = ElectedLeaderContext(
+                    context = LeaderContext(
                         store=store, state=state, listener=listener, heartbeat=heartbeat
                     )
                     return await self.lead(context)

@@ -39,7 +39,7 @@ class LeaderWatchdog(Struct):
         return bool(leader and leader.last_seen) and now - self._since >= HUNG_LEADER_TIMEOUT
 
 
-def hub_status_rows(hubs: Sequence[HubDbSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
+def hub_rows(hubs: Sequence[HubDbSession], meta: Mapping[str, str]) -> tuple[HubRow, ...]:
     """Return the hubs as API rows, with the leader first."""
     now = max((each.last_seen for each in hubs), default=0.0)
     ordered = sorted(hubs, key=lambda each: not each.has_lock)

@@ -229,7 +229,7 @@ def _may_leave(
 
     A replica that the newest revision cannot schedule stays until the rollout is over.
     """
-    spec = moves.workload_spec_for_replica(desired.deployments, slot)
+    spec = moves.find_replica_spec(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
     if slot in desired.places and moves.may_job_move_to_shared_volume(spec, slot, node):
         return True
@@ -239,7 +239,7 @@ def _may_leave(
         return False
     if slot in desired.places:
         return True
-    old_spec = moves.workload_spec_for_replica(desired.previous, slot)
+    old_spec = moves.find_replica_spec(desired.previous, slot)
     return moves.may_replica_leave_device(old_spec, place, node, is_staged=is_staged)
 
 
@@ -252,7 +252,7 @@ def _hold_for_rollout(
     """Return the device for each replica, not moving those that a rollout has yet to update."""
     result = dict(places)
     for slot in desired.versions.keys() & places.keys():
-        spec = moves.workload_spec_for_replica(desired.deployments, slot)
+        spec = moves.find_replica_spec(desired.deployments, slot)
         nodes = previous.get(slot)
         if spec is None or not nodes or desired.versions[slot] == spec[0].version:
             continue
@@ -272,14 +272,14 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     removed = {
         slot: old[1]
         for slot in (places if desired.previous else ())
-        if (old := moves.workload_spec_for_replica(desired.previous, slot))
+        if (old := moves.find_replica_spec(desired.previous, slot))
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
     written = {
         (node, new[0].name, source)
         for slot, node in (places.items() if removed else ())
-        if (new := moves.workload_spec_for_replica(desired.deployments, slot))
+        if (new := moves.find_replica_spec(desired.deployments, slot))
         and new[1].run is None
         and _is_absent(new[1], desired.previous.get(new[0].name))
         for source in volumes.writable_mount_sources(new[1])
@@ -300,8 +300,8 @@ def _is_absent(workload: Workload, deployment: Deployment | None) -> bool:
 
 def _spec_for(desired: DesiredPlacement, slot: Slot) -> moves.WorkloadSpec | None:
     """Return a replica's deployment and workload, at the revision that it should run."""
-    spec = moves.workload_spec_for_replica(desired.deployments, slot)
-    spec = spec or moves.workload_spec_for_replica(desired.previous, slot)
+    spec = moves.find_replica_spec(desired.deployments, slot)
+    spec = spec or moves.find_replica_spec(desired.previous, slot)
     version = desired.versions.get(slot)
     if spec is None or version is None:
         return spec

@@ -42,7 +42,7 @@ def find_placement_changes(
     previous = _previous_nodes(last, {place.slot for place, _ in new}) if new else {}
     for place, node in sorted(new, key=lambda each: (each[0].slot, each[1])):
         before = NodeName(previous.get(place.slot, ""))
-        spec = moves.workload_spec_for_replica(deployments, Slot(place.slot))
+        spec = moves.find_replica_spec(deployments, Slot(place.slot))
         if spec is not None:
             cause = _eviction_cause(ledger, before, spec[1]) if before else ""
             rule = cause or _rule(spec[1])

@@ -50,7 +50,7 @@ def include_colocated_in_failover(
     for slots in _groups(deployments, taken):
         first = max(slots, key=lambda slot: (taken[slot][1].term, slot))
         node, place = taken[first]
-        spec = moves.workload_spec_for_replica(deployments, first)
+        spec = moves.find_replica_spec(deployments, first)
         if spec is None:
             continue
         ask = colocation.ask(*spec, copy=colocation.replica_number(first))

@@ -48,7 +48,7 @@ def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]
     # A job waits until it is known which neighbour has its service.
     services = {(deployment_of(s), workload_of(s), slots[s]) for s in taken}
     for slot, name in slots.items():
-        spec = moves.workload_spec_for_replica(inputs.deployments, slot)
+        spec = moves.find_replica_spec(inputs.deployments, slot)
         if spec and moves.may_job_move_to_shared_volume(spec, slot, inputs.statuses[name]):
             followed = volumes.services_sharing_volume(spec[0].workloads, spec[1])
             if any((spec[0].name, each.name, name) in services for each in followed):
@@ -69,7 +69,7 @@ def _is_draining(inputs: DrainInput, status: DeviceStatus, now: float) -> bool:
 def _has_successor(
     inputs: DrainInput, loads: Mapping[NodeName, Load], slot: Slot, holder: DeviceStatus
 ) -> bool:
-    spec = moves.workload_spec_for_replica(inputs.deployments, slot)
+    spec = moves.find_replica_spec(inputs.deployments, slot)
     plan = inputs.plans.get(holder.site)
     is_planned = plan is not None and any(neighbour.slot == slot for neighbour in plan.slots)
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
@@ -98,7 +98,7 @@ def _neighbours(inputs: DrainInput, holder: DeviceStatus) -> Iterator[DeviceStat
 def _loads(inputs: DrainInput) -> dict[NodeName, Load]:
     loads: dict[NodeName, Load] = {}
     for slot, name in inputs.holders.items():
-        spec = moves.workload_spec_for_replica(inputs.deployments, slot)
+        spec = moves.find_replica_spec(inputs.deployments, slot)
         if spec is not None:
             loads.setdefault(name, Load()).add(slot, spec[1])
     return loads

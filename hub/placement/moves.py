@@ -42,14 +42,10 @@ class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
 
     def spec_for_replica(self, slot: Slot) -> WorkloadSpec | None:
         """Return a replica's deployment and workload, or None if the replica was removed."""
-        return workload_spec_for_replica(self.deployments, slot) or workload_spec_for_replica(
-            self.previous, slot
-        )
+        return find_replica_spec(self.deployments, slot) or find_replica_spec(self.previous, slot)
 
 
-def workload_spec_for_replica(
-    deployments: Mapping[str, Deployment], slot: Slot
-) -> WorkloadSpec | None:
+def find_replica_spec(deployments: Mapping[str, Deployment], slot: Slot) -> WorkloadSpec | None:
     """Return a replica's deployment and workload, or None if the replica was removed."""
     deployment = deployments.get(deployment_of(slot))
     for workload in deployment.workloads if deployment else ():

@@ -222,7 +222,7 @@ def _spec_for(inputs: FailoverPlanInput, place: ReplicaPlace) -> WorkloadSpec | 
     """Return an assigned replica's deployment and workload, at its own revision if known."""
     before = inputs.targets.previous.get(place.deployment)
     if before is not None and before.version == place.version:
-        return moves.workload_spec_for_replica({before.name: before}, Slot(place.slot))
+        return moves.find_replica_spec({before.name: before}, Slot(place.slot))
     return inputs.targets.spec_for_replica(Slot(place.slot))
 
 

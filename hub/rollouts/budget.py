@@ -21,12 +21,7 @@ from edge.placement import colocation
 from edge.rollout import strategies, waves, windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import lot
-from hub.rollouts.models import (
-    RolloutInput,
-    RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
-)
+from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
 
 
 class UpdateSelection(Struct, frozen=True, kw_only=True):
@@ -69,7 +64,7 @@ class _BudgetUsage(Struct, frozen=True, kw_only=True):
     """All replicas being updated, whether or not they count against the budget."""
 
 
-def max_unavailable(rollout: Rollout, scope: RolloutReplicasAndControls) -> int:
+def max_unavailable(rollout: Rollout, scope: RolloutScope) -> int:
     """Return how many replicas may be unavailable at once because of the rollout."""
     count = len(scope.units)
     if not strategies.get_strategy(rollout.strategy).is_limited:
@@ -188,7 +183,7 @@ def _select(
 
 
 def _update_groups(
-    scope: RolloutReplicasAndControls, candidates: Iterable[RolloutReplica]
+    scope: RolloutScope, candidates: Iterable[RolloutReplica]
 ) -> Iterator[list[RolloutReplica]]:
     """Yield the replicas in update order, grouping those that are updated together.
 
@@ -224,13 +219,11 @@ class _SiteLimiter:
             self._unavailable.setdefault(unit.site, set()).add(unit.node)
 
 
-def _is_exempt(memory: StoredRolloutProgress, unit: RolloutReplica) -> bool:
+def _is_exempt(memory: RolloutProgress, unit: RolloutReplica) -> bool:
     return unit.is_first_start_on_device or unit.slot in memory.ignored_replica_ids
 
 
-def _order(
-    scope: RolloutReplicasAndControls, unit: RolloutReplica
-) -> tuple[int, bool, int, str, int, str]:
+def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
     return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from edge.text_utils import join_truncated
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecords, RolloutState, RolloutStates
-from hub.rollouts.models import StoredRolloutProgress
+from hub.rollouts.models import RolloutProgress
 
 
 def progress_events(before: RolloutRecords, after: RolloutStates) -> Iterator[tuple[str, str]]:
@@ -45,7 +45,7 @@ def _blocked_text(rollout: RolloutState, names: str) -> str:
     return f"{problem}; `edgectl rollout promote {name}` overrides this"
 
 
-def _changes(rollout: RolloutState, before: StoredRolloutProgress) -> Iterator[str]:
+def _changes(rollout: RolloutState, before: RolloutProgress) -> Iterator[str]:
     memory = rollout.step.memory
     if memory.wave > before.wave:
         yield _wave_text(rollout)
@@ -58,7 +58,7 @@ def _wave_text(rollout: RolloutState) -> str:
     return f"revision {rollout.scope.version}: wave {wave} of {waves} started"
 
 
-def _phase_text(rollout: RolloutState, before: StoredRolloutProgress) -> str:
+def _phase_text(rollout: RolloutState, before: RolloutProgress) -> str:
     """Describe the phase that a rollout has entered."""
     memory, scope = rollout.step.memory, rollout.scope
     why = f": {memory.reason}" if memory.reason else ""

@@ -14,12 +14,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from hub.rollouts.models import (
-    RolloutInput,
-    RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
-)
+from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
 
 PREEXISTING_FAILURE_MIN_SECONDS = 30.0
 """Seconds that a rolled-back replica must keep failing to clear the new revision of blame.
@@ -31,11 +26,11 @@ A shorter failure may be due to a port or file that the new revision has not rel
 class FailureAnalysis(Struct, frozen=True, kw_only=True):
     """A rollout's updated progress, and the replicas whose failure the new revision caused."""
 
-    memory: StoredRolloutProgress
+    memory: RolloutProgress
     blamed: tuple[RolloutReplica, ...] = ()
 
 
-def initial_progress(scope: RolloutReplicasAndControls, now: float) -> StoredRolloutProgress:
+def initial_progress(scope: RolloutScope, now: float) -> RolloutProgress:
     """Return the initial progress record for a new rollout, or one whose record was lost."""
     failing = {unit.slot for unit in scope.units if _is_failing_on_old(scope, unit)}
     unseen = [
@@ -44,7 +39,7 @@ def initial_progress(scope: RolloutReplicasAndControls, now: float) -> StoredRol
         if not (unit.proved or unit.is_first_start_on_device or _is_healthy_on_old(scope, unit))
         and unit.slot not in failing
     ]
-    return StoredRolloutProgress(
+    return RolloutProgress(
         since=now,
         progress_at=now,
         failing=tuple(sorted(failing)),
@@ -84,9 +79,7 @@ def _add_failure(
     return replace(analysis, blamed=(*analysis.blamed, unit))
 
 
-def _mark_failing_before(
-    memory: StoredRolloutProgress, unit: RolloutReplica
-) -> StoredRolloutProgress:
+def _mark_failing_before(memory: RolloutProgress, unit: RolloutReplica) -> RolloutProgress:
     """Record that a replica also fails with the previous revision."""
     doubted = {slot: at for slot, at in memory.doubted.items() if slot != unit.slot}
     return replace(memory, failing=(*memory.failing, unit.slot), doubted=doubted)
@@ -99,9 +92,7 @@ def _undecided_until(inputs: RolloutInput, unit: RolloutReplica, since: float) -
     return since + (min(PREEXISTING_FAILURE_MIN_SECONDS, deadline) if fails_now else deadline)
 
 
-def _refresh_memory(
-    scope: RolloutReplicasAndControls, memory: StoredRolloutProgress
-) -> StoredRolloutProgress:
+def _refresh_memory(scope: RolloutScope, memory: RolloutProgress) -> RolloutProgress:
     """Update a rollout's progress record from its replicas' state, dropping stale entries."""
     units = {unit.slot: unit for unit in scope.units}
     unseen, failing = set(memory.unseen), set(memory.failing)
@@ -120,19 +111,19 @@ def _refresh_memory(
     )
 
 
-def _is_healthy_on_old(scope: RolloutReplicasAndControls, unit: RolloutReplica) -> bool:
+def _is_healthy_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is healthy on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.healthy
 
 
-def _is_failing_on_old(scope: RolloutReplicasAndControls, unit: RolloutReplica) -> bool:
+def _is_failing_on_old(scope: RolloutScope, unit: RolloutReplica) -> bool:
     """Return whether a replica is failing on its previous revision."""
     is_on_old = not (scope.has_new_revision(unit) or unit.bad)
     return is_on_old and unit.online and unit.is_failing
 
 
-def _late_failures(scope: RolloutReplicasAndControls) -> tuple[str, ...]:
+def _late_failures(scope: RolloutScope) -> tuple[str, ...]:
     """Return the replicas that failed on the new revision only after its rollout had finished.
 
     They are recognised by still being assigned the new revision, which a rollback would have

@@ -29,7 +29,7 @@ from hub.fleet.devices import DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import CachedDocument, DocumentCache
 from hub.rollouts import progress
 from hub.rollouts.manager import RolloutState
-from hub.rollouts.models import RolloutReplicasAndControls
+from hub.rollouts.models import RolloutScope
 
 
 class SignedHealthReport(Struct, frozen=True, kw_only=True):
@@ -105,11 +105,9 @@ def health_reports_for_device(
     if assignment is None or not names:
         return HealthReportsForDevice()
     commands = (each for name in names for each in _control_document(sources, name))
-    controls = status.filter_by_supported_schema(commands)
+    controls = status.filter_readable(commands)
     proofs = (each for name in names for each in _needed_proofs(sources, name, status, assignment))
-    needed = [
-        each for each in status.filter_by_supported_schema(proofs) if each.device != status.device
-    ]
+    needed = [each for each in status.filter_readable(proofs) if each.device != status.device]
     all_proofs = [each for name in names for each in sources.evidence[name].all_health_reports]
     return HealthReportsForDevice(
         documents=(*controls, *_documents(sources, needed)),
@@ -141,7 +139,7 @@ def _select(
     if memory.verdict == "failed":
         bad = _still_valid(sources, bad)
         for schema in schemas.supported_schemas():
-            if not any(devices.filter_by_supported_schema(bad, schema)):
+            if not any(devices.filter_readable(bad, schema)):
                 failures = _readable_results(sources, _failure_results(sources, scope), schema)
                 bad += _current_proofs(sources, evidence.pick(name, rollout, 0, failures))
     selected = RolloutHealthReports(version=scope.version, waves=waves, bad=bad)
@@ -159,9 +157,7 @@ def _blocked_devices(
     scope, memory = state.scope, state.step.memory
     if memory.is_rollback:
         supported = schemas.supported_schemas()
-        informed = {
-            n for n in supported if any(devices.filter_by_supported_schema(selected.bad, n))
-        }
+        informed = {n for n in supported if any(devices.filter_readable(selected.bad, n))}
         waiting = () if scope.is_aborted else scope.nodes_on_new_revision
         blocked = {node for node in waiting if _device_schema(sources, node) not in informed}
         return tuple(sorted(blocked - {unit.node for unit in scope.units if unit.bad}))
@@ -191,7 +187,7 @@ def _is_wave_justified(
     control = state.scope.control
     if control is not None and control.wave >= wave:
         return True
-    proofs = devices.filter_by_supported_schema(selected.waves.get(wave, ()), schema)
+    proofs = devices.filter_readable(selected.waves.get(wave, ()), schema)
     return _is_enough(state, proofs, wave)
 
 
@@ -201,7 +197,7 @@ def _is_enough(state: RolloutState, proofs: Iterable[SignedHealthReport], wave: 
     return evidence.is_enough(name, rollout, wave, results)
 
 
-def _failure_results(sources: HealthReportSources, scope: RolloutReplicasAndControls) -> list[Seen]:
+def _failure_results(sources: HealthReportSources, scope: RolloutScope) -> list[Seen]:
     """Return the health results of the devices on which the revision failed.
 
     This includes devices that no longer have a replica in the rollout: the failed replica may not
@@ -228,7 +224,7 @@ def _wave_proofs(
     selected = _still_valid(sources, before)
     name, rollout = state.scope.deployment, state.spec.rollout
     for schema in schemas.supported_schemas():
-        readable = tuple(devices.filter_by_supported_schema(selected, schema))
+        readable = tuple(devices.filter_readable(selected, schema))
         if _is_enough(state, readable, wave):
             continue
         results = progress.health_results_by_device(state.scope.units)
@@ -245,7 +241,7 @@ def _readable_results(
 ) -> list[Seen]:
     """Return the health results whose reports a device with this schema version can read."""
     by_node = {each.node: each for each in results}
-    proofs = devices.filter_by_supported_schema(_current_proofs(sources, by_node), schema)
+    proofs = devices.filter_readable(_current_proofs(sources, by_node), schema)
     return [by_node[each.node] for each in proofs]
 
 
@@ -301,7 +297,7 @@ def _needed_proofs(
 
 
 def _slots_on_new_revision(
-    replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutReplicasAndControls
+    replicas: Iterable[ReplicaPlace | ReplicaStatus], scope: RolloutScope
 ) -> set[str]:
     """Return the replicas that run, or are assigned, the new revision."""
     revision = (scope.deployment, scope.version)

@@ -14,7 +14,7 @@ from edge.names import NodeName, Slot, deployment_of
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
-from hub.rollouts.models import RolloutReplicasAndControls, RolloutStepResult, StoredRolloutProgress
+from hub.rollouts.models import RolloutProgress, RolloutScope, RolloutStep
 from hub.rollouts.units import FleetSnapshot, RolloutSpec
 
 FINAL_PHASES = frozenset({"done", "failed", "aborted"})
@@ -24,7 +24,7 @@ class RolloutRecord(Struct, frozen=True, kw_only=True):
     """The progress of one revision's rollout, as stored in the database."""
 
     version: int
-    memory: StoredRolloutProgress
+    memory: RolloutProgress
 
 
 RolloutRecords = Mapping[str, RolloutRecord]
@@ -35,8 +35,8 @@ class RolloutState(Struct, frozen=True, kw_only=True):
     """The current state of one rollout: its replicas, settings and latest progress."""
 
     spec: RolloutSpec
-    scope: RolloutReplicasAndControls
-    step: RolloutStepResult
+    scope: RolloutScope
+    step: RolloutStep
     pinned: Mapping[Slot, int] = field(default_factory=dict)
     """Replicas that the rollout does not update, and the revision they keep."""
 
@@ -184,6 +184,6 @@ def _rollout_facts(names: Collection[str], report: Report) -> set[tuple[object, 
     return units.status_fields_used_by_rollouts(replicas) | failures
 
 
-def _memory(records: RolloutRecords, name: str, version: int) -> StoredRolloutProgress | None:
+def _memory(records: RolloutRecords, name: str, version: int) -> RolloutProgress | None:
     record = records.get(name)
     return record.memory if record and record.version == version else None

@@ -69,7 +69,7 @@ class UnexpectedUpdatedReplica(Struct, frozen=True, kw_only=True):
     online: bool
 
 
-class RolloutReplicasAndControls(Struct, frozen=True, kw_only=True):
+class RolloutScope(Struct, frozen=True, kw_only=True):
     """What one rollout covers: its revisions, its replicas and the operator's latest command."""
 
     deployment: str
@@ -97,7 +97,7 @@ class RolloutReplicasAndControls(Struct, frozen=True, kw_only=True):
         return sorted(nodes.union(each.node for each in self.strays))
 
 
-class StoredRolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RolloutProgress(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A rollout's stored progress; times are in seconds since the epoch."""
 
     since: float
@@ -152,8 +152,8 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
     """The input to one step of the rollout state machine; ``now`` is a Unix time."""
 
     rollout: Rollout
-    scope: RolloutReplicasAndControls
-    memory: StoredRolloutProgress
+    scope: RolloutScope
+    memory: RolloutProgress
     now: float
 
     @property
@@ -166,10 +166,10 @@ class RolloutInput(Struct, frozen=True, kw_only=True):
         return since + self.rollout.progress_deadline
 
 
-class RolloutStepResult(Struct, frozen=True, kw_only=True):
+class RolloutStep(Struct, frozen=True, kw_only=True):
     """The result of advancing a rollout: its new progress and the revision for each replica."""
 
-    memory: StoredRolloutProgress
+    memory: RolloutProgress
     versions: Mapping[str, int]
     """The revision that each replica should run; 0 if it must not start yet."""
     unavailable: int = 0

@@ -15,13 +15,13 @@ from edge.rollout import strategies
 from edge.text_utils import join_truncated
 from edge.trust import evidence
 from edge.trust.evidence import Seen
-from hub.rollouts.models import RolloutInput, RolloutReplica, StoredRolloutProgress
+from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica
 
 WindowStartTimes = Mapping[str, float | None]
 """For each replica that is ready to update: when its maintenance window opens; None for never."""
 
 
-def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProgress:
+def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
     """Start every rollout wave that may start, and mark the rollout done if it is complete.
 
     A paused rollout is never marked done. If it were, offline devices would update as soon as they
@@ -45,7 +45,7 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> StoredRolloutProg
 
 def update_progress_deadline(
     inputs: RolloutInput, windows: WindowStartTimes, *, is_halted: bool
-) -> tuple[StoredRolloutProgress, float | None]:
+) -> tuple[RolloutProgress, float | None]:
     """Return a rollout's updated progress, and the time at which it counts as stalled, if any.
 
     The timer restarts whenever a replica starts or passes its health checks, and after any period

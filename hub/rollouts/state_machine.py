@@ -36,20 +36,17 @@ from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS
 from hub.rollouts.models import (
     Phase,
     RolloutInput,
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    RolloutStepResult,
-    StoredRolloutProgress,
+    RolloutScope,
+    RolloutStep,
 )
 from hub.rollouts.progress import WindowStartTimes
 
 
 def step(
-    rollout: Rollout,
-    memory: StoredRolloutProgress | None,
-    scope: RolloutReplicasAndControls,
-    now: float,
-) -> RolloutStepResult:
+    rollout: Rollout, memory: RolloutProgress | None, scope: RolloutScope, now: float
+) -> RolloutStep:
     """Advance a rollout to the time ``now``, in seconds since the epoch.
 
     ``memory`` is the progress record from the previous step; None for the first step or if it was
@@ -65,7 +62,7 @@ def step(
     return _step_rollback(inputs) if updated.is_rollback else _step_forward(inputs)
 
 
-def _restart_timers(inputs: RolloutInput) -> StoredRolloutProgress:
+def _restart_timers(inputs: RolloutInput) -> RolloutProgress:
     """Restart a rollout's running timers if the hub was down."""
     memory, now = inputs.memory, inputs.now
     if not memory.is_rested:
@@ -79,7 +76,7 @@ def _restart_timers(inputs: RolloutInput) -> StoredRolloutProgress:
     )
 
 
-def _apply_control(inputs: RolloutInput) -> StoredRolloutProgress:
+def _apply_control(inputs: RolloutInput) -> RolloutProgress:
     """Apply the operator's latest pause, resume, promote or abort command, if it is new."""
     control, memory = inputs.scope.control, inputs.memory
     if control is None or control.version <= memory.control:
@@ -91,7 +88,7 @@ def _apply_control(inputs: RolloutInput) -> StoredRolloutProgress:
     return replace(memory, paused="", accused=(), harmless=harmless, progress_at=inputs.now)
 
 
-def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> StoredRolloutProgress:
+def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> RolloutProgress:
     """Start a rollback or pause after a failure or an abort."""
     scope, memory = inputs.scope, inputs.memory
     if memory.is_rollback:
@@ -106,14 +103,14 @@ def _apply_verdict(inputs: RolloutInput, blamed: Sequence[RolloutReplica]) -> St
     return replace(memory, paused=reason, accused=tuple(unit.slot for unit in blamed))
 
 
-def _failure_reason(scope: RolloutReplicasAndControls, blamed: Sequence[RolloutReplica]) -> str:
+def _failure_reason(scope: RolloutScope, blamed: Sequence[RolloutReplica]) -> str:
     first = min(blamed, key=lambda unit: (unit.node, unit.slot))
     why = f": {first.reason}" if first.reason else ""
     more = f" (and {len(blamed) - 1} more)" if len(blamed) > 1 else ""
     return f"{first.slot} failed at revision {scope.version} on {first.node}{why}{more}"
 
 
-def _step_rollback(inputs: RolloutInput) -> RolloutStepResult:
+def _step_rollback(inputs: RolloutInput) -> RolloutStep:
     """Advance the rollback of a rollout that failed or was aborted."""
     scope, memory = inputs.scope, inputs.memory
     candidates = [
@@ -133,9 +130,7 @@ def _step_rollback(inputs: RolloutInput) -> RolloutStepResult:
     return _with_wake_time(result, inputs, deadline)
 
 
-def _rollback_revision(
-    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: UpdateSelection
-) -> int:
+def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
     """Return the revision that a replica should run during a rollback.
 
     A replica on the new revision keeps it until the disruption budget allows the rollback. That
@@ -177,7 +172,7 @@ def _stray_deadline(inputs: RolloutInput) -> float | None:
     return inputs.progress_deadline_from(started_at if is_begun else inputs.now)
 
 
-def _step_forward(inputs: RolloutInput) -> RolloutStepResult:
+def _step_forward(inputs: RolloutInput) -> RolloutStep:
     """Advance a rollout that has not failed so far."""
     halted = _pause_reason(inputs)
     updated = progress.advance_waves(inputs, is_halted=bool(halted))
@@ -263,9 +258,7 @@ def _new_slots(inputs: RolloutInput, budget: UpdateSelection) -> tuple[str, ...]
     return tuple(dict.fromkeys((*inputs.memory.new, *new)))
 
 
-def _forward_revision(
-    scope: RolloutReplicasAndControls, unit: RolloutReplica, budget: UpdateSelection
-) -> int:
+def _forward_revision(scope: RolloutScope, unit: RolloutReplica, budget: UpdateSelection) -> int:
     """Return the revision that a replica should run while its rollout is moving forward."""
     is_given = scope.has_new_revision(unit) and unit.slot not in budget.withdrawn
     if is_given or unit.slot in budget.starting:
@@ -280,10 +273,10 @@ def _forward_revision(
 
 def _result(
     inputs: RolloutInput, phase: Phase, versions: dict[str, int], budget: UpdateSelection
-) -> RolloutStepResult:
+) -> RolloutStep:
     memory = inputs.memory
     since = memory.since if phase == memory.phase else inputs.now
-    return RolloutStepResult(
+    return RolloutStep(
         memory=replace(memory, phase=phase, since=since, changing=budget.changing),
         versions=versions,
         unavailable=budget.unavailable,
@@ -293,11 +286,8 @@ def _result(
 
 
 def _with_deadlines(
-    result: RolloutStepResult,
-    inputs: RolloutInput,
-    windows: WindowStartTimes,
-    deadline: float | None,
-) -> RolloutStepResult:
+    result: RolloutStep, inputs: RolloutInput, windows: WindowStartTimes, deadline: float | None
+) -> RolloutStep:
     """Add the progress deadline and the next wake-up time to a rollout step's result."""
     opens_at = min((at for at in windows.values() if at and at > inputs.now), default=None)
     reported = opens_at if result.memory.phase == "waiting" else deadline
@@ -307,9 +297,7 @@ def _with_deadlines(
     return replace(result, deadline=reported)
 
 
-def _with_wake_time(
-    result: RolloutStepResult, inputs: RolloutInput, *times: float | None
-) -> RolloutStepResult:
+def _with_wake_time(result: RolloutStep, inputs: RolloutInput, *times: float | None) -> RolloutStep:
     """Set a rollout step's wake-up time to the earliest of these future times."""
     known_at = inputs.scope.presence_known_at
     candidates = (result.wake_at, None if math.isinf(known_at) else known_at, *times)

@@ -19,7 +19,7 @@ from edge.runs import dependencies
 from hub.fleet.devices import DeviceStatus
 from hub.placement import assignments, moves
 from hub.placement.assignments import CurrentPlacement
-from hub.rollouts.models import RolloutReplica, RolloutReplicasAndControls, UnexpectedUpdatedReplica
+from hub.rollouts.models import RolloutReplica, RolloutScope, UnexpectedUpdatedReplica
 
 FAILING_STATES = frozenset({"failed", "backing-off"})
 """States of a replica that was started but is not running."""
@@ -78,7 +78,7 @@ class _Reported(Struct, frozen=True):
 class DeploymentRolloutReplicas(Struct, frozen=True, kw_only=True):
     """The replicas that a deployment's rollout updates, and those that keep their revision."""
 
-    scope: RolloutReplicasAndControls
+    scope: RolloutScope
     pinned: Mapping[Slot, int] = field(default_factory=dict)
 
 
@@ -106,7 +106,7 @@ def collect_rollout_replicas(
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
-        workload = moves.workload_spec_for_replica(deployments, slot)
+        workload = moves.find_replica_spec(deployments, slot)
         if status is None:
             continue
         if workload is not None and moves.workload_matches_device(workload, status):
@@ -118,7 +118,7 @@ def collect_rollout_replicas(
             is_pinned = place is not None and place.version != newest.version
             pinned |= {slot: place.version} if place and is_pinned else {}
     is_current = control is not None and control.target == newest.version
-    scope = RolloutReplicasAndControls(
+    scope = RolloutScope(
         deployment=newest.name,
         version=newest.version,
         fallback=newest.fallback,
@@ -211,7 +211,7 @@ def _can_roll_back(spec: RolloutSpec, slot: Slot, status: DeviceStatus) -> bool:
     before = spec.previous
     if before is None:
         return True
-    workload = moves.workload_spec_for_replica({before.name: before}, slot)
+    workload = moves.find_replica_spec({before.name: before}, slot)
     return workload is not None and moves.workload_matches_device(workload, status)
 
 

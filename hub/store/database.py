@@ -31,7 +31,7 @@ from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import StoredRolloutProgress
+from hub.rollouts.models import RolloutProgress
 from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
 from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
@@ -310,7 +310,7 @@ def _write_records(connection: Connection, batch: WriteBatch) -> None:
 
 def _rollout_record(row: Mapping[str, Any]) -> RolloutRecord | None:
     try:
-        memory = msgspec.json.decode(row["memory"], type=StoredRolloutProgress)
+        memory = msgspec.json.decode(row["memory"], type=RolloutProgress)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return RolloutRecord(version=row["version"], memory=memory)

@@ -20,7 +20,7 @@ from edge.trust import Accepted, Known, Ledger, Refused, judge
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.autoscaling.autoscaler import AutoscalerStatuses
 from hub.fleet import devices, neighbours
-from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState, DeviceStatus, ReceivedReport
+from hub.fleet.devices import DevicePresence, DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
 from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
@@ -91,7 +91,7 @@ class HubState(Struct, kw_only=True):
     """
     cache: DocumentCache = field(default_factory=DocumentCache)
     reports: dict[str, ReceivedReport] = field(default_factory=dict)
-    presence: dict[str, DeviceOnlineState] = field(default_factory=dict)
+    presence: dict[str, DevicePresence] = field(default_factory=dict)
     broker_since: float = 0.0
     subscribed_since: float = 0.0
     """When the hub subscribed to the devices' MQTT topics; infinite until it has."""
@@ -175,9 +175,9 @@ class HubState(Struct, kw_only=True):
         )
 
     @property
-    def device_liveness_data(self) -> DeviceLivenessData:
+    def device_liveness_data(self) -> LivenessData:
         """Return the liveness data from which device status is derived."""
-        return DeviceLivenessData(
+        return LivenessData(
             reports=self.reports,
             presence=self.presence,
             broker_since=self.broker_since,

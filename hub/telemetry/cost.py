@@ -58,9 +58,7 @@ def counter_increase(points: Iterable[Point]) -> float:
     return total
 
 
-def traffic_and_flash_row(
-    history: MetricsHistory, traffic: MqttTraffic, node: str, site: str
-) -> CostRow:
+def device_cost_row(history: MetricsHistory, traffic: MqttTraffic, node: str, site: str) -> CostRow:
     """Return a device's network traffic and flash writes over the last 24 hours at most."""
     latest = history.latest(node)
     keys = [key for key in latest if key.rpartition("/")[2] in BYTE_COUNTER_METRICS]

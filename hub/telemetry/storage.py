@@ -97,9 +97,7 @@ async def _save_hour(history: MetricsHistory, hour: int, path: Path) -> None:
         history.evict_to_disk(node, hour, part)
 
 
-def load_metrics_history(
-    history: MetricsHistory, state: Path, now: float, log: LogFunction
-) -> None:
+def load_history(history: MetricsHistory, state: Path, now: float, log: LogFunction) -> None:
     """Load the saved history, skipping corrupt and expired files."""
     for hour, path in _hours(state / TELEMETRY_FOLDER):
         if block.hour_index(now - RETENTION) <= hour <= block.hour_index(now):

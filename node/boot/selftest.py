@@ -108,7 +108,7 @@ def render_container_spec(folder: Path) -> dict[str, Any]:
         version=1,
         workload=workload,
     )
-    host = container_spec.ContainerHostSettings(
+    host = container_spec.HostSettings(
         fleet=SELFTEST_FLEET_NAME,
         node=CONTAINER_NAME,
         architecture="",

@@ -66,7 +66,7 @@ JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
 MASKED_PATH_MOUNT_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
 
 
-class ContainerHostSettings(Struct, frozen=True, kw_only=True):
+class HostSettings(Struct, frozen=True, kw_only=True):
     """The device-specific values that go into every container spec."""
 
     fleet: str
@@ -123,7 +123,7 @@ def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
     return tuple(platforms.images_to_pull(replica.workload, architecture))
 
 
-def spec_digest(replica: Replica, host: ContainerHostSettings) -> str:
+def spec_digest(replica: Replica, host: HostSettings) -> str:
     """Return the hash of a replica's container spec. A container with another hash is replaced."""
     shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
@@ -167,7 +167,7 @@ def job_attempt_from_labels(labels: Mapping[str, str]) -> JobAttempt | None:
 
 def build_podman_spec(
     replica: Replica,
-    host: ContainerHostSettings,
+    host: HostSettings,
     masks: Iterable[str] = (),
     devices: ResolvedDevices = MappingProxyType({}),
     attachment: VethAttachment | None = None,
@@ -236,7 +236,7 @@ def volume_name(deployment: str, source: str) -> str:
     return f"{TUTTI_PREFIX}-{deployment}_{source}"
 
 
-def _labels(replica: Replica, host: ContainerHostSettings) -> dict[str, str]:
+def _labels(replica: Replica, host: HostSettings) -> dict[str, str]:
     attempt = replica.attempt
     run = {JOB_RUN_LABEL: attempt.run, JOB_ATTEMPT_LABEL: str(attempt.number)} if attempt else {}
     return run | {
@@ -276,7 +276,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     return _tmpfs_mount("/dev/shm", options)  # noqa: S108 - the container's own
 
 
-def _environment(replica: Replica, host: ContainerHostSettings) -> dict[str, str]:
+def _environment(replica: Replica, host: HostSettings) -> dict[str, str]:
     attempt = replica.attempt
     run = {"EDGE_RUN": attempt.run, "EDGE_ATTEMPT": str(attempt.number)} if attempt else {}
     run |= {"EDGE_TOPIC": replica.message.topic} if replica.message else {}
@@ -289,7 +289,7 @@ def _environment(replica: Replica, host: ContainerHostSettings) -> dict[str, str
     }
 
 
-def _process_fields(workload: Workload, host: ContainerHostSettings) -> dict[str, Any]:
+def _process_fields(workload: Workload, host: HostSettings) -> dict[str, Any]:
     fields: dict[str, Any] = {
         "command": list(workload.command),
         "entrypoint": list(workload.entrypoint),
@@ -340,7 +340,7 @@ def _restart_policy(replica: Replica) -> dict[str, Any]:
     return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
 
 
-def _limits(resources: Resources, host: ContainerHostSettings) -> dict[str, Any]:
+def _limits(resources: Resources, host: HostSettings) -> dict[str, Any]:
     """Return the cgroup limits, dropping the default pids limit if it is unsupported.
 
     An explicit limit is kept, so that Podman fails and names the missing controller. 0
@@ -363,7 +363,7 @@ def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     return [bind_mount(each.source, each.target, ("rbind", _access(each))) for each in paths]
 
 
-def _secret_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
+def _secret_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     name = container_name(replica)
     return [
         bind_mount(
@@ -373,7 +373,7 @@ def _secret_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[s
     ]
 
 
-def telemetry_folder(replica: Replica, host: ContainerHostSettings) -> str:
+def telemetry_folder(replica: Replica, host: HostSettings) -> str:
     """Return the host folder of the socket for a workload's custom metrics.
 
     It is on disk, not in /run, so that it can still be mounted after a power cut.
@@ -381,13 +381,13 @@ def telemetry_folder(replica: Replica, host: ContainerHostSettings) -> str:
     return f"{host.metrics_folder}/{replica.deployment}/{replica.workload.name}"
 
 
-def _file_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
+def _file_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     targets = replica.workload.files
     paths = config_mounts.config_file_host_paths(host.files, container_name(replica), targets)
     return [bind_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
 
 
-def _run_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
+def _run_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     paths = run_mounts.job_mount_host_paths(host.outputs_folder, replica)
     return [
         bind_mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
@@ -395,14 +395,14 @@ def _run_mounts(replica: Replica, host: ContainerHostSettings) -> list[dict[str,
     ]
 
 
-def _telemetry_mount(replica: Replica, host: ContainerHostSettings) -> list[dict[str, Any]]:
+def _telemetry_mount(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     if not replica.workload.telemetry:
         return []
     source = telemetry_folder(replica, host)
     return [bind_mount(source, TELEMETRY_FOLDER, ("rbind", "ro", "nosuid", "nodev"))]
 
 
-def _ulimits(workload: Workload, host: ContainerHostSettings) -> list[dict[str, Any]]:
+def _ulimits(workload: Workload, host: HostSettings) -> list[dict[str, Any]]:
     if not workload.ulimits:
         return []  # Podman's own defaults, which a device may have set
     defaults = {name: Ulimit(soft=limit, hard=limit) for name, limit in host.ulimits}

@@ -34,7 +34,7 @@ from node.containers import (
 from node.containers.actions import ContainerAction, Create, Pull, Reload, Remove, Start, Stop
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.exit_status import ExitTracker, ProcessInfo
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
@@ -86,9 +86,7 @@ class _Listed(msgspec.Struct, frozen=True):
 class PodmanRuntime:
     """Runs one node's containers through a Podman socket."""
 
-    def __init__(
-        self, url: str, host: ContainerHostSettings, private: PrivateFolders | None = None
-    ) -> None:
+    def __init__(self, url: str, host: HostSettings, private: PrivateFolders | None = None) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
         ``private`` holds the host folders that containers must not see.

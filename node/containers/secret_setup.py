@@ -14,7 +14,7 @@ from typing import Any
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
 from node.containers.replica import Replica
 
@@ -25,7 +25,7 @@ MAX_CACHED_IMAGE_PATHS = 1024  # paths; a device has a few dozen
 class SecretSetup:
     """Adds the mounts and entrypoint to a container spec that its secrets need."""
 
-    def __init__(self, api: PodmanApi, host: ContainerHostSettings) -> None:
+    def __init__(self, api: PodmanApi, host: HostSettings) -> None:
         self._api = api
         self._host = host
         self._exists: dict[tuple[str, str], bool] = {}

@@ -80,9 +80,7 @@ class DocumentVerifier(Struct, kw_only=True):
         """Count a rejected document or replica assignment in this device's statistics."""
         self.refusals[f"{refused.kind or 'message'}: {refused.reason}"] += 1
 
-    def rejected_replica_statuses(
-        self, statuses: Iterable[ReplicaStatus]
-    ) -> tuple[ReplicaStatus, ...]:
+    def rejected_statuses(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
         """Return a failed status for each assigned replica that was rejected locally.
 
         Replicas already in ``statuses`` are skipped. Without this, the operator would not

@@ -28,7 +28,7 @@ class FreeSpace(Struct, frozen=True, kw_only=True):
     disk_total: int = 0
 
 
-def why_pull_is_blocked(
+def image_pull_problem(
     space: FreeSpace,
     workload: Workload,
     needed: int = ASSUMED_IMAGE_SIZE_BYTES,

@@ -34,7 +34,7 @@ from node.failover.state_store import STATE_FILE, FailoverStore
 from node.failover.update_permits import GossipSender, PermitExchangeInput, UpdatePermitExchange
 from node.lease import protocol
 from node.lease.guard import LeaseGuard, wait_until
-from node.lease.manager import RecipientAndLeaseMessage
+from node.lease.manager import OutgoingLeaseMessage
 from node.lease.protocol import JobRunRecord, Lease, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
@@ -98,7 +98,7 @@ class FailoverLoop:
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
     _faults: podman_faults.PodmanFaultAnnouncer = field(init=False)
-    _unsent: list[RecipientAndLeaseMessage] = field(default_factory=list)
+    _unsent: list[OutgoingLeaseMessage] = field(default_factory=list)
     """Lease replies and requests that wait for the next iteration."""
     _inbox: deque[tuple[str, bytes]] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _roster: SiteMemberList = field(default_factory=SiteMemberList)
@@ -384,8 +384,8 @@ class FailoverLoop:
         for event in events:
             self.agent.emit_event(event.kind, event.subject, event.text, **event.parts)
 
-    def _process_inbox(self, now: float) -> list[RecipientAndLeaseMessage]:
-        replies: list[RecipientAndLeaseMessage] = []
+    def _process_inbox(self, now: float) -> list[OutgoingLeaseMessage]:
+        replies: list[OutgoingLeaseMessage] = []
         while self._inbox:
             device, body = self._inbox.popleft()
             if (message := protocol.decode(body)) is not None:
@@ -394,7 +394,7 @@ class FailoverLoop:
                 self._permit_inbox.append((device, permit_message))
         return replies
 
-    def _send(self, messages: Iterable[RecipientAndLeaseMessage]) -> None:
+    def _send(self, messages: Iterable[OutgoingLeaseMessage]) -> None:
         for device, message in messages:
             self.mesh.send_message(device, protocol.encode(message))
 

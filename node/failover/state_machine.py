@@ -20,7 +20,7 @@ from node.failover.models import FailoverEvent, FailoverInput, FailoverOutcome
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting.events import takeover_event
 from node.failover.takeover_order import PartitionState, TakeoverRanking
-from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
+from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import LeaseMessage, Voter
 
 STARTUP_WAIT = 3.0
@@ -87,9 +87,7 @@ class FailoverStateMachine:
             longest=self.voter.longest_lease,
         )
 
-    def receive(
-        self, device: str, message: LeaseMessage, now: float
-    ) -> list[RecipientAndLeaseMessage]:
+    def receive(self, device: str, message: LeaseMessage, now: float) -> list[OutgoingLeaseMessage]:
         """Handle a peer's lease message; save `persistent_state` before sending the reply."""
         return self.leasing.receive(device, message, now)
 
@@ -276,7 +274,7 @@ class FailoverStateMachine:
 
     def _step_leases(
         self, inputs: FailoverInput, now: float
-    ) -> tuple[list[RecipientAndLeaseMessage], dict[Slot, str]]:
+    ) -> tuple[list[OutgoingLeaseMessage], dict[Slot, str]]:
         """Acquire and renew the leases of this device's at-most-once (``strict``) replicas."""
         strict, wanted = self._strict_slots(inputs), {}
         for slot in strict:

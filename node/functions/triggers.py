@@ -182,9 +182,7 @@ class FunctionTriggers(Struct, kw_only=True):
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
         folder = self.runs.outputs_folder
-        content = run_files.read_function_response(
-            folder, function.deployment, name, function.workload.name
-        )
+        content = run_files.read_response(folder, function.deployment, name, function.workload.name)
         return HTTPStatus.OK, content
 
     def _set_problem(self, slot: Slot, problem: str) -> None:

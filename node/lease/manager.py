@@ -14,7 +14,7 @@ from edge.names import Slot
 from node.lease import protocol
 from node.lease.protocol import Lease, LeaseHolder, LeaseMessage, LeaseReleased, LeaseRequest, Voter
 
-RecipientAndLeaseMessage = tuple[str, LeaseMessage]
+OutgoingLeaseMessage = tuple[str, LeaseMessage]
 
 
 class DesiredLease(Struct, frozen=True, kw_only=True):
@@ -57,9 +57,7 @@ class LeaseManager(Struct, kw_only=True):
                 holder.until = lease.until
                 self.holders[lease.slot] = holder
 
-    def receive(
-        self, device: str, message: LeaseMessage, now: float
-    ) -> list[RecipientAndLeaseMessage]:
+    def receive(self, device: str, message: LeaseMessage, now: float) -> list[OutgoingLeaseMessage]:
         """Handle a peer's lease message; return the reply, if any."""
         match message:
             case LeaseRequest():
@@ -74,18 +72,18 @@ class LeaseManager(Struct, kw_only=True):
 
     def step(
         self, wanted: Mapping[Slot, DesiredLease], running: frozenset[Slot], now: float
-    ) -> list[RecipientAndLeaseMessage]:
+    ) -> list[OutgoingLeaseMessage]:
         """Request the wanted leases, and release the others once their replicas have stopped."""
         self._wanted = wanted
-        messages: list[RecipientAndLeaseMessage] = []
+        messages: list[OutgoingLeaseMessage] = []
         for slot in sorted(self.holders.keys() - wanted.keys()):
             if slot not in running:
                 messages += self._broadcast(self.holders.pop(slot).release(now))
         return [*messages, *self.renew(now)]
 
-    def renew(self, now: float) -> list[RecipientAndLeaseMessage]:
+    def renew(self, now: float) -> list[OutgoingLeaseMessage]:
         """Return the renewal requests that are due for the leases that this device wants."""
-        messages: list[RecipientAndLeaseMessage] = []
+        messages: list[OutgoingLeaseMessage] = []
         for slot, want in sorted(self._wanted.items()):
             messages += self._advance(self._holder(slot, want), now)
         return messages
@@ -167,7 +165,7 @@ class LeaseManager(Struct, kw_only=True):
         """Return when a device without a lease may request one."""
         return self._changed_at + max(self.voter.longest_lease, lease)
 
-    def _advance(self, holder: LeaseHolder, now: float) -> list[RecipientAndLeaseMessage]:
+    def _advance(self, holder: LeaseHolder, now: float) -> list[OutgoingLeaseMessage]:
         if not self.voter.voters:
             return []
         request = holder.next_request(self.voter.version, now)
@@ -177,13 +175,13 @@ class LeaseManager(Struct, kw_only=True):
 
     def _send_request(
         self, holder: LeaseHolder, request: LeaseRequest, now: float
-    ) -> list[RecipientAndLeaseMessage]:
+    ) -> list[OutgoingLeaseMessage]:
         recipients = holder.voters_to_ask(self.voter.voters)
         if self.me in self.voter.voters:
             answer = self.voter.receive(request, self.me, now)
             holder.receive(answer, self.me, self.voter.voters, now)
         return [(device, request) for device in recipients]
 
-    def _broadcast(self, message: LeaseReleased) -> list[RecipientAndLeaseMessage]:
+    def _broadcast(self, message: LeaseReleased) -> list[OutgoingLeaseMessage]:
         self.voter.release(message, self.me)
         return [(each, message) for each in sorted(self.voter.voters - {self.me})]

@@ -11,7 +11,7 @@ import msgspec
 
 from edge.errors import WireError
 
-DEVICE_LOG_SOURCE_NAME = "edge-node"
+DEVICE_LOG_NAME = "edge-node"
 """The source name of the device's own event log."""
 CHUNK_MAX_BYTES = 256 * 1024
 """The most bytes of log records in one message, before compression."""

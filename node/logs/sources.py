@@ -16,7 +16,7 @@ from node.containers.replica import Container
 from node.device.journal import Event, Journal
 from node.logs import records
 from node.logs.log_file import RotatingLogReader
-from node.logs.messages import DEVICE_LOG_SOURCE_NAME
+from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 PODMAN_LOG_PATH = "userdata/ctr.log"
@@ -106,9 +106,7 @@ class LogCatalog(Struct, frozen=True, kw_only=True):
         if slot:
             matching = [each for each in self.containers() if each.slot == slot]
             return tuple(filter(None, map(self._source, matching)))
-        own = LogSource(
-            name=DEVICE_LOG_SOURCE_NAME, slot="", open=lambda: EventLogReader(self.journal)
-        )
+        own = LogSource(name=DEVICE_LOG_NAME, slot="", open=lambda: EventLogReader(self.journal))
         return (own, *filter(None, map(self._source, self.containers())))
 
     def _source(self, container: Container) -> LogSource | None:

@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.names import Slot
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.probes import Prober
 from node.containers.processes import ExitWatcher
@@ -34,7 +34,7 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     settings: Settings
     agent: Agent
     runtime: PodmanRuntime
-    host: ContainerHostSettings
+    host: HostSettings
     image_folder: Callable[[], Path]
     """Returns the folder in which Podman keeps images."""
     clock: Callable[[], float]

@@ -8,7 +8,7 @@ from msgspec import Struct, field
 
 from edge.model import Health
 from node.containers import container_spec
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.probes import Prober
 from node.containers.replica import Container, HealthVerdict, Replica
 from node.desired.agent import Agent
@@ -48,7 +48,7 @@ class HealthChecker(Struct, kw_only=True):
         group: asyncio.TaskGroup,
         replicas: Iterable[Replica],
         containers: Iterable[Container],
-        host: ContainerHostSettings,
+        host: HostSettings,
     ) -> None:
         """Keep one task for each running container that has a health check."""
         running = [each for each in containers if each.is_running]

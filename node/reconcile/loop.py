@@ -25,7 +25,7 @@ from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec, processes
 from node.containers.actions import Action, ProvideSecrets, Pull, Start, Stop
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.processes import ExitWatcher
 from node.containers.replica import Replica, RuntimeSnapshot
 from node.containers.runtime import Runtime
@@ -75,7 +75,7 @@ class Reconciler(Struct, kw_only=True):
     image_repair: ImageRepairer
     storage: StorageLimiter
     runs: JobScheduler
-    host: ContainerHostSettings
+    host: HostSettings
     free_space: Callable[[], FreeSpace]
     clock: Clock
     resync_every: float
@@ -143,9 +143,7 @@ class Reconciler(Struct, kw_only=True):
         newer = start_order.wait_for_removed_workloads(newer, containers)
         # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
-        self.storage.set_container_limits(
-            storage_limits.container_limits(replicas, containers, self.host)
-        )
+        self.storage.set_limits(storage_limits.container_limits(replicas, containers, self.host))
         # Each container is probed with its own revision's health check.
         self.health_checks.sync_probe_tasks(group, replicas, containers, self.host)
         retryable = {f"{planner.PULL_KEY_PREFIX}{e}" for e in self.puller.pop_retryable_images()}
@@ -412,7 +410,7 @@ class Reconciler(Struct, kw_only=True):
         if isinstance(action, Stop) and self.before_stop and not action.is_immediate:
             await self.before_stop(action.container)
         if not isinstance(action, Pull):
-            return await perform.perform_container_action(
+            return await perform.perform_action(
                 action, self.runtime, self.vault, self._open_secrets
             )
         if platforms.lacks_image_id(action.platform):  # the next plan knows it by its ID

@@ -30,7 +30,7 @@ from node.containers.actions import (
     WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import (
     STARTABLE_STATES,
     TRANSIENT_STATES,
@@ -56,7 +56,7 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """One replica and its containers, as input for planning its next step."""
 
     replica: Replica
-    host: ContainerHostSettings
+    host: HostSettings
     current: Container | None
     """The container that matches the replica's spec."""
     others: tuple[Container, ...] = ()

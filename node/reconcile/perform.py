@@ -16,7 +16,7 @@ DecryptSecrets = Callable[[Replica], Mapping[str, bytes]]
 """Returns the plain values of a replica's secrets, by short name."""
 
 
-async def perform_container_action(
+async def perform_action(
     action: Action, runtime: Runtime, vault: Vault, open_secrets: DecryptSecrets
 ) -> tuple[str, ...]:
     """Perform an action and return its warnings.

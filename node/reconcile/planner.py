@@ -26,7 +26,7 @@ from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec
 from node.containers.actions import Action, Create, Pull, WipeSecrets
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import (
     BLUE_KEY_SUFFIX,
     Container,
@@ -119,7 +119,7 @@ def plan_container_actions(
     desired: Iterable[Replica],
     observed: PlannerInput,
     history: RestartHistory,
-    host: ContainerHostSettings,
+    host: HostSettings,
     now: float,
 ) -> ReconcilePlan:
     """Plan the actions that turn ``observed`` into ``desired``.
@@ -152,7 +152,7 @@ class _Planner:
         replicas: list[Replica],
         observed: PlannerInput,
         history: RestartHistory,
-        host: ContainerHostSettings,
+        host: HostSettings,
         now: float,
     ) -> None:
         self.observed = observed
@@ -377,7 +377,7 @@ class _Planner:
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
         needed = self.observed.sizes.get(image_id, disk_space.ASSUMED_IMAGE_SIZE_BYTES)
-        problem = disk_space.why_pull_is_blocked(space, workload, needed, image) if space else ""
+        problem = disk_space.image_pull_problem(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
             return _Entry(key=key, record=record, wake_at=self.now + LOW_SPACE_RETRY_INTERVAL)

@@ -11,19 +11,19 @@ from collections.abc import Set as AbstractSet
 from edge import image_volumes
 from edge.names import Slot
 from node.containers import container_spec
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
 
 def missing_images(
-    standbys: Iterable[Replica], present: AbstractSet[str], host: ContainerHostSettings
+    standbys: Iterable[Replica], present: AbstractSet[str], host: HostSettings
 ) -> dict[str, Replica]:
     """Return each missing image ID with a replica that needs it."""
     return {image: each for each in standbys if (image := next_missing_image(each, present, host))}
 
 
 def next_missing_image(
-    replica: Replica, present: AbstractSet[str], host: ContainerHostSettings
+    replica: Replica, present: AbstractSet[str], host: HostSettings
 ) -> str | None:
     """Return a replica's next image ID to pull; None if all are present, "" if none is pinned."""
     wanted = container_spec.image_ids(replica, host.architecture) or ("",)
@@ -49,9 +49,7 @@ def replicas_to_precreate(
     }
 
 
-def has_image_volumes(
-    replica: Replica, snapshot: RuntimeSnapshot, host: ContainerHostSettings
-) -> bool:
+def has_image_volumes(replica: Replica, snapshot: RuntimeSnapshot, host: HostSettings) -> bool:
     """Return whether a replica's image has `VOLUME` paths that its manifest does not mount."""
     image_id = container_spec.image_id(replica, host.architecture)
     declared = snapshot.volume_paths.get(image_id, ())
@@ -59,7 +57,7 @@ def has_image_volumes(
 
 
 def is_standby_container(
-    container: Container, standbys: Mapping[Slot, Replica], host: ContainerHostSettings
+    container: Container, standbys: Mapping[Slot, Replica], host: HostSettings
 ) -> bool:
     """Return whether a container was created ahead of a failover and is still up to date."""
     replica = standbys.get(container.slot)

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from edge.errors import EdgeError
 from edge.units import HOUR, MIB
 from node.containers import container_spec
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 
@@ -53,7 +53,7 @@ def is_measurement_due(usage: WritableLayerUsage, limit: int, now: float) -> boo
 
 
 def container_limits(
-    replicas: Iterable[Replica], containers: Iterable[Container], host: ContainerHostSettings
+    replicas: Iterable[Replica], containers: Iterable[Container], host: HostSettings
 ) -> dict[str, int]:
     """Return the bytes that running containers may write, by ID."""
     limited = {
@@ -79,7 +79,7 @@ class StorageLimiter(Struct, kw_only=True):
     _limits: Mapping[str, int] = field(default_factory=dict)
     _counts: dict[str, WritableLayerUsage] = field(default_factory=dict)
 
-    def set_container_limits(self, limits: Mapping[str, int]) -> None:
+    def set_limits(self, limits: Mapping[str, int]) -> None:
         """Set the containers to watch: container ID → writable-layer limit in bytes."""
         self._limits = limits
         self.violations = {k: why for k, why in self.violations.items() if k in limits}

@@ -8,7 +8,7 @@ from edge.remote import bodies
 from edge.remote.bodies import RequestT, VolumeRequest
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
@@ -23,7 +23,7 @@ class HandlerContext:
 
     agent: Agent
     runtime: Runtime
-    host: ContainerHostSettings
+    host: HostSettings
     podman: str
     """The URL of Podman's API: ``unix:///run/podman/podman.sock``."""
     status: Callable[[], Mapping[str, object]]

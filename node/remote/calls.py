@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
 from node.network.manager import NetworkManager
@@ -28,7 +28,7 @@ class RemoteCallServer:
 
     agent: Agent
     runtime: Runtime
-    host: ContainerHostSettings
+    host: HostSettings
     podman: str
     status: Callable[[], Mapping[str, object]]
     """Returns what `edge-node status` shows."""

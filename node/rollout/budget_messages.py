@@ -57,7 +57,7 @@ class BudgetReply(msgspec.Struct, frozen=True, array_like=True, tag="answer"):
     taken: ReplicaCount
 
 
-DisruptionBudgetMessage = BudgetRequest | BudgetReply
+BudgetMessage = BudgetRequest | BudgetReply
 
 
 def gossip_key(deployment: str) -> str:
@@ -80,18 +80,16 @@ def decode_update_intent(body: bytes) -> UpdateIntent | None:
     return UpdateIntent(fixed=fields.fixed, down=fields.down, ticket=fields.ticket)
 
 
-def encode_message(message: DisruptionBudgetMessage) -> bytes:
+def encode_message(message: BudgetMessage) -> bytes:
     return msgspec.msgpack.encode(message)
 
 
-def decode_message(body: bytes) -> DisruptionBudgetMessage | None:
+def decode_message(body: bytes) -> BudgetMessage | None:
     """Decode a peer's message; return None if it is invalid."""
     if len(body) > MAX_MESSAGE_BYTES:
         return None
     try:
-        message: DisruptionBudgetMessage = msgspec.msgpack.decode(
-            body, type=DisruptionBudgetMessage
-        )
+        message: BudgetMessage = msgspec.msgpack.decode(body, type=BudgetMessage)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return None
     return message

@@ -26,12 +26,7 @@ from msgspec import Struct, field
 from edge.rollout import waves
 from edge.rollout.shapes import Limit
 from netmesh.view import NEVER_TIMESTAMP
-from node.rollout.budget_messages import (
-    BudgetReply,
-    BudgetRequest,
-    DisruptionBudgetMessage,
-    UpdateIntent,
-)
+from node.rollout.budget_messages import BudgetMessage, BudgetReply, BudgetRequest, UpdateIntent
 
 BUDGET_REPLY_TTL = 3.0
 """Seconds for which a neighbour's reply is valid, counted from when the request was sent."""
@@ -52,7 +47,7 @@ A site that lost power boots within this time.
 """
 DEFAULT_MAX_UNAVAILABLE = Limit(count=1)
 MAX_PEER_NAMES_IN_STATUS = 3  # neighbours named in a reason
-PeerMessage = tuple[str, DisruptionBudgetMessage]
+PeerMessage = tuple[str, BudgetMessage]
 """The ID of the sending or receiving device, and the message."""
 
 

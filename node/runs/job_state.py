@@ -12,7 +12,7 @@ from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
 from node.containers.replica import JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord, JobRun
-from node.runs.state_machine import JobConfig, JobStateMachineInput
+from node.runs.state_machine import JobConfig, JobObservation
 
 EXIT_POLL_INTERVAL = 0.25
 """Seconds between queries to Podman while waiting for a job's exit status."""
@@ -45,7 +45,7 @@ class JobState(Struct, frozen=True, kw_only=True):
     """When to reconcile again even without an event, in seconds since boot."""
 
 
-def derive_job_state(record: JobRecord, job: JobConfig, now: JobStateMachineInput) -> JobState:
+def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> JobState:
     """Derive a job's state from its run history, its settings and its container's state."""
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
@@ -71,7 +71,7 @@ def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
 
 
 def _state(
-    record: JobRecord, job: JobConfig, now: JobStateMachineInput, due_in: float | None
+    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
 ) -> JobState:
     run = record.unfinished_run
     wakes = [] if due_in is None else [now.since_boot + due_in]
@@ -119,7 +119,7 @@ def _state(
     )
 
 
-def _due_in(job: JobConfig, now: JobStateMachineInput) -> float | None:
+def _due_in(job: JobConfig, now: JobObservation) -> float | None:
     """Return the seconds until the next scheduled run, or None."""
     if not job.run.at:
         return None
@@ -130,7 +130,7 @@ def _due_in(job: JobConfig, now: JobStateMachineInput) -> float | None:
 
 
 def _idle_status(
-    record: JobRecord, job: JobConfig, now: JobStateMachineInput, due_in: float | None
+    record: JobRecord, job: JobConfig, now: JobObservation, due_in: float | None
 ) -> IdleJobStatus:
     """Return the status of a job that is neither running nor due to start."""
     if job.run.at and not windows.is_zone(job.run.zone):
@@ -155,9 +155,7 @@ def _idle_status(
     return ("failed" if is_current else "ready"), not is_current, " · ".join(parts)
 
 
-def _waiting_status(
-    record: JobRecord, job: JobConfig, now: JobStateMachineInput
-) -> IdleJobStatus | None:
+def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
     if awaited := job.trouble or ("waiting for the lease quorum" if awaits_voters else ""):

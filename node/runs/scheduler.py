@@ -27,7 +27,7 @@ from node.runs.inbox import FunctionInbox
 from node.runs.job_state import JobState, derive_job_state
 from node.runs.outputs import JobOutputs
 from node.runs.record import MAX_JOB_RECORD_BYTES, JobRecord, JobRun
-from node.runs.state_machine import JobConfig, JobStateMachineInput
+from node.runs.state_machine import JobConfig, JobObservation
 from node.runs.workflow import Workflow
 
 
@@ -285,7 +285,7 @@ class JobScheduler(Struct, kw_only=True):
                 )
                 yield each.slot, job
 
-    def _advance_job(self, slot: Slot, job: JobConfig, observed: JobStateMachineInput) -> None:
+    def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
         before = self.history(slot)
         result = state_machine.advance_job(before, job, observed)
         if self._waits_for_disk(slot, result.record, observed):
@@ -310,7 +310,7 @@ class JobScheduler(Struct, kw_only=True):
         for event in result.events:
             self.emit_event("run", slot, event.text, **event.parts)
 
-    def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobStateMachineInput) -> bool:
+    def _waits_for_disk(self, slot: Slot, after: JobRecord, observed: JobObservation) -> bool:
         """Return whether a run must wait for its output to be synced."""
         run, folder = self.history(slot).unfinished_run, self._output(slot)
         next_run = after.unfinished_run
@@ -342,7 +342,7 @@ class JobScheduler(Struct, kw_only=True):
         runs = [each.name for slot in slots for each in self.history(slot).runs[-1:]]
         run_files.prune_job_outputs(self.outputs_folder, deployment, runs)
 
-    def _observe(self, slot: Slot, attempted: list[Container]) -> JobStateMachineInput:
+    def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
         """Return the current time and the container of a job's newest attempt."""
         open_run = self.history(slot).unfinished_run
 
@@ -379,11 +379,11 @@ class JobScheduler(Struct, kw_only=True):
         deployment, _, name = self._jobs[slot].name.partition("/")
         return f"{run_mounts.workflow_run_folder(self.outputs_folder, deployment, run.name)}/{name}"
 
-    def now(self) -> JobStateMachineInput:
+    def now(self) -> JobObservation:
         """Return the current time, and whether the clock is synchronised."""
         wall, since_boot = self.wall(), self.clock()
         has_clock = wall >= self.floor() and clock.is_clock_synchronised(since_boot)
-        return JobStateMachineInput(wall=wall, since_boot=since_boot, has_clock=has_clock)
+        return JobObservation(wall=wall, since_boot=since_boot, has_clock=has_clock)
 
     def history(self, slot: Slot) -> JobRecord:
         """Return a job's run history."""

@@ -85,7 +85,7 @@ class JobConfig(Struct, frozen=True, kw_only=True):
         return (self.first or self.run).is_once
 
 
-class JobStateMachineInput(Struct, frozen=True, kw_only=True):
+class JobObservation(Struct, frozen=True, kw_only=True):
     """The current time and the observed state of a job's container."""
 
     wall: float
@@ -119,7 +119,7 @@ class JobTransition(Struct, frozen=True, kw_only=True):
     events: tuple[JobEvent, ...] = ()
 
 
-def advance_job(record: JobRecord, job: JobConfig, now: JobStateMachineInput) -> JobTransition:
+def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
     """Update a job's run history from the current time and its container's state."""
     if now.is_busy or (job.is_strict and job.note is None):
         return JobTransition(record=record)
@@ -140,7 +140,7 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobStateMachineInput) ->
     return JobTransition(record=machine.record, events=tuple(machine.events))
 
 
-def record_attempt_started(record: JobRecord, version: int, now: JobStateMachineInput) -> JobRecord:
+def record_attempt_started(record: JobRecord, version: int, now: JobObservation) -> JobRecord:
     """Return the job's run history with a new attempt; save it before starting the process."""
     run = record.unfinished_run
     if run is None or run.state != "due":
@@ -159,7 +159,7 @@ def record_attempt_started(record: JobRecord, version: int, now: JobStateMachine
 
 
 def add_manual_run(
-    record: JobRecord, job: JobConfig, now: JobStateMachineInput, message: int = 0
+    record: JobRecord, job: JobConfig, now: JobObservation, message: int = 0
 ) -> JobRecord:
     """Return the job's run history with a new run that an operator requested."""
     if message:
@@ -183,7 +183,7 @@ def trigger_message_number(name: str) -> int:
     return int(number) if number.isdecimal() and len(number) <= MAX_MESSAGE_NUMBER_DIGITS else 0
 
 
-def next_message_run_time(record: JobRecord, now: JobStateMachineInput) -> float:
+def next_message_run_time(record: JobRecord, now: JobObservation) -> float:
     """Return when a job may process its next queued message, in seconds since boot."""
     last = record.runs[-1] if record.runs else None
     if last is None or last.since > now.since_boot:
@@ -222,7 +222,7 @@ class _StateMachine(Struct, kw_only=True):
 
     record: JobRecord
     job: JobConfig
-    now: JobStateMachineInput
+    now: JobObservation
     events: list[JobEvent] = field(default_factory=list)
 
     def merge_previous_owner(self) -> None:

@@ -167,7 +167,7 @@ def run_operator_tasks(command: Command, hub: MaliciousHub) -> None:
     names = sorted({*command.ledger.names, *ROGUES, "n1", "n2"})
     rows = FleetStatus(nodes=hub.rows(names), replicas=())
     distributor = SecretDistributor(
-        holders=eligibility.load_secret_eligibility(command, rows, confirm_devices)
+        holders=eligibility.load_eligibility(command, rows, confirm_devices)
     )
     deployments = list(command.ledger.deployments.values())
     makers: list[Callable[[], SecretChanges]] = [distributor.approve_pending_devices]

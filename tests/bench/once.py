@@ -26,7 +26,7 @@ from edge.sim.device.disk import SimDisk
 from edge.sim.device.jobs import SimJobRunStore
 from node.containers.replica import Container, Replica
 from node.lease import protocol
-from node.lease.manager import DesiredLease, LeaseManager, RecipientAndLeaseMessage
+from node.lease.manager import DesiredLease, LeaseManager, OutgoingLeaseMessage
 from node.lease.protocol import Voter
 from tests.bench import measure
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
@@ -134,7 +134,7 @@ class Site:
         new = self._boot(voter, old.disk)
         new.boots_at, new.term = until, old.term
 
-    def _send(self, sender: str, messages: list[RecipientAndLeaseMessage]) -> None:
+    def _send(self, sender: str, messages: list[OutgoingLeaseMessage]) -> None:
         for to, message in messages:
             is_across = (sender in self.apart) != (to in self.apart)
             is_cut = is_across and self.now < self.heals_at

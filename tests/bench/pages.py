@@ -19,7 +19,7 @@ from starlette.responses import Response
 from hub.api.polling import SLEEP_MAX_SECONDS, LongPoller
 from hub.api.routes import Endpoint
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import render_page
 from hub.dashboard.routes import Dashboard
 from hub.intake.work_queue import ChangeNotifier
@@ -90,7 +90,7 @@ def _hub(devices: int) -> Hub:
     measure.progress(f"{len(shops.where)} devices created")
 
     async def fold() -> DashboardSnapshot:
-        return snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+        return snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
 
     gc.freeze()  # as `hub.daemon` does after loading its state
     poll = LongPoller(changes=changes)

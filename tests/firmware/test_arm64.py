@@ -27,7 +27,7 @@ def test_all_debian_packages_are_installable(tmp_path: Path) -> None:
     # No arm64 code is executed, so the test machine does not need QEMU.
     command[1:1] = ["--simulate", "--skip=check/qemu"]
     output: list[str] = []
-    tools.run_and_stream_output(*command, on_line=output.append, env={})
+    tools.run_streaming(*command, on_line=output.append, env={})
     installed = {line.split()[1] for line in output if line.startswith("Inst ")}
     assert {name.split(":")[0] for name in installed} >= set(recipe.debian_packages(ARM64, options))
 

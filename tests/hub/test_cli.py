@@ -70,7 +70,7 @@ def test_second_init_fails_and_keeps_the_existing_key(
     run("init", "--state", str(tmp_path), *LISTEN)
     key = (tmp_path / "hub.key").read_text()
     assert run("init", "--state", str(tmp_path), *LISTEN) == cli.EXIT_FAILURE
-    assert "there is one already" in capsys.readouterr().err
+    assert "already contains a hub" in capsys.readouterr().err
     assert (tmp_path / "hub.key").read_text() == key
 
 

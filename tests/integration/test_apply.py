@@ -103,7 +103,7 @@ def test_prune_deletes_removed_manifests_after_confirmation(lab: Lab, folder: Pa
     clock.unlink()
     lab.edgectl("apply", str(folder), "--yes")
     output = lab.edgectl("apply", str(folder), "--prune", code=1).stderr
-    assert "cannot delete clock unconfirmed" in output
+    assert "cannot delete clock: confirm with --yes" in output
     assert versions(lab).keys() == {"clock", "own", "web"}
     (folder / "clock.yaml").write_text("- clock: {image: a.b/c}")
     output = lab.edgectl("apply", str(folder), "--yes", "--prune", code=1).stderr
@@ -134,7 +134,7 @@ def test_wrong_folder_cannot_prune_or_replace_another_set(lab: Lab) -> None:
     lab.manifest("wrong/fleet", 'set = "shops"')
     lab.manifest("wrong/a", CLOCK)
     output = lab.edgectl("apply", "wrong", "--yes", "--prune", code=1).stderr
-    assert "cannot prune all of set 'shops'" in output
+    assert "cannot prune every deployment of set 'shops'" in output
     lab.manifest("wrong/fleet", 'set = "tests"')
     lab.manifest("wrong/a", WEB)
     output = lab.edgectl("apply", "wrong", "--yes", code=1).stderr

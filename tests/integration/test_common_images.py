@@ -85,9 +85,7 @@ async def comes_back(device: Device, replica: Replica) -> None:
 async def start(device: Device, replica: Replica) -> None:
     """Start it for the first time."""
     for action in (await device.plan(replica)).actions:
-        await perform.perform_container_action(
-            action, device.runtime, device.vault, lambda _: VALUES
-        )
+        await perform.perform_action(action, device.runtime, device.vault, lambda _: VALUES)
 
 
 async def start_again(device: Device, replica: Replica) -> None:

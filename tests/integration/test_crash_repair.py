@@ -118,6 +118,6 @@ async def test_an_unhealthy_replica_is_restarted(device, web):
     await device.plan(wanted)
     plan = await device.plan(wanted, verdicts={sick.process_key: "unhealthy"})
     for action in plan.actions:
-        await perform.perform_container_action(action, device.runtime, device.vault, lambda _: {})
+        await perform.perform_action(action, device.runtime, device.vault, lambda _: {})
     assert isinstance(plan.actions[0], Stop)
     assert (await device.one(wanted)).process_key != sick.process_key

@@ -240,7 +240,7 @@ def test_delete_waits_for_removal(scenario):
     for name in ("ill", "slow", "web"):
         scenario.ec("delete", name)
     assert scenario.rows("ps") == []
-    assert "no such deployment" in scenario.ec("delete", "web", code=3).stderr
+    assert "there is no deployment" in scenario.ec("delete", "web", code=3).stderr
 
 
 def test_deleted_name_is_reused_with_a_higher_revision(scenario):
@@ -301,7 +301,7 @@ def test_secret_is_not_stored_in_plain_text(scenario):
 def test_drain_moves_replicas_off_a_device(scenario):
     scenario.ec("deploy", scenario.manifest("web", replicas=2))
     output = scenario.ec("node", "drain", "n1", "--wait").stderr
-    assert "on n1 stays until its replacement is healthy" in output
+    assert "on n1 keeps running until its replacement is healthy" in output
     assert "n1: drained" in output
 
     def is_left():
@@ -323,7 +323,7 @@ def test_plan_explains_failover(scenario):
 def test_strict_deployment_sets_the_site_voters(scenario):
     manifest = scenario.manifest("till", failover='"strict"')
     plan = scenario.rows("plan", manifest)
-    assert plan["voters"] == ["n1, n2, n3 will be the voters of site store-7"]
+    assert plan["voters"] == ["n1, n2, n3 will be the voters of site store-7 (its failover quorum)"]
     assert "needs 2 of 3 voters (n1, n2, n3)" in plan["prospects"][0]
     assert scenario.rows("site", "voters", "store-7")["version"] == 0
     assert "n1, n2, n3 will be the voters of site store-7" in scenario.ec("deploy", manifest).stderr
@@ -341,8 +341,8 @@ def test_voters_change_one_at_a_time(scenario):
     assert "cannot change 2 voters" in scenario.ec(*words, "--set", "n1", code=1).stderr
     assert "not an approved" in scenario.ec(*words, "--add", "n9", code=1).stderr
     done = scenario.ec(*words, "--remove", "n3")
-    assert "n3 no longer votes (version 2)" in done.stderr
-    assert "a majority of 2 is 2" in done.stdout
+    assert "removed voter n3 (version 2)" in done.stderr
+    assert "both voters are needed" in done.stdout
     assert scenario.rows(*words)["voters"] == ["n1", "n2"]
     done = scenario.ec(*words, "--add", "n3", "--force")
     assert scenario.rows(*words)["version"] == 3

@@ -128,7 +128,7 @@ def test_a_stale_socket_is_replaced(home):
 def test_a_long_path_is_refused_with_advice(monkeypatch, tmp_path):
     """A socket path may have at most 107 bytes."""
     monkeypatch.setenv("EDGE_HOME", str(tmp_path / ("x" * 100)))
-    with pytest.raises(ConfigError, match="set EDGE_HOME to a shorter one"):
+    with pytest.raises(ConfigError, match="set EDGE_HOME to a shorter path"):
         agent.add_key("operator", SEEDS, 60.0)
 
 

@@ -233,8 +233,11 @@ def test_interrupting_watch_does_not_cancel_the_rollout(scenario):
 def test_a_promote_opens_the_next_wave(scenario):
     """No health proof is needed."""
     scenario.ec("rollout", "promote", "web")
-    scenario.until("its last wave is open", lambda found: found["wave"] == 2)
-    assert "its last wave is open" in scenario.ec("rollout", "promote", "web", code=1).stderr
+    scenario.until("its last wave has already started", lambda found: found["wave"] == 2)
+    assert (
+        "its last wave has already started"
+        in scenario.ec("rollout", "promote", "web", code=1).stderr
+    )
     with ThreadPoolExecutor(max_workers=1) as pool:
         watching = pool.submit(scenario.ec, "rollout", "watch", "web", "-o", "json")
         scenario.mood(proved)

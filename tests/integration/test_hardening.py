@@ -69,10 +69,10 @@ async def test_recreates_a_container_over_its_storage_limit(device, web):
     limits = StorageLimiter(
         runtime=device.runtime, free=lambda: 0, clock=time.monotonic, on_excess=lambda: None
     )
-    limits.set_container_limits({first.id: 4 * MIB})
+    limits.set_limits({first.id: 4 * MIB})
     await limits.check()
     assert not limits.violations
-    limits.set_container_limits({first.id: 2 * MIB})
+    limits.set_limits({first.id: 2 * MIB})
     await limits.check()
     for action in (await device.plan(wanted, storage_violations=limits.violations)).actions:
         await device.runtime.perform(action)

@@ -23,7 +23,7 @@ import pytest
 from edge import envelope
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output.exits import CommandExit
-from edge.ctl.remote.stream import HubFrameTransport, RemoteSessionStream
+from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
 from edge.errors import RequestError
 from edge.model import Volume
 from edge.remote import frames, handshake
@@ -149,7 +149,7 @@ def test_lost_call_is_detected(fleet, monkeypatch):
         fresh = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         wire.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(fresh))
         unheard = RemoteCallChannel(key=fresh.shared_key(fresh.public), is_device=False)
-        with RemoteSessionStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
+        with DeviceStream(unheard, wire) as stream, pytest.raises(CommandExit, match="lost"):
             stream.take(labs.PATIENCE)
 
 

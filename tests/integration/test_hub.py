@@ -351,7 +351,7 @@ def test_a_second_hub_on_the_same_folder_is_refused(unadopted):
     """A second `init` is refused too."""
     assert run(unadopted, "run")[0] == 1
     assert "running already" in run(unadopted, "run")[1]
-    assert "there is one already" in run(unadopted, "init")[1]
+    assert "already contains a hub" in run(unadopted, "init")[1]
 
 
 def test_refuses_a_damaged_database_and_leaves_it_unchanged(unadopted):

@@ -214,7 +214,7 @@ def test_a_hub_behind_a_pooler_is_refused(fleet: HubsLab) -> None:
     wait(lambda: postgres.answers(url), "the pooler")
     fleet.machines.stop_process(hubs[1], "edge-hub")
     output = refusal(fleet, hubs[1], f"edge-hub run --database {url}")
-    assert "pooler is in between" in output
+    assert "connection pooler" in output
     assert "use PostgreSQL's own port" in output
     fleet.deploy()
     fleet.machines.stop_process("db", "pooler")
@@ -227,10 +227,10 @@ def test_a_hub_with_other_keys_is_refused(fleet: HubsLab) -> None:
     leading, url = fleet.pid(hubs[0]), postgresql.database_url(db.state, db.address)
     other = f"--state {fleet.lab.folder}/other --listen :8444"
     output = refusal(fleet, hubs[1], f"edge-hub init {other} --database {url}")
-    assert "it holds a hub already" in output
+    assert "already contains a hub" in output
     fleet.lab.run(hubs[1], f"edge-hub init {other}")
     output = refusal(fleet, hubs[1], f"edge-hub move-database {url} {other}")
-    assert "another hub is its leader" in output
+    assert "it is in use" in output
     output = refusal(fleet, hubs[1], f"edge-hub run {other} --database {url}")
     assert "it belongs to a hub with other keys" in output
     fleet.deploy()
@@ -299,7 +299,7 @@ def test_read_only_database_blocks_only_writes(fleet: HubsLab) -> None:
     output = fleet.lab.edgectl("deploy", fleet.manifest(), code=None).stderr
     shown = revisions(fleet)
     postgres.execute_sql(fleet.database, f"{change}off", "SELECT pg_reload_conf()")
-    assert "make it writable" in output
+    assert "make the database writable" in output
     assert (shown, fleet.both()) == (before, hubs)
     fleet.deploy()
 
@@ -311,7 +311,7 @@ def test_full_database_blocks_only_writes(fleet: HubsLab) -> None:
     with full_disk(fleet, "documents", "events", "reports"):
         output = fleet.lab.edgectl("deploy", path, code=None).stderr
         shown = revisions(fleet)
-    assert "free up space on its disk" in output
+    assert "free up space" in output
     assert (shown, fleet.both()) == (before, hubs)
     fleet.lab.edgectl("deploy", path)
 

@@ -46,7 +46,7 @@ async def pulled(device: Device, image: Image) -> str:
     """Fetch an image as the daemon does; return its ID."""
     pull = Pull(image=image, platform=image.platforms[0], reason="x")
     assert not await device.runtime.has_image(pull.platform.image_id)
-    await perform.perform_container_action(pull, device.runtime, device.vault, lambda _: {})
+    await perform.perform_action(pull, device.runtime, device.vault, lambda _: {})
     assert await device.runtime.has_image(pull.platform.image_id)
     return pull.platform.image_id
 
@@ -128,7 +128,7 @@ async def test_removes_a_pulled_image_after_an_hour_unused(device, push, folder)
     for each in (image, brought):
         pull = Pull(image=each, platform=each.platforms[0], reason="x")
         await first.record_pull(pull)
-        await perform.perform_container_action(pull, device.runtime, device.vault, lambda _: {})
+        await perform.perform_action(pull, device.runtime, device.vault, lambda _: {})
     container = await device.running(replica(image))
     second = collection(device, folder)
     for now in (0.0, 2 * UNUSED_IMAGE_TTL):

@@ -139,9 +139,7 @@ async def test_an_interrupted_update_keeps_the_data(device, image, done):
     """The daemon ends after the create, the stop or the start."""
     await started(device, db(image), "rows")
     for action in (await device.plan(db(image, 2))).actions[:done]:
-        await perform.perform_container_action(
-            action, device.runtime, device.vault, lambda _: VALUES
-        )
+        await perform.perform_action(action, device.runtime, device.vault, lambda _: VALUES)
     await Device(device.box).settle(db(image, 2))
     assert read(device, db(image, 2)) == "rows"
     assert await contents(device) == ["rows"]

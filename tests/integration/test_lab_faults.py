@@ -302,7 +302,7 @@ def test_status_lists_active_faults(fleet, lab):
         run((*words, *verb, "--name", NAME), environment)
     run((*words, "partition", "--name", NAME, "n1,n2", "n3"), environment)
     shown = run((*words, "status", "--name", NAME), environment)
-    assert "nothing it sends arrives" in shown
+    assert "outgoing traffic is dropped" in shown
     assert "10 to 20 ms delay" in shown
     assert "partitioned with n2" in shown
     run((*words, "heal", "--name", NAME), environment)

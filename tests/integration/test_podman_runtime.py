@@ -12,7 +12,7 @@ from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.model import Image, PlatformImage, Volume, Workload
 from node.containers import container_spec
 from node.containers.actions import Create, Pull
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.private_folders import PrivateFolders
@@ -100,7 +100,7 @@ async def test_podman_service_exits_when_idle(device, web):
 @pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning")
 async def test_missing_podman_socket_is_a_temporary_failure(tmp_path):
     logs = LogLocations(str(tmp_path / "disk"), str(tmp_path / "memory"))
-    host = ContainerHostSettings(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
+    host = HostSettings(fleet="f", node="n", architecture="amd64", secrets="/x", logs=logs)
     runtime = PodmanRuntime(f"unix://{tmp_path}/podman.sock", host)
     with pytest.raises(Unreachable, match=r"podman\.socket"):
         await runtime.list_containers_and_images(())
@@ -187,9 +187,9 @@ async def test_two_creations_of_one_name_make_one_container(device, web):
     """A request that is made twice does no harm."""
     wanted = replica(web)
     create = Create(replica=wanted, container=container_spec.container_name(wanted), reason="x")
-    await perform.perform_container_action(create, device.runtime, device.vault, lambda _: {})
+    await perform.perform_action(create, device.runtime, device.vault, lambda _: {})
     with pytest.raises(RuntimeFailure, match="already in use"):
-        await perform.perform_container_action(create, device.runtime, device.vault, lambda _: {})
+        await perform.perform_action(create, device.runtime, device.vault, lambda _: {})
     assert len((await device.look(wanted)).containers) == 1
 
 

@@ -183,7 +183,7 @@ def test_a_logout_reaches_every_device(shop):
     shop.site.until("n2 has none", lambda: shop.held("n2") == over)
     assert shop.rows("registry", "list") == []
     output = shop.ec("registry", "logout", shop.host, code=3).stderr
-    assert "no login there" in output
+    assert "has no login for" in output
 
 
 UNREACHABLE = "127.0.0.1:1"

@@ -63,7 +63,7 @@ def test_a_job_that_floods_its_output_is_stopped_while_it_writes(lab: Lab) -> No
     flood = "busybox dd if=/dev/zero of=/run/edge/out/flood.bin bs=1M count=100"
     path = job(lab, "flood", f"trap '' TERM; {flood}; busybox sleep 1000")
     output = lab.edgectl("deploy", "--timeout", "60s", path, code=6).stderr
-    assert "its output exceeds 64 MiB" in output, output
+    assert "the job's output exceeds 64 MiB" in output, output
     assert not list(lab.state.rglob("flood.bin"))
     lab.edgectl("delete", "flood")
 

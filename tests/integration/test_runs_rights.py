@@ -86,5 +86,5 @@ def test_removes_all_job_output_without_following_links(tmp_path, out, program):
 
 def test_non_root_function_reads_its_message_and_returns_an_answer(tmp_path, out):
     assert out.with_name("web.in").stat().st_mode & 0o005 == 0o005
-    program = "print(run_files.read_function_response(root, 'web', 'web/web@r1', 'web'))"
+    program = "print(run_files.read_response(root, 'web', 'web/web@r1', 'web'))"
     assert as_daemon(tmp_path, program) == "b'HELLO'"

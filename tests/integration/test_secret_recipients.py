@@ -132,7 +132,7 @@ def test_plan_and_deploy_reject_the_same_scope_violations(shop):
         output = gus.edgectl(command, shop.manifest("wide"), code=4).stderr
         assert 'limit it with sites = ["lab"] and require = ["shelf=3"]' in output
         output = gus.edgectl(command, shop.manifest("till", "card"), code=4).stderr
-        assert "deployment/till: it belongs to another scope" in output
+        assert "deployment/till: it belongs to another permission scope" in output
 
 
 @pytest.mark.long
@@ -210,8 +210,8 @@ def test_scoped_operator_is_not_warned_about_other_secrets(shop):
     gina = shop.operator("gina", "--site", "lab")
     shop.stage.join("n7", shop.join)
     gina.edgectl("secret", "sync", "--yes")
-    assert "is not sealed to n7" not in gina.edgectl("doctor", code=1).stdout
-    assert "till/card is not sealed to n7" in shop.ec("doctor", code=1).stdout
+    assert "was not delivered to n7" not in gina.edgectl("doctor", code=1).stdout
+    assert "till/card was not delivered to n7" in shop.ec("doctor", code=1).stdout
 
 
 @pytest.mark.long
@@ -229,5 +229,5 @@ def test_removing_oneself_cannot_revoke_tokens(shop):
 def test_root_removes_operators_without_being_one(shop):
     """Its own operator was just removed, but it must still be able to remove a stolen key."""
     done = shop.ec("operator", "remove", "gina")
-    assert "cannot list what it signed" in done.stderr
+    assert "cannot list what the operator signed" in done.stderr
     assert "gina may no longer sign" in done.stderr

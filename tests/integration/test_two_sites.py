@@ -68,7 +68,7 @@ def test_a_service_is_called_from_another_site(lab: Lab) -> None:
 
 
 def test_events_report_the_site_link(lab: Lab) -> None:
-    for word in ("linked to site b via the relay", "relay link to site b is up"):
+    for word in ("linked to site b via the hub's relay", "relay link to site b is up"):
         wait(lambda w=word: w in lab.edgectl("events", "-l", "site=a").stdout, word)
 
 

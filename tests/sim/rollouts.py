@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from random import Random
 
 from edge.rollout.shapes import Limit
-from hub.rollouts.models import RolloutStepResult
+from hub.rollouts.models import RolloutStep
 from tests.support import virtual_fleet
 from tests.support.virtual_fleet import VirtualFleet
 
@@ -55,7 +55,7 @@ def replay(seed: int) -> RolloutResult:
     )
 
 
-def _check_final_phase(world: VirtualFleet, stage: RolloutStepResult) -> list[str]:
+def _check_final_phase(world: VirtualFleet, stage: RolloutStep) -> list[str]:
     right, phase = virtual_fleet.expected_phase(world), stage.memory.phase
     return [] if phase == right else [f"ended as {phase}, which is not {right}"]
 

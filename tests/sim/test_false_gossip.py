@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from edge.model import Run
-from edge.sim.network import GOOD_LAN_QUALITY
+from edge.sim.network import GOOD_LAN
 from edge.sim.results import invariants, runner
 from edge.sim.scenario import generators
 from edge.sim.scenario.faults import SimFault
@@ -54,7 +54,7 @@ def lie(world: Simulation, jobs: tuple[str, ...] = (), ended: int = 0) -> None:
 def test_liar_causes_no_takeover_and_wins_no_lease() -> None:
     """Every device can reach both the liar and the devices that it accuses."""
     scenario = replace(
-        generators.healthy_scenario(3), duration=LASTS, link_quality=GOOD_LAN_QUALITY, busy=()
+        generators.healthy_scenario(3), duration=LASTS, link_quality=GOOD_LAN, busy=()
     )
     world = Simulation(scenario)
     world.kernel.at(LIES_AT, lambda: lie(world))
@@ -83,9 +83,7 @@ def test_liar_causes_no_extra_job_runs(ended: int) -> None:
         generators.fake_workload("pay", "strict", 1, lease=8.0, run=once),
         generators.fake_workload("count", "available", 1, run=minutely),
     )
-    quiet = replace(
-        generators.healthy_scenario(3), duration=150.0, link_quality=GOOD_LAN_QUALITY, busy=()
-    )
+    quiet = replace(generators.healthy_scenario(3), duration=150.0, link_quality=GOOD_LAN, busy=())
     scenario = replace(quiet, deployments={"night": jobs}, job_failure_rate=0.3)
     first = Simulation(scenario).run(LIES_AT)
     (holder,) = {e.node for e in first.container_runs if e.slot == "night/pay.1"}

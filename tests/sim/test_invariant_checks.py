@@ -34,7 +34,7 @@ def split_brains(record: list[ContainerRun], now: float = 100.0) -> list[str]:
 def test_detects_two_overlapping_strict_replicas() -> None:
     """Even for a tenth of a second."""
     (found,) = split_brains([run("n1", 1, 0.0, 10.1), run("n2", 2, 10.0, None)])
-    who = "strict rec/rec.1 ran on n1 (term 1) and on n2 (term 2)"
+    who = "at-most-once replica rec/rec.1 ran on both n1 (term 1) and n2 (term 2)"
     assert found == f"{who} for 0.100 s from 10.000 s"
 
 
@@ -123,7 +123,7 @@ def test_detects_an_unsigned_revision_and_an_extra_replica() -> None:
         ContainerRun(slot=SLOT, version=2, **fine),
         ContainerRun(slot="rec/rec.2", version=1, **fine),
     ]
-    assert len(invariants.find_unsigned_revisions_run(record, signed, {"n1": "a"})) == 2
+    assert len(invariants.find_unauthorised_runs(record, signed, {"n1": "a"})) == 2
 
 
 def test_detects_a_replica_at_the_wrong_site() -> None:
@@ -134,7 +134,7 @@ def test_detects_a_replica_at_the_wrong_site() -> None:
         ContainerRun(slot=f"iot/broker~{site}", node="n1", began_at=0.0, **ran)
         for site in ("a", "b")
     ]
-    (found,) = invariants.find_unsigned_revisions_run(record, {("iot", 1): document}, {"n1": "a"})
+    (found,) = invariants.find_unauthorised_runs(record, {("iot", 1): document}, {"n1": "a"})
     assert "iot/broker~b" in found
 
 
@@ -145,7 +145,7 @@ def test_detects_a_colocation_group_split_across_devices() -> None:
         for name, node in (("db", "n1"), ("web", "n2"))
     ]
     assert invariants.find_colocation_violations(record, {"shop"}) == [
-        "shop (.) is on n1, n2, not on one device"
+        "co-located workloads of shop (.) are split across n1, n2"
     ]
     assert invariants.find_colocation_violations(record, set()) == []
 

@@ -9,7 +9,7 @@ from edge import documents, envelope
 from edge.documents import Trust
 from edge.sim import fleet, network
 from edge.sim.device.node import SimDevice
-from edge.sim.network import GOOD_LAN_QUALITY
+from edge.sim.network import GOOD_LAN
 from edge.sim.results import invariants
 from edge.sim.scenario import generators
 from edge.sim.simulation import Simulation
@@ -22,7 +22,7 @@ BEFORE, AFTER = 0, 1
 def world() -> Simulation:
     """Return a site that runs its deployment and has lost the hub and the broker."""
     quiet = replace(generators.healthy_scenario(3), sites={"a": 3}, duration=LASTS, busy=())
-    simulation = Simulation(replace(quiet, link_quality=GOOD_LAN_QUALITY))
+    simulation = Simulation(replace(quiet, link_quality=GOOD_LAN))
     simulation.run(AWAY_AT)
     simulation.network.cut_links(
         network.links_of_host(network.BROKER, [*simulation.nodes, network.HUB])

@@ -11,7 +11,7 @@ from tests.support.shop import LIMITS, Shop
 def revoke(shop: Shop, name: str) -> None:
     device = shop.world.hub.state.ledger.names[name]
     revocation = Revocation(
-        fleet=fleet.FLEET_NAME, version=1, issued_at=fleet.SIM_START_UNIX_TIME, devices=(device,)
+        fleet=fleet.FLEET_NAME, version=1, issued_at=fleet.SIM_START_TIME, devices=(device,)
     )
     shop.post(revocation)
 

@@ -32,7 +32,7 @@ class RolloutOperator:
     def stage(self) -> RolloutView:
         """Return the rollout as the API shows it."""
         state, now = self.shop.world.hub.state, self.shop.world.kernel.now
-        shown = rollout_rows.take_rollout_snapshot(state, fleet.SIM_START_UNIX_TIME + now)
+        shown = rollout_rows.take_rollout_snapshot(state, fleet.SIM_START_TIME + now)
         return msgspec.convert(
             rollout_rows.build_rollout_status(shown, "web"), RolloutView, from_attributes=True
         )

@@ -119,7 +119,7 @@ def drain(shop: Shop, name: str) -> None:
         version=before.version + 1 if before else 1,
         member=ledger.members[device].digest,
         site=ledger.site_of(device),
-        issued_at=fleet.SIM_START_UNIX_TIME,
+        issued_at=fleet.SIM_START_TIME,
         scheduling="drained",
     )
     shop.post(document)

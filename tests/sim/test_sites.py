@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from edge.sim import network
-from edge.sim.network import GOOD_LAN_QUALITY
+from edge.sim.network import GOOD_LAN
 from edge.sim.results import invariants
 from edge.sim.scenario import generators
 from edge.sim.simulation import Simulation
@@ -21,7 +21,7 @@ def test_a_per_site_replica_fails_over_within_its_site(failover: str) -> None:
         generators.healthy_scenario(7),
         sites={"a": 3, "b": 3},
         busy=(),
-        link_quality=GOOD_LAN_QUALITY,
+        link_quality=GOOD_LAN,
     )
     world = Simulation(replace(quiet, deployments={"iot": (one,)}))
     world.run(CUT_AT)
@@ -49,9 +49,7 @@ def test_a_colocation_group_fails_over_to_one_device() -> None:
     workloads = tuple(
         generators.fake_workload(each, "available", 1) for each in ("api", "db", "web")
     )
-    quiet = replace(
-        generators.healthy_scenario(9), sites={"a": 4}, busy=(), link_quality=GOOD_LAN_QUALITY
-    )
+    quiet = replace(generators.healthy_scenario(9), sites={"a": 4}, busy=(), link_quality=GOOD_LAN)
     shop = replace(quiet, deployments={"shop": workloads}, together=frozenset({"shop"}))
     world = Simulation(shop)
     world.run(CUT_AT)

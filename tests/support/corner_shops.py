@@ -14,7 +14,7 @@ from edge.api.hub import Event
 from edge.documents import DeviceKeys, Document, Member, Node, Report, Voucher
 from edge.model import MIB, Facts, Neighbour, ReplicaStatus
 from edge.trust import Ledger
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.store.state import HubState
 from tests.support import builders
@@ -181,7 +181,7 @@ class Shops:
         self.add_device_report(name, since)
         self.lost[name] = state
         device = self.state.ledger.names[name]
-        self.state.presence[device] = DeviceOnlineState(is_online=False, at=since)
+        self.state.presence[device] = DevicePresence(is_online=False, at=since)
         for other in self.sites.get(self.where.get(name, ""), ()):
             if other not in self.lost:
                 self.add_device_report(other, self.now)

@@ -4,7 +4,7 @@ from typing import Any
 
 from edge.ctl.deploy import impact
 from edge.ctl.deploy import plan as plans
-from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
 from edge.model import MIB, Workload
@@ -33,19 +33,19 @@ def view(name: str, **changes: Any) -> NodeView:
 
 def impact_input(
     before: Deployment | None, after: Deployment, *nodes: NodeView, **changes: Any
-) -> DeployImpactInput:
+) -> ImpactInput:
     named = {node.name: node for node in nodes}
-    return DeployImpactInput(before=before, after=after, nodes=named, **changes)
+    return ImpactInput(before=before, after=after, nodes=named, **changes)
 
 
-def planned(inputs: DeployImpactInput, places: dict[str, str], where: dict[str, str]) -> DeployPlan:
+def planned(inputs: ImpactInput, places: dict[str, str], where: dict[str, str]) -> DeployPlan:
     """Return the plan; ``where`` is slot → device now, ``places`` afterwards."""
     placed = Placement(places=_named(places))
     made = plans.make_deploy_plan(inputs.before, inputs.after, placed, _named(where))
     return impact.add_rollout_impact(made, inputs)
 
 
-def plan_in_place(inputs: DeployImpactInput, count: int) -> DeployPlan:
+def plan_in_place(inputs: ImpactInput, count: int) -> DeployPlan:
     """Return the plan for ``web.1`` on n1, ``web.2`` on n2 and so on, all in place."""
     places = {f"web/web.{number}": f"n{number}" for number in range(1, count + 1)}
     return planned(inputs, places, places)

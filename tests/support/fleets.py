@@ -7,7 +7,7 @@ from edge.model import ReplicaPlace
 from edge.names import NodeName, Slot
 from edge.trust import Ledger
 from hub.fleet import devices
-from hub.fleet.devices import DeviceLivenessData, DeviceStatus, ReceivedReport
+from hub.fleet.devices import DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache
 from hub.placement.assignments import CurrentPlacement, DesiredPlacement
 from tests.support import builders
@@ -20,11 +20,9 @@ def received_report(device: Device, at: float = NOW, **changes: Any) -> Received
     return devices.to_received_report(report, at, report.facts)
 
 
-def signals(*devices: Device, **changes: Any) -> DeviceLivenessData:
+def signals(*devices: Device, **changes: Any) -> LivenessData:
     """Return signals in which each device reported at NOW."""
-    return DeviceLivenessData(
-        reports={each.id: received_report(each) for each in devices}, **changes
-    )
+    return LivenessData(reports={each.id: received_report(each) for each in devices}, **changes)
 
 
 def statuses_of(ledger: Ledger, *reporting: Device) -> dict[NodeName, DeviceStatus]:

@@ -15,7 +15,7 @@ from edge.names import FleetName
 from edge.trust.ledger import root_fingerprint as ledger_root_fingerprint
 from hub import settings
 from hub.intake import adoption
-from hub.intake.writer import DocumentBatchResponse, StateWriter
+from hub.intake.writer import BatchResponse, StateWriter
 from hub.keys import identity
 from hub.keys.identity import HubIdentity
 from hub.store import connect, records
@@ -111,7 +111,7 @@ def trust_for(me: HubIdentity, version: int = 1, **changes: Any) -> Trust:
     return builders.trusted(version, **fields)
 
 
-async def post(writer: StateWriter, *envelopes: bytes, code: str = "") -> DocumentBatchResponse:
+async def post(writer: StateWriter, *envelopes: bytes, code: str = "") -> BatchResponse:
     """Submit documents as one bundle."""
     return await writer.submit(envelope.bundle(envelopes), code)
 

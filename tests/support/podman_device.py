@@ -10,7 +10,7 @@ import msgspec
 
 from edge.model import Image, PlatformImage, Workload
 from node.containers import container_spec, processes
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import Container, Replica, RuntimeSnapshot
@@ -68,7 +68,7 @@ class Device:
     def __init__(self, box: PodmanBox) -> None:
         self.box = box
         self.vault = Vault(box.folder / "secrets")
-        self.host = ContainerHostSettings(
+        self.host = HostSettings(
             ulimits=processes.hard_ulimits(),
             fleet="shop",
             node="n1",
@@ -102,9 +102,7 @@ class Device:
             if not plan.actions and all(s.state == "running" for s in plan.statuses):
                 return plan
             for action in plan.actions:
-                await perform.perform_container_action(
-                    action, self.runtime, self.vault, lambda _: values
-                )
+                await perform.perform_action(action, self.runtime, self.vault, lambda _: values)
             if not plan.actions:
                 time.sleep(0.05)
         raise AssertionError(f"did not settle: {plan.statuses}")

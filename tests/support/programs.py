@@ -18,7 +18,7 @@ from tempfile import TemporaryDirectory
 from edge.ctl.main import COMMANDS
 
 EDGECTL, HUB = "edge.ctl.main", "hub.cli"
-COMMANDS_OF_EDGECTL = {place.partition(":")[0] for place, _ in COMMANDS.values()}
+COMMANDS_OF_EDGECTL = {f"edge.ctl.commands.{at.partition(':')[0]}" for at, _ in COMMANDS.values()}
 LATE = ("alembic.context", "hub.daemon", *sorted(COMMANDS_OF_EDGECTL))
 """Modules that the programs import lazily."""
 STREAMS = (("stdin", os.O_RDONLY, "r"), ("stdout", os.O_WRONLY, "w"), ("stderr", os.O_WRONLY, "w"))

@@ -24,11 +24,11 @@ from node.containers.actions import (
     WipeSecrets,
 )
 from node.containers.config import config_mounts
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
-HOST = ContainerHostSettings(
+HOST = HostSettings(
     fleet="shop",
     node="n1",
     architecture="amd64",

@@ -6,7 +6,7 @@ from edge.documents import Deployment, Document, schemas
 from edge.model import Failure, ReplicaStatus, SealedText
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Accepted, judge
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.intake import decision
 from hub.intake.decision import SchedulingDecision
 from hub.rollouts.manager import RolloutState
@@ -85,11 +85,11 @@ class Hub:
 
     def away(self, device: Device) -> None:
         """Mark a device offline."""
-        self.state.presence[device.id] = DeviceOnlineState(is_online=False, at=self.now)
+        self.state.presence[device.id] = DevicePresence(is_online=False, at=self.now)
 
     def here(self, device: Device) -> None:
         """Mark a device online."""
-        self.state.presence[device.id] = DeviceOnlineState(is_online=True, at=self.now)
+        self.state.presence[device.id] = DevicePresence(is_online=True, at=self.now)
 
     def decide(self, after: float = 1.0) -> SchedulingDecision:
         """Let time pass; decide, sign and remember."""

@@ -57,7 +57,7 @@ class Shop:
             fleet=fleet.FLEET_NAME,
             name="web",
             version=version,
-            issued_at=fleet.SIM_START_UNIX_TIME,
+            issued_at=fleet.SIM_START_TIME,
             workloads=tuple(
                 structs.replace(each, env=env) for each in workloads or (self.workload,)
             ),
@@ -73,7 +73,7 @@ class Shop:
             "web",
             version,
             fleet=fleet.FLEET_NAME,
-            issued_at=fleet.SIM_START_UNIX_TIME,
+            issued_at=fleet.SIM_START_TIME,
             action=action,
             target=target,
             wave=wave,

@@ -6,7 +6,7 @@ from edge.model import Volume, VolumeStatus
 from edge.names import deployment_of, workload_of
 from edge.placement import volumes
 from edge.trust import Accepted, judge
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.intake import decision, decision_events
 from hub.placement import moves
 from hub.store.state import HubState
@@ -63,7 +63,7 @@ class Fleet:
 
     def set_online(self, name, *, is_online):
         """Connect or disconnect a device."""
-        presence = DeviceOnlineState(is_online=is_online, at=NOW)
+        presence = DevicePresence(is_online=is_online, at=NOW)
         self.state.presence[self.devices[name].id] = presence
         self.settle()
 
@@ -95,7 +95,7 @@ class Fleet:
         for _ in range(5):
             self._report()
             made = decision.compute_scheduling_decision(self.state, NOW)
-            self.events += decision_events.events_for_scheduling(self.state, made)
+            self.events += decision_events.scheduling_events(self.state, made)
             own = [decision.sign_document(each, HUB) for each in made.plan.assignments]
             decision.apply_scheduling_decision(self.state, made, own)
             if not made.plan.assignments:
@@ -113,7 +113,7 @@ class Fleet:
             )
 
     def _create_volumes(self, node, slot):
-        asked = moves.workload_spec_for_replica(self.state.ledger.deployments, slot)
+        asked = moves.find_replica_spec(self.state.ledger.deployments, slot)
         if asked is None:
             return
         deployment, workload = asked

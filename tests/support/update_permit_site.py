@@ -71,7 +71,7 @@ class Device:
     rumours: dict[tuple[str, str], SimulatedGossip] = field(default_factory=dict)
     """Gossip entries by device and key, including its own."""
     peers: dict[str, Peer] = field(default_factory=dict)
-    mail: list[tuple[str, budget_messages.DisruptionBudgetMessage]] = field(default_factory=list)
+    mail: list[tuple[str, budget_messages.BudgetMessage]] = field(default_factory=list)
     stopped: dict[Slot, float] = field(default_factory=dict)
     """Copies that were stopped by a grant and are not healthy again."""
     wants: dict[Slot, int] = field(default_factory=dict)

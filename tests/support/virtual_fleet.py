@@ -15,10 +15,10 @@ from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.rollout.waves import allowed, wave_of
 from hub.rollouts import state_machine
 from hub.rollouts.models import (
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    RolloutStepResult,
-    StoredRolloutProgress,
+    RolloutScope,
+    RolloutStep,
 )
 from tests.support import builders
 
@@ -125,7 +125,7 @@ class VirtualFleet:
     leaves: float = 0.0
     """How likely a device goes offline in a tick, for a while."""
     now: float = START
-    memory: StoredRolloutProgress | None = None
+    memory: RolloutProgress | None = None
     control: Control | None = None
     is_aborted: bool = False
     problems: list[str] = field(default_factory=list)
@@ -139,9 +139,9 @@ class VirtualFleet:
             return count
         return max(1, allowed(self.rollout.max_unavailable, count))
 
-    def fleet(self) -> RolloutReplicasAndControls:
+    def fleet(self) -> RolloutScope:
         """Return the input for one step."""
-        return RolloutReplicasAndControls(
+        return RolloutScope(
             deployment=NAME,
             version=NEW,
             fallback=OLD,
@@ -156,7 +156,7 @@ class VirtualFleet:
         self.control = builders.control(NAME, version, target=NEW, action=action, wave=wave)
         self.is_aborted = self.is_aborted or action == "abort"
 
-    def step(self) -> RolloutStepResult:
+    def step(self) -> RolloutStep:
         """Run one step at the hub and assign the result to the devices."""
         fleet, before = self.fleet(), self.memory
         stage = state_machine.step(self.rollout, before, fleet, self.now)
@@ -179,7 +179,7 @@ class VirtualFleet:
             box.act(self.now, self.rollout.healthy_for)
         self._check_disruption_budget()
 
-    def play(self, ticks: int = 5_000) -> RolloutStepResult:
+    def play(self, ticks: int = 5_000) -> RolloutStep:
         """Run until the rollout ends."""
         stage = self.step()
         for _ in range(ticks):
@@ -190,7 +190,7 @@ class VirtualFleet:
         self.problems.append(f"no verdict: {stage.memory.phase} {stage.memory.reason}")
         return stage
 
-    def settle(self, ticks: int = 200) -> RolloutStepResult:
+    def settle(self, ticks: int = 200) -> RolloutStep:
         """Keep running after the rollout ends, so that offline devices return."""
         for _ in range(ticks):
             self.tick()
@@ -207,9 +207,9 @@ class VirtualFleet:
 
     def _check(
         self,
-        before: StoredRolloutProgress | None,
-        stage: RolloutStepResult,
-        fleet: RolloutReplicasAndControls,
+        before: RolloutProgress | None,
+        stage: RolloutStep,
+        fleet: RolloutScope,
     ) -> None:
         memory, excused = stage.memory, stage.memory.ignored_replica_ids
         is_promoted = self.control is not None and self.control.action == "promote"

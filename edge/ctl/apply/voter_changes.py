@@ -54,7 +54,7 @@ def plan_voter_changes(
         steps = voters.voter_transition_steps(current.voters if current else (), after, reporting)
         if not steps:
             continue
-        if not authority.scope_covers_device(opened.local_operator_entry.scope, site, {}):
+        if not authority.scope_covers_device(opened.local_operator.scope, site, {}):
             problem = f"cannot set the voters of site {site!r}: it is outside your permissions"
             raise CommandExit(ExitCode.NOT_ALLOWED, problem)
         before = voter_status.site_voter_status(ledger, site).voters

@@ -63,7 +63,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
             from edge.ctl.apply import folder
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
-        draft = manifests.prepare_deploy_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
+        draft = manifests.prepare_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)

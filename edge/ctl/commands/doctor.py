@@ -78,7 +78,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
     hub = fleet.hub
     info = hub.info()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
-    devices = eligibility.load_secret_eligibility(fleet, rows, lambda _: False)
+    devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     operator, ends_at = _operator(fleet)
     return DoctorInput(
         now=fleet.now(),
@@ -94,7 +94,7 @@ def _collect(fleet: Fleet) -> DoctorInput:
         replicas=rows.replicas,
         left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.unused_image_volumes(
-            fleet.ledger.deployments, device_rows.scheduler_node_views(rows.nodes, fleet.ledger)
+            fleet.ledger.deployments, device_rows.scheduler_views(rows.nodes, fleet.ledger)
         ),
         alerts=_alerts(fleet),
         maintenance=fleet.ledger.quiet(fleet.now()),

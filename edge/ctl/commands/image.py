@@ -139,14 +139,14 @@ def configure(
     )
     with progress_bar.show_progress("configuring") as report:
         settings = disk.configure_image(file, change, time.time(), report)
-    if image_build.companion_file_path(file, image_build.CHECKSUM_SUFFIX).exists():
+    if image_build.sidecar_path(file, image_build.CHECKSUM_SUFFIX).exists():
         image_build.write_checksum(file)
     terminal.print_message(f"configured {file}: {describe_join_token_limits(settings)}")
 
 
 def describe_join_token_limits(settings: ConfigPartitionFiles) -> str:
     """Describe an image's join token: how many devices may join, at which site, until when."""
-    if (voucher := settings.read_join_token) is None:
+    if (voucher := settings.join_token) is None:
         return "without a join file"
     until = tables.format_time(voucher.closes_at)
     return f"for {pluralise(voucher.uses, 'device')} at {voucher.site} until {until}"

@@ -8,7 +8,7 @@ from edge.ctl.output import progress_bar, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import ImageError
 from edge.image import disk, flash, target
-from edge.image.build import scaled_progress_callback, temporary_build_dir
+from edge.image.build import scale_progress, temporary_build_dir
 from edge.image.layout import compression
 from edge.image.target import BlockDevice
 
@@ -33,11 +33,11 @@ def flash_image(file: Path, device: Path, *, yes_erase: str | None) -> None:
         raw = file
         if compression.is_compressed(file):
             raw = folder / "raw.img"
-            on_unpack = scaled_progress_callback(report, 0.0, UNPACK_PROGRESS_FRACTION)
+            on_unpack = scale_progress(report, 0.0, UNPACK_PROGRESS_FRACTION)
             compression.decompress(file, raw, on_unpack)
         disk.read_partition_table(raw)
         _check(drive, raw.stat().st_size)
-        on_write = scaled_progress_callback(report, UNPACK_PROGRESS_FRACTION, 1.0)
+        on_write = scale_progress(report, UNPACK_PROGRESS_FRACTION, 1.0)
         flash.flash_image_to_disk(raw, device, on_write)
     terminal.print_message(f"wrote and verified {file.name} on {drive.path}; safe to remove")
 

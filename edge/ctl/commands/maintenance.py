@@ -55,6 +55,6 @@ def _sign(fleet: Fleet, site: str, duration: float) -> None:
         version=fleet.store.next_document_version(f"maintenance/{site}"),
         until=now + duration,
         issued_at=now,
-        scope=fleet.local_operator_entry.scope.name,
+        scope=fleet.local_operator.scope.name,
     )
     fleet.submit(document)

@@ -130,7 +130,7 @@ def drain(
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
         deployments = fleet.ledger.deployments
         current = device_rows.current_replica_assignments(rows, deployments.values())
-        views = device_rows.scheduler_node_views(node_rows, fleet.ledger)
+        views = device_rows.scheduler_views(node_rows, fleet.ledger)
         views = drain_status.simulate_drain(views, drained, leave_data=leave_data)
         staying = drain_status.replicas_staying_after_drain(views, current, deployments, drained)
         if staying and any(row.former_slots is None for row in node_rows):
@@ -261,7 +261,7 @@ def _is_approved(fleet: Fleet, device: EnrolledDevice) -> bool:
     """Return whether a device is already approved for both workloads and secrets."""
     scopes = trust.approvers(fleet.ledger, device.id)
     has_document = device.node and device.node.member == device.enrolled.digest
-    return bool(has_document and scopes & {"", fleet.local_operator_entry.scope.name})
+    return bool(has_document and scopes & {"", fleet.local_operator.scope.name})
 
 
 def _warn_if_suspicious(fleet: Fleet, device: EnrolledDevice) -> None:

@@ -87,7 +87,7 @@ def _plan_drafts(
         return change.drafts, [*settings, *_secret_changes(change.drafts)]
     from edge.ctl.deploy import manifests
 
-    drafts = (manifests.prepare_deploy_from_file(fleet, file, compose, is_dry=True),)
+    drafts = (manifests.prepare_from_file(fleet, file, compose, is_dry=True),)
     return drafts, _secret_changes(drafts)
 
 

@@ -23,7 +23,7 @@ from edge.ctl.secrets import (
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import FleetStatus
-from edge.ctl.secrets.sealed import MAX_SECRET_VALUE_BYTES, PlainSecret
+from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
 from edge.errors import StoreError
 from edge.registry import access
 from edge.text_utils import join_truncated
@@ -61,7 +61,7 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
         if deployment is not None:
             distributor.holders.prompt_for_recipients(deployment, (short,))
             devices = distributor.holders.devices_receiving_secret(deployment, short)
-        scope = deployment.scope if deployment else fleet.local_operator_entry.scope.name
+        scope = deployment.scope if deployment else fleet.local_operator.scope.name
         streams = (f"secret/{name}/{key}" for key in distributor.recipient_keys(devices, scope))
         version = max(fleet.store.next_document_version(stream) for stream in streams)
         value = PlainSecret(
@@ -134,8 +134,8 @@ def _content(source: str) -> bytes:
     One byte more than the size limit is read, so that the caller can detect an oversized value.
     """
     if source == "-":
-        return sys.stdin.buffer.read(MAX_SECRET_VALUE_BYTES + 1)
-    content = files.read(Path(source), at_most=MAX_SECRET_VALUE_BYTES + 1)
+        return sys.stdin.buffer.read(MAX_SECRET_BYTES + 1)
+    content = files.read(Path(source), at_most=MAX_SECRET_BYTES + 1)
     if content is None:
         raise StoreError(f"cannot read the secret: there is no file {source}")
     return content
@@ -149,7 +149,7 @@ def prepare_secret_encryption(fleet: Fleet, *, prefix: str, yes: bool) -> Secret
     fleet.print_warnings()
     rows = FleetStatus(nodes=fleet.hub.nodes(), replicas=fleet.hub.replicas())
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=yes)
-    return SecretDistributor(holders=eligibility.load_secret_eligibility(fleet, rows, ask))
+    return SecretDistributor(holders=eligibility.load_eligibility(fleet, rows, ask))
 
 
 def _require_delivered(*parts: SecretChanges) -> None:

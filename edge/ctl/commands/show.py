@@ -134,7 +134,7 @@ def _warn_unverified(fleet: Fleet, rows: Sequence[NodeRow]) -> None:
     if to_verify is None:
         fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     else:
-        fleet.fetch(*device_verification.device_signed_document_names(to_verify))
+        fleet.fetch(*device_verification.device_document_names(to_verify))
     fleet.print_warnings()
     for row in (each for each in rows if to_verify is None or each.id in to_verify):
         if row.state != "revoked" and row.id not in fleet.ledger.members:

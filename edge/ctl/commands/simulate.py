@@ -21,7 +21,7 @@ from edge.errors import ConfigError
 from edge.manifest import Manifest
 from edge.model import Workload
 from edge.sim import fleet
-from edge.sim.network import GOOD_LAN_QUALITY, LinkQuality
+from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import fault_options, faults
 from edge.sim.scenario.scenario import Scenario
 
@@ -159,8 +159,8 @@ def _labels(texts: Sequence[str], nodes: Sequence[str]) -> dict[str, dict[str, s
 
 def _network_conditions(settings: SimulateOptions) -> LinkQuality:
     least, sign, most = settings.delay.partition("-")
-    delay = faults.parse_duration(least) if least else GOOD_LAN_QUALITY.delay
-    jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN_QUALITY.jitter
+    delay = faults.parse_duration(least) if least else GOOD_LAN.delay
+    jitter = faults.parse_duration(most) - delay if sign else GOOD_LAN.jitter
     if jitter < 0:
         raise ConfigError(f"cannot delay {settings.delay}: the range is reversed; use MIN-MAX")
     return LinkQuality(loss=faults.parse_percentage(settings.loss), delay=delay, jitter=jitter)

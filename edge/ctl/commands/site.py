@@ -62,7 +62,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
                 version=fleet.store.next_document_version(f"site/{site_name}"),
                 issued_at=fleet.now(),
                 dns=is_on,
-                scope=fleet.local_operator_entry.scope.name,
+                scope=fleet.local_operator.scope.name,
             )
             fleet.submit(document)
         settings = fleet.ledger.newest(SiteSettings).get(site_name)

@@ -123,7 +123,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
             issued_at=now,
             labels=new_labels,
             approve=approve,
-            scope=fleet.local_operator_entry.scope.name,
+            scope=fleet.local_operator.scope.name,
             replaces=replaces or "",
         )
         join = _join_file(fleet, voucher, seed, addresses)

@@ -61,7 +61,7 @@ def top(
             workload_view = ListCommand(
                 fetch=poller(lambda: _workloads(fleet, name)),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.format_workload_usage_table(rows, now(), is_wide=is_wide),
+                table=lambda rows: usage.format_workload_table(rows, now(), is_wide=is_wide),
                 key=("deployment", "workload", "node"),
             )
             listing.show(opts, workload_view, is_watched=is_watched)
@@ -69,7 +69,7 @@ def top(
             device_view = ListCommand(
                 fetch=poller(lambda: map(usage.device_usage, hub.metrics(usage.DEVICE_METRICS))),
                 data=usage.usage_row_to_json,
-                table=lambda rows: usage.format_device_usage_table(rows, now(), is_wide=is_wide),
+                table=lambda rows: usage.format_device_table(rows, now(), is_wide=is_wide),
                 key=("node",),
             )
             listing.show(opts, device_view, is_watched=is_watched)

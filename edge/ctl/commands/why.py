@@ -6,7 +6,7 @@ import click
 
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet import device_rows, explanations
-from edge.ctl.fleet.explanations import StateExplanation
+from edge.ctl.fleet.explanations import Explanation
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
 from edge.ctl.output import tables
@@ -31,13 +31,13 @@ def why(opts: GlobalOptions, name: str) -> None:
     opts.print_result(results, "\n\n".join(map(_text, results)))
 
 
-def _explain_replicas(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
+def _explain_replicas(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield an explanation for each replica that matches the name."""
     rows = [row for row in fleet.hub.replicas() if explanations.replica_matches_name(row, name)]
     for deployment in sorted({row.deployment for row in rows}):
         events = list(fleet.hub.events(about={"deployment": deployment}).events)
         own_rows = [row for row in rows if row.deployment == deployment]
-        for node in explanations.devices_reacting_to_peer_state(events):
+        for node in explanations.devices_reacting_to_peers(events):
             events += fleet.hub.events(about={"node": node}).events
         unique = {each.id: each for each in events}.values()
         yield from explanations.explain_replicas(own_rows, unique)
@@ -45,7 +45,7 @@ def _explain_replicas(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
         yield from _explain_empty(fleet, name)
 
 
-def _explain_empty(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
+def _explain_empty(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield why a deployment has no replica: it was deleted, or no device matches."""
     try:
         status, _ = fleet.hub.status(name)
@@ -55,10 +55,10 @@ def _explain_empty(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
         return
     deleted = f"deleted in revision {status.version}" if status.deleted else ""
     problems = "; ".join(each.problem for each in status.unplaced)
-    yield StateExplanation(subject=name, now=deleted or "not running", waits_for=problems)
+    yield Explanation(subject=name, now=deleted or "not running", waits_for=problems)
 
 
-def _explain_device(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
+def _explain_device(fleet: Fleet, name: str) -> Iterator[Explanation]:
     """Yield the explanation for the device with this name, if there is one."""
     rows = [row for row in fleet.hub.nodes() if row.name == name]
     if rows:
@@ -71,14 +71,14 @@ def _explain_device(fleet: Fleet, name: str) -> Iterator[StateExplanation]:
 def _refusals(fleet: Fleet, row: NodeRow, replicas: tuple[ReplicaRow, ...]) -> dict[str, str]:
     """Map each workload that is not on this device to the scheduler's reason for that."""
     fleet.refresh_keys_and_documents("deployment/")
-    views = device_rows.scheduler_node_views((row,), fleet.ledger)
+    views = device_rows.scheduler_views((row,), fleet.ledger)
     deployments = fleet.ledger.deployments.values()
     if not views:
         return {}
     return explanations.scheduling_rejection_reasons(views[0], deployments, replicas)
 
 
-def _text(explanation: StateExplanation) -> str:
+def _text(explanation: Explanation) -> str:
     """Format an explanation: the current state, what blocks progress, and the past events."""
     notes = (explanation.waits_for, *explanation.elsewhere)
     waits = (f"  {each}" for each in notes if each)

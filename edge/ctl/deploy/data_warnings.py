@@ -5,7 +5,7 @@ from itertools import combinations
 
 from msgspec.structs import replace
 
-from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
@@ -15,7 +15,7 @@ from edge.text_utils import join_truncated
 
 
 def add_data_warnings(
-    plan: DeployPlan, inputs: DeployImpactInput, default_failover: Collection[str]
+    plan: DeployPlan, inputs: ImpactInput, default_failover: Collection[str]
 ) -> DeployPlan:
     """Return the deploy preview with warnings about data that could be lost or exposed.
 
@@ -34,7 +34,7 @@ def add_data_warnings(
     return replace(plan, warnings=warnings)
 
 
-def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Iterator[str]:
+def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[str]:
     workloads = inputs.after.workloads
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
@@ -50,7 +50,7 @@ def _implicit_failover(inputs: DeployImpactInput, names: Collection[str]) -> Ite
             )
 
 
-def _moved(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+def _moved(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
     """Warn of replicas that are scheduled on a device other than the one with their data."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
@@ -71,7 +71,7 @@ def _moved(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> Ite
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
 
 
-def _removed(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
     """Warn that a renamed or removed workload leaves the data of its `VOLUME` paths behind."""
     remaining, mounted = inputs.new_workloads, _named_volumes(inputs.after.workloads)
     gone = {c.slot: c.before for c in changes if c.before and c.workload not in remaining}
@@ -98,7 +98,7 @@ def _removed(inputs: DeployImpactInput, changes: Collection[ReplicaChange]) -> I
             )
 
 
-def _unmounted(inputs: DeployImpactInput) -> Iterator[str]:
+def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
     mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
@@ -112,7 +112,7 @@ def _unmounted(inputs: DeployImpactInput) -> Iterator[str]:
                 )
 
 
-def _nested(inputs: DeployImpactInput) -> Iterator[str]:
+def _nested(inputs: ImpactInput) -> Iterator[str]:
     """Warn if a volume is mounted at a parent of an image's `VOLUME` path and misses its data."""
     for workload in inputs.after.workloads:
         for path in inputs.image_volumes.get(workload.name, ()):
@@ -124,7 +124,7 @@ def _nested(inputs: DeployImpactInput) -> Iterator[str]:
                     )
 
 
-def _unsealed(inputs: DeployImpactInput) -> Iterator[str]:
+def _unsealed(inputs: ImpactInput) -> Iterator[str]:
     """Warn of variables and files that were secrets, and are now in plain text."""
     sealed = {name: set(each.secrets.values()) for name, each in inputs.old_workloads.items()}
     for workload in inputs.after.workloads:

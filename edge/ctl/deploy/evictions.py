@@ -15,6 +15,6 @@ def label_eviction_warnings(opened: Fleet, changed: Sequence[Node]) -> tuple[str
     opened.fetch("deployment/")
     known = opened.ledger.deployments
     current = device_rows.current_replica_assignments(opened.hub.replicas(), known.values())
-    views = device_rows.scheduler_node_views(opened.hub.nodes(), opened.ledger)
+    views = device_rows.scheduler_views(opened.hub.nodes(), opened.ledger)
     relabelled = device_rows.with_signed_labels(views, changed)
     return drain_status.eviction_warnings(relabelled, current, known)

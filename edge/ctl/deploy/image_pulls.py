@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from msgspec.structs import replace
 
 from edge import units
-from edge.ctl.deploy.impact import DeployImpactInput, truncate_device_warnings
+from edge.ctl.deploy.impact import ImpactInput, truncate_device_warnings
 from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.model import Image, PlatformImage
 from edge.names import NodeName
@@ -27,14 +27,14 @@ ImageSizes = Mapping[str, LayerSizes | None]
 PlatformImages = list[tuple[Image, PlatformImage]]
 
 
-def images_to_measure(plan: DeployPlan, inputs: DeployImpactInput) -> tuple[tuple[str, str], ...]:
+def images_to_measure(plan: DeployPlan, inputs: ImpactInput) -> tuple[tuple[str, str], ...]:
     """Return (reference, manifest digest) of each image needed to estimate download sizes."""
     sides = (side for change in plan.changes for side in _new_and_old(inputs, change))
     pairs = {(image.reference, platform.manifest) for side in sides for image, platform in side}
     return tuple(sorted(pairs))
 
 
-def add_pull_sizes(plan: DeployPlan, inputs: DeployImpactInput, sizes: ImageSizes) -> DeployPlan:
+def add_pull_sizes(plan: DeployPlan, inputs: ImpactInput, sizes: ImageSizes) -> DeployPlan:
     """Return the deploy preview with each device's download size and any lack of disk space.
 
     If the old image's layers are unknown, all layers of the new image count.
@@ -47,7 +47,7 @@ def add_pull_sizes(plan: DeployPlan, inputs: DeployImpactInput, sizes: ImageSize
 
 
 def _new_and_old(
-    inputs: DeployImpactInput, change: ReplicaChange
+    inputs: ImpactInput, change: ReplicaChange
 ) -> tuple[PlatformImages, PlatformImages]:
     """Return a replica's new images, and the old images that they replace."""
     if change.kind in CHANGE_KINDS_WITHOUT_PULL or _has_same_images(inputs, change):
@@ -63,7 +63,7 @@ def _new_and_old(
     return new, old
 
 
-def _has_same_images(inputs: DeployImpactInput, change: ReplicaChange) -> bool:
+def _has_same_images(inputs: ImpactInput, change: ReplicaChange) -> bool:
     """Return whether the change leaves the workload's images as they are."""
     current = inputs.running_workload(change)
     if change.kind != "changed" or current is None:
@@ -71,9 +71,7 @@ def _has_same_images(inputs: DeployImpactInput, change: ReplicaChange) -> bool:
     return current.images == inputs.new_workloads[change.workload].images
 
 
-def _platform(
-    inputs: DeployImpactInput, change: ReplicaChange, image: Image
-) -> PlatformImage | None:
+def _platform(inputs: ImpactInput, change: ReplicaChange, image: Image) -> PlatformImage | None:
     """Return the image variant that the replica's device would pull, None if unknown."""
     node = inputs.nodes.get(NodeName(change.node))
     if len(image.platforms) == 1:
@@ -82,10 +80,7 @@ def _platform(
 
 
 def _with_size(
-    inputs: DeployImpactInput,
-    change: ReplicaChange,
-    sizes: ImageSizes,
-    present: dict[str, set[str]],
+    inputs: ImpactInput, change: ReplicaChange, sizes: ImageSizes, present: dict[str, set[str]]
 ) -> ReplicaChange:
     if change.kind in CHANGE_KINDS_WITHOUT_PULL:
         return change
@@ -102,7 +97,7 @@ def _with_size(
     return replace(change, pull=pull)
 
 
-def _describe_pulls(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield deploy preview lines: the total download size, and any images of unknown size."""
     known = _by_node(plan)
     if known:
@@ -125,7 +120,7 @@ def _by_node(plan: DeployPlan) -> Mapping[str, int]:
     return totals
 
 
-def _disk_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _disk_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     for name, pull in sorted(_by_node(plan).items()):
         free = inputs.free_disk.get(NodeName(name), 0)
         needed = DISK_RESERVE + IMAGE_UNPACK_SIZE_FACTOR * pull

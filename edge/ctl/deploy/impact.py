@@ -71,7 +71,7 @@ def estimate_startup(workload: Workload) -> float:
 MAX_DEVICE_WARNINGS_SHOWN = 5  # further devices are only counted
 
 
-class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
+class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """The old and new revision of a deployment, and the state of the fleet."""
 
     before: Deployment | None
@@ -114,7 +114,7 @@ class DeployImpactInput(Struct, frozen=True, kw_only=True, dict=True):
         return {each.name: each for each in self.after.workloads}
 
 
-def add_rollout_impact(plan: DeployPlan, inputs: DeployImpactInput) -> DeployPlan:
+def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
     """Return the deploy preview with rollout waves, update orders, downtime and warnings."""
     changes = tuple(_with_wave_and_order(inputs, each) for each in plan.changes)
     staged = replace(plan, changes=changes)
@@ -129,7 +129,7 @@ def add_rollout_impact(plan: DeployPlan, inputs: DeployImpactInput) -> DeployPla
     )
 
 
-def _fresh_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
     for name in sorted(beside):
@@ -144,7 +144,7 @@ def _fresh_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]
             )
 
 
-def _unmounted_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _unmounted_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn if a changed workload no longer mounts a `VOLUME` path of its previous image."""
     changed = {each.workload for each in plan.changes if each.node}
     for name in sorted(changed & inputs.old_image_volumes.keys()):
@@ -157,13 +157,13 @@ def _unmounted_volumes(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
             )
 
 
-def _devices(inputs: DeployImpactInput, changes: Iterable[ReplicaChange]) -> list[NodeView]:
+def _devices(inputs: ImpactInput, changes: Iterable[ReplicaChange]) -> list[NodeView]:
     """Return the devices that the changes place replicas on, sorted by name."""
     names = {NodeName(each.node) for each in changes}
     return [inputs.nodes[name] for name in sorted(names & inputs.nodes.keys())]
 
 
-def _too_old_devices(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _too_old_devices(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn of devices whose edge-node is too old for a feature that the new revision uses."""
     number, name = schemas.required_schema(inputs.after)
     unmoved = _devices(inputs, (each for each in plan.changes if each.node == each.before))
@@ -173,7 +173,7 @@ def _too_old_devices(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[st
         yield f"{join_truncated(old)} will stay on the previous revision: {why}"
 
 
-def _hidden_by_secrets(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _hidden_by_secrets(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn of devices with an old edge-node, where a secret file hides the rest of its folder."""
     for name, workload in sorted(inputs.new_workloads.items()):
         paths = secret_files.singly_mounted_secret_paths(workload)
@@ -186,7 +186,7 @@ def _hidden_by_secrets(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[
             )
 
 
-def _emulated(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a note where a virtual machine would run without KVM acceleration."""
     for name in sorted(each.name for each in inputs.after.workloads if each.disk):
         views = _devices(inputs, (each for each in plan.changes if each.workload == name))
@@ -195,7 +195,7 @@ def _emulated(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
             yield f"{name}: no {KVM_DEVICE} on {join_truncated(slow)}: the VM is emulated and slow"
 
 
-def _with_wave_and_order(inputs: DeployImpactInput, change: ReplicaChange) -> ReplicaChange:
+def _with_wave_and_order(inputs: ImpactInput, change: ReplicaChange) -> ReplicaChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
         return change
@@ -207,13 +207,13 @@ def _with_wave_and_order(inputs: DeployImpactInput, change: ReplicaChange) -> Re
     return replace(change, wave=wave, order=order)
 
 
-def _health_check_changed(inputs: DeployImpactInput, change: ReplicaChange) -> bool:
+def _health_check_changed(inputs: ImpactInput, change: ReplicaChange) -> bool:
     """Return whether a replica keeps its container but gets a different health check."""
     current = inputs.running_workload(change)
     return current is not None and current.health != inputs.new_workloads[change.workload].health
 
 
-def _describe_rollout(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _describe_rollout(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield a summary of the rollout settings, then each wave with its devices."""
     rollout, touched = inputs.rollout_settings, [each for each in plan.changes if each.wave]
     if rollout is None or not touched:
@@ -242,7 +242,7 @@ def _describe_limits(rollout: Rollout) -> str:
     return f"{count}; {proof}; starts only in its maintenance window ({when})"
 
 
-def _describe_downtime(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     changed = Counter(each.workload for each in plan.changes if each.order)
     placed = Counter(each.workload for each in plan.changes if each.node)
     for name, count in sorted(changed.items()):
@@ -273,7 +273,7 @@ def _format_downtime(workload: Workload) -> str:
     return f"{units.format_duration(estimate_downtime(workload))} (an estimate: {parts})"
 
 
-def _extra_memory(inputs: DeployImpactInput, name: str) -> int:
+def _extra_memory(inputs: ImpactInput, name: str) -> int:
     """Return the extra bytes of memory needed while old and new replicas both run.
 
     In a blue-green rollout the old replica counts as the extra one, otherwise the new replica.
@@ -301,7 +301,7 @@ def _serving(workload: Workload, placed: int, at_once: int) -> str:
     return f"; {left} of {placed} replicas keep serving"
 
 
-def _memory_shortages(plan: DeployPlan, inputs: DeployImpactInput) -> Iterator[str]:
+def _memory_shortages(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Yield the devices that lack the memory to run old and new replica together."""
     promised: Counter[str] = Counter()
     for held in inputs.others.values():

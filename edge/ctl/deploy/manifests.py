@@ -119,7 +119,7 @@ class ProjectFolder:
         return path
 
 
-def prepare_deploy_from_file(
+def prepare_from_file(
     opened: Fleet,
     file: Path,
     options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
@@ -195,7 +195,7 @@ def _apply_fallback(
     scope = opened.deployment_permission_scope(request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
-    devices = eligibility.load_secret_eligibility(opened, rows, lambda _: False)
+    devices = eligibility.load_eligibility(opened, rows, lambda _: False)
     approved = {
         name
         for name, device in devices.members.items()

@@ -19,7 +19,7 @@ from edge.ctl.deploy import (
     port_conflicts,
     wave_resolution,
 )
-from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan, is_revision_unchanged, make_deploy_plan
 from edge.ctl.deploy.port_conflicts import BlueGreenConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
@@ -81,7 +81,7 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     before: Deployment | None
     plan: DeployPlan
     secret_changes: SecretChanges
-    impact_input: DeployImpactInput
+    impact_input: ImpactInput
     voters: tuple[Voters, ...] = ()
     """The first quorum member lists of sites that get an at-most-once (``strict``) replica."""
     is_compose: bool = False
@@ -168,7 +168,7 @@ def _seal_secrets(
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
-    holders = eligibility.load_secret_eligibility(opened, *known)
+    holders = eligibility.load_eligibility(opened, *known)
     distributor = SecretDistributor(holders=holders, given=request.given)
     if is_dry:
         return distributor.preview_secret_recipients(deployment)
@@ -190,7 +190,7 @@ def _plan(
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
     known = device_rows.with_extra_labels(
-        device_rows.scheduler_node_views(rows.nodes, ledger), rows.labels
+        device_rows.scheduler_views(rows.nodes, ledger), rows.labels
     )
     views = distribution.devices_after_changes(known, sealed)
     current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
@@ -210,7 +210,7 @@ def _plan(
     )
     failover = initial_voters.plan_failover(opened, inputs, rows.voters)
     older = old_revisions.fetch_running_fallback(opened, before, rows.replicas) if is_new else ()
-    impact_input = DeployImpactInput(
+    impact_input = ImpactInput(
         before=before,
         after=deployment,
         nodes={view.name: view for view in views},
@@ -278,7 +278,7 @@ def _with_site_conflicts(
     known = opened.ledger.deployments.values()
     contested = tuple(port_conflicts.find_site_conflicts(known, inputs.deployment, sites))
     if is_new:
-        check_site_ports(inputs.deployment, opened.local_operator_entry.scope, contested)
+        check_site_ports(inputs.deployment, opened.local_operator.scope, contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
@@ -295,7 +295,7 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
-    scope, owner = opened.local_operator_entry.scope, opened.ledger.owner(deployment.stream)
+    scope, owner = opened.local_operator.scope, opened.ledger.owner(deployment.stream)
     if not authority.may_sign_for_scope(scope, owner, deployment.scope):
         raise _refusal(deployment, "it belongs to another permission scope; choose another name")
     for workload in deployment.workloads:

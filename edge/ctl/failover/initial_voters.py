@@ -34,9 +34,7 @@ def plan_failover(
     rest = {*sites} - named.keys()
     ledger = opened.ledger
     initial = (
-        voter_status.choose_initial_voters(ledger, opened.local_operator_entry, rest)
-        if rest
-        else {}
+        voter_status.choose_initial_voters(ledger, opened.local_operator, rest) if rest else {}
     )
     names = voter_status.voter_names(ledger, sites, initial) | dict(named)
     return FailoverPlan(
@@ -61,5 +59,5 @@ def next_voter_list_document(opened: Fleet, site: str, devices: tuple[str, ...])
         version=opened.store.next_document_version(f"voters/{site}"),
         voters=devices,
         issued_at=opened.now(),
-        scope=opened.local_operator_entry.scope.name,
+        scope=opened.local_operator.scope.name,
     )

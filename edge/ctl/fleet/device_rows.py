@@ -20,7 +20,7 @@ from edge.placement.left_behind import LeftBehindVolume, find_left_behind_volume
 from edge.trust import Ledger
 
 
-def scheduler_node_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
+def scheduler_views(rows: Iterable[NodeRow], ledger: Ledger) -> tuple[NodeView, ...]:
     """Return the scheduler's view of each unrevoked device, sorted by name."""
     known = {device.name: device for device in approval.list_enrolled_devices(ledger)}
     held = _secrets_by_device(ledger)
@@ -80,7 +80,7 @@ def volumes_of_moved_replicas(
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes that were left on a device when their replica moved to another device."""
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
-    views = scheduler_node_views(node_rows, ledger)
+    views = scheduler_views(node_rows, ledger)
     return find_left_behind_volumes(ledger.deployments, views, _assigned(by_term))
 
 

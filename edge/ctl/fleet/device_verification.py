@@ -25,7 +25,7 @@ def devices_to_verify(rows: Sequence[NodeRow], ledger: Ledger) -> frozenset[str]
     return frozenset(ids) if len(ids) * FETCH_TO_VERIFY_COST_RATIO <= len(rows) else None
 
 
-def device_signed_document_names(devices: Collection[str]) -> tuple[str, ...]:
+def device_document_names(devices: Collection[str]) -> tuple[str, ...]:
     """Return the names of these devices' signed documents, in the order to verify them."""
     own = [f"{kind}/{each}" for each in sorted(devices) for kind in ("member", "node")]
     return ("voucher/", *own) if own else ()

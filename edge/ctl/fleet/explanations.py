@@ -38,7 +38,7 @@ class HistoryEntry(Struct, frozen=True, kw_only=True):
     text: str
 
 
-class StateExplanation(Struct, frozen=True, kw_only=True):
+class Explanation(Struct, frozen=True, kw_only=True):
     """The current state of a replica or device, and the decisions that led to it."""
 
     subject: str
@@ -58,7 +58,7 @@ def replica_matches_name(row: ReplicaRow, name: str) -> bool:
 
 def explain_replicas(
     rows: Iterable[ReplicaRow], events: Collection[Event]
-) -> Iterator[StateExplanation]:
+) -> Iterator[Explanation]:
     """Yield the `edgectl why` output for each replica, once even if several devices report it.
 
     ``events`` are the events of the replicas' deployment.
@@ -78,10 +78,10 @@ def _rank(row: ReplicaRow) -> tuple[bool, bool, int]:
 
 def _explain_replica(
     row: ReplicaRow, others: Iterable[ReplicaRow], events: Iterable[Event]
-) -> StateExplanation:
+) -> Explanation:
     state = f"{format_replica_state(row)} on {row.node}" if row.node else "not scheduled"
     is_healthy = row.healthy and row.state in WELL
-    return StateExplanation(
+    return Explanation(
         subject=row.slot,
         now=f"{state}, revision {row.revision}",
         waits_for="" if is_healthy else row.reason,
@@ -102,7 +102,7 @@ def explain_device(
     replicas: Sequence[ReplicaRow],
     refusals: Mapping[str, str],
     events: Iterable[Event],
-) -> StateExplanation:
+) -> Explanation:
     """Return the `edgectl why` output for a device: its state, replicas and recent decisions.
 
     ``refusals`` maps each workload that does not run there to the reason.
@@ -114,7 +114,7 @@ def explain_device(
     state = row.reason if row.reason.startswith(row.state) else state
     why = [f"{what}: {text}" for what, text in sorted(refusals.items())]
     relevant = [each for each in sort_chronologically(events) if each.kind in DEVICE_EVENT_KINDS]
-    return StateExplanation(
+    return Explanation(
         subject=row.name,
         now=f"{state}, {runs}",
         waits_for="" if slots else join_truncated(why, 10, "; ") or "nothing is deployed",
@@ -184,7 +184,7 @@ def _causes(event: Event, events: Sequence[Event]) -> Iterator[Event]:
     yield from [each for each in matching if happened_at(each) <= happened_at(event)][-1:]
 
 
-def devices_reacting_to_peer_state(events: Iterable[Event]) -> list[str]:
+def devices_reacting_to_peers(events: Iterable[Event]) -> list[str]:
     """Return the devices that acted because they saw a peer go down or come back.
 
     The caller needs to fetch their events separately, because those belong to no deployment.

@@ -152,7 +152,7 @@ class Fleet(Struct, kw_only=True):
         return not key.is_locked or agent.find_unlocked_key(key.public) is not None
 
     @property
-    def local_operator_entry(self) -> Operator:
+    def local_operator(self) -> Operator:
         """Return this machine's entry in the fleet's list of operators; raise if absent."""
         public = self.operator_public_key
         for operator in self.trusted_keys.operators:
@@ -164,7 +164,7 @@ class Fleet(Struct, kw_only=True):
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
         """Return an unsigned copy of a device's labels and approval, with the next version."""
         version = self.store.next_document_version(f"node/{device.id}")
-        scope = self.local_operator_entry.scope.name
+        scope = self.local_operator.scope.name
         return approval.build_device_approval(device, version, scope, self.now())
 
     def deployment_permission_scope(self, name: str) -> str:
@@ -173,11 +173,11 @@ class Fleet(Struct, kw_only=True):
         A restricted operator uses their own scope. An unrestricted one keeps the deployment's.
         """
         head = self.ledger.head(f"deployment/{name}")
-        return self.local_operator_entry.scope.name or (head.scope if head else "")
+        return self.local_operator.scope.name or (head.scope if head else "")
 
     def permitted_deployments(self) -> tuple[Deployment, ...]:
         """Return the deployments that are within this operator's permission scope."""
-        scope, known = self.local_operator_entry.scope.name, self.ledger.deployments.values()
+        scope, known = self.local_operator.scope.name, self.ledger.deployments.values()
         return tuple(each for each in known if scope in {"", each.scope})
 
     def build_deployment_tombstone(self, name: str) -> Tombstone:

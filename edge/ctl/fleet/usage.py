@@ -128,9 +128,7 @@ def sort_rows(rows: Iterable[UsageT], order: str | None) -> list[UsageT]:
     return sorted(rows, key=sort_key)
 
 
-def format_device_usage_table(
-    rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False
-) -> str:
+def format_device_table(rows: Sequence[DeviceUsage], now: float, *, is_wide: bool = False) -> str:
     """Format device usage as a table, with the age of the metrics."""
     titles = ("NODE", "SITE", "CPU", "MEMORY", "DISK FREE", "TEMPERATURE")
     more = ("LOAD", "UPTIME") if is_wide else ()
@@ -153,7 +151,7 @@ def format_device_usage_table(
     return tables.format_table((*titles, "NET IN", "NET OUT", *more, "AGE", ""), lines)
 
 
-def format_workload_usage_table(
+def format_workload_table(
     rows: Sequence[WorkloadUsage], now: float, *, is_wide: bool = False
 ) -> str:
     """Format workload usage as a table, with the age of the metrics."""

@@ -8,7 +8,7 @@ from edge import names
 from edge.ctl.logs.lines import LogLine
 from edge.ctl.output import tables
 from edge.text_utils import sanitise_output
-from node.logs.messages import DEVICE_LOG_SOURCE_NAME
+from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
 
 ANSI_COLOUR_CODES = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
@@ -32,7 +32,7 @@ class LogFormatter(Struct, kw_only=True):
             text = f"{format_timestamp(line.at)} {text}"
         if not self.has_names:
             return text
-        name = f"{line.slot or DEVICE_LOG_SOURCE_NAME} {line.node}"
+        name = f"{line.slot or DEVICE_LOG_NAME} {line.node}"
         self.width = max(self.width, len(name))
         return f"{self._coloured(name)}{PREFIX_SEPARATOR}{text}"
 

@@ -69,7 +69,7 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
         raise not_found(f"cannot find a device {join_truncated(unknown)}; see `edgectl get nodes`")
-    scope = fleet.local_operator_entry.scope
+    scope = fleet.local_operator.scope
     own = {e.name for e in rows if authority.scope_covers_device(scope, e.site, e.labels)}
     if beyond := sorted({*nodes} - own):
         problem = f"cannot query {join_truncated(beyond)}: outside your scope of permissions"
@@ -89,7 +89,7 @@ def mark_left_behind(
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
     left = {each.name for each in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
-    views = device_rows.scheduler_node_views(nodes, ledger)
+    views = device_rows.scheduler_views(nodes, ledger)
     left.update(unused_image_volumes(ledger.deployments, views))
     rows = (
         replace(row, state="left-behind") if row.state == "unused" and row.name in left else row

@@ -158,7 +158,7 @@ class SecretEligibility(Struct, kw_only=True):
 
     def devices_ineligible_for_secrets(self) -> dict[str, str]:
         """Return the devices that get none of this operator's secrets, with reasons."""
-        scope = self.opened.local_operator_entry.scope.name
+        scope = self.opened.local_operator.scope.name
         reasons = {name: self.denial_reason(each, scope) for name, each in self.members.items()}
         return {name: why for name, why in sorted(reasons.items()) if why}
 
@@ -191,7 +191,7 @@ class SecretEligibility(Struct, kw_only=True):
         would give access to the secrets of the whole fleet.
         """
         voucher = self.opened.ledger.vouchers[device.enrolled.member.voucher]
-        return self.opened.local_operator_entry.scope.name or voucher.scope
+        return self.opened.local_operator.scope.name or voucher.scope
 
     def _allowed(self, scope: str) -> dict[str, EnrolledDevice]:
         """Return the devices that may hold the secrets of a permission scope, by name; cached."""
@@ -204,7 +204,7 @@ class SecretEligibility(Struct, kw_only=True):
         """Return why a new device is left out of the approval prompt, or None if it is included."""
         if device.name in self.untrusted:
             return self.untrusted[device.name]
-        opened, scope = self.opened, self.opened.local_operator_entry.scope
+        opened, scope = self.opened, self.opened.local_operator.scope
         if not authority.scope_covers_device(scope, device.site, device.labels):
             return "the device is outside your permission scope, and no other operator approved it"
         seen = opened.store.first_seen
@@ -234,12 +234,10 @@ def _approve_advice(device: EnrolledDevice) -> str:
     return f"if the device is yours, run `edgectl node approve {device.name}`"
 
 
-def load_secret_eligibility(
-    opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt
-) -> SecretEligibility:
+def load_eligibility(opened: Fleet, rows: FleetStatus, prompt: ApprovalPrompt) -> SecretEligibility:
     """Return the rules for which devices may get secrets, from the newest signed approvals."""
     ledger = opened.ledger
-    views = device_rows.scheduler_node_views(rows.nodes, ledger)
+    views = device_rows.scheduler_views(rows.nodes, ledger)
     views = device_rows.with_extra_labels(views, rows.labels)
     current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
     candidates = RecipientCandidates(nodes=views, current=current)

@@ -106,7 +106,7 @@ def share_registry_login(
     """Encrypt a registry's login for the devices that may need it and have no copy."""
     opened, name = distributor.holders.opened, access.login_secret_name(registry)
     box = opened.boxes.get(name)
-    if box is None or opened.local_operator_entry.scope.name not in {"", box.scope}:
+    if box is None or opened.local_operator.scope.name not in {"", box.scope}:
         return SecretChanges()
     devices = _devices(distributor, registry, deployments)
     heads = sealed.secret_versions_by_recipient(opened.ledger, name, box.scope)
@@ -130,7 +130,7 @@ def replace_registry_login(
     A logout also replaces the old login in this way.
     """
     opened, name = distributor.holders.opened, access.login_secret_name(login.registry)
-    scope = opened.local_operator_entry.scope.name
+    scope = opened.local_operator.scope.name
     holding = opened.ledger.secrets.get(name, {})
     wanted = {each.id for each in _devices(distributor, login.registry, deployments)}
     if login.is_logged_out:

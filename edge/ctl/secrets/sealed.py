@@ -18,7 +18,7 @@ from edge.sealing import Signer
 from edge.trust import Ledger, readers
 from edge.units import KIB
 
-MAX_SECRET_VALUE_BYTES = 64 * KIB
+MAX_SECRET_BYTES = 64 * KIB
 OPERATOR_PREFIX = "operator:"
 
 
@@ -51,9 +51,9 @@ def check_secret_size(content: bytes) -> bytes:
     """Return a secret's value unchanged; raise `ConfigError` if it is empty or too large."""
     if not content:
         raise ConfigError("cannot set an empty secret; to remove a secret, run `edgectl delete`")
-    if len(content) > MAX_SECRET_VALUE_BYTES:
+    if len(content) > MAX_SECRET_BYTES:
         raise ConfigError(
-            f"cannot set a secret of {len(content)} bytes: at most {MAX_SECRET_VALUE_BYTES}"
+            f"cannot set a secret of {len(content)} bytes: at most {MAX_SECRET_BYTES}"
         )
     return content
 

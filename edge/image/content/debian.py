@@ -61,9 +61,7 @@ def _install(
     # first time before all of its contents are installed.
     epoch = str(payload.source_date_epoch(spec.common))
     extra = {"SOURCE_DATE_EPOCH": epoch, "INITRD": "No"}
-    tools.run_and_stream_output(
-        *mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra
-    )
+    tools.run_streaming(*mmdebstrap_command(spec, options, folder), on_line=on_line, env=extra)
 
 
 def mmdebstrap_command(spec: ImageRecipe, options: BuildOptions, folder: Path) -> list[str]:

@@ -110,7 +110,7 @@ def _open_input(data: bytes | Path) -> Iterator[IO[bytes]]:
             yield file
 
 
-def run_and_stream_output(
+def run_streaming(
     *argv: str | Path, on_line: Callable[[str], None], env: Mapping[str, str]
 ) -> None:
     """Run a slow program and pass each line of its output to ``on_line``.

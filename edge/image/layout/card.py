@@ -56,7 +56,7 @@ class ConfigPartitionFiles:
         return {name: text.encode() for name, text in texts.items() if text}
 
     @property
-    def read_join_token(self) -> Voucher | None:
+    def join_token(self) -> Voucher | None:
         """The join token in the partition's join file, or None if there is no join file."""
         return joinfile.voucher(joinfile.parse(self.join)) if self.join else None
 

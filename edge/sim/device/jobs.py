@@ -5,7 +5,7 @@ from edge.sim.device.disk import SimDisk
 from node.runs import record
 from node.runs.record import JobRecord
 from node.runs.scheduler import JobScheduler
-from node.runs.state_machine import JobStateMachineInput
+from node.runs.state_machine import JobObservation
 
 JOB_RUNS_DIR = "runs/"
 
@@ -15,14 +15,14 @@ class SimJobRunStore(JobScheduler, kw_only=True):
 
     disk: SimDisk
 
-    def now(self) -> JobStateMachineInput:
+    def now(self) -> JobObservation:
         """Return the device's time, and whether its clock can be trusted.
 
         The clock is not trusted if it is behind the timestamps in the device's signed documents.
         """
         wall = self.wall()
         has_clock = wall >= self.floor()
-        return JobStateMachineInput(wall=wall, since_boot=self.clock(), has_clock=has_clock)
+        return JobObservation(wall=wall, since_boot=self.clock(), has_clock=has_clock)
 
     def _output_size(self, slot: Slot, *, is_running: bool) -> int:  # noqa: ARG002 - as the real one
         return 0

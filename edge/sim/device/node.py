@@ -19,7 +19,7 @@ from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
 from edge.trust import Accepted, Ledger, judge
 from netmesh.view import Address
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.device.journal import Event
 
@@ -79,7 +79,7 @@ class SimDevice:
         self.disk = SimDisk(shared.kernel.seeded_rng(f"disk {name}"))
         self._enrol()
         self.containers = SimRuntime(
-            host=ContainerHostSettings(
+            host=HostSettings(
                 fleet=fleet.FLEET_NAME,
                 node=name,
                 architecture=self.spec.facts.architecture,
@@ -169,7 +169,7 @@ class SimDevice:
 
     def wall_clock_time(self) -> float:
         """Return the device's wall clock time."""
-        return max(0.0, fleet.SIM_START_UNIX_TIME + self.environment.kernel.now + self.clock_offset)
+        return max(0.0, fleet.SIM_START_TIME + self.environment.kernel.now + self.clock_offset)
 
     def log(self, kind: str, text: str, slot: str = "") -> None:
         """Add a line to the timeline."""
@@ -221,7 +221,7 @@ class SimDevice:
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id)
         member = fleet.signed_enrolment_record(self.name, site)[1]
         for data in (fleet.signed_trust_document(), fleet.signed_join_token(site), member):
-            verdict = judge(data, ledger, fleet.SIM_START_UNIX_TIME)
+            verdict = judge(data, ledger, fleet.SIM_START_TIME)
             assert isinstance(verdict, Accepted), verdict  # noqa: S101 - made here
             ledger.record(verdict)
             self.disk.save_documents([verdict], ledger)

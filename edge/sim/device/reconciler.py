@@ -150,7 +150,7 @@ class SimReconciler:
             self.agent.rollouts.mark_revision_started(action.slot, action.version)
             self.runs.mark_started(action.slot, action.version)
         terms = {slot: each.term for slot, each in self.agent.assigned.items()}
-        self.runtime.perform_container_action(action, terms, lambda: self.later(0.0, proceed))
+        self.runtime.perform_action(action, terms, lambda: self.later(0.0, proceed))
 
     def _is_recorded(self, action: Action) -> bool:
         """Return whether a quorum of devices has recorded the job attempt about to start.

@@ -20,7 +20,7 @@ from edge.sim.event_loop import Callback, SimEventLoop, SimTrace, TraceEntry
 from node.containers import actions, container_spec
 from node.containers.actions import Action
 from node.containers.config import config_mounts
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, JobAttempt
 
 CONTAINER_START_SECONDS = (0.2, 0.8)
@@ -74,7 +74,7 @@ class ContainerRun:
 class SimRuntime:
     """The containers of one simulated machine. A container's name is also its ID."""
 
-    host: ContainerHostSettings
+    host: HostSettings
     kernel: SimEventLoop
     trace: SimTrace
     rng: Random
@@ -99,9 +99,7 @@ class SimRuntime:
     epoch: int = 0
     """The number of power losses so far. Pending actions from before the last one are dropped."""
 
-    def perform_container_action(
-        self, action: Action, terms: Mapping[str, int], done: Callback
-    ) -> None:
+    def perform_action(self, action: Action, terms: Mapping[str, int], done: Callback) -> None:
         """Perform a container action after a simulated delay, then call ``done``.
 
         The action completes even if the daemon dies. ``terms`` has each replica's current takeover
@@ -272,7 +270,7 @@ class SimRuntime:
 
     @property
     def _wall(self) -> int:
-        return int(fleet.SIM_START_UNIX_TIME + self.kernel.now)
+        return int(fleet.SIM_START_TIME + self.kernel.now)
 
     def _on_ready(self, run: ContainerRun) -> None:
         if run.is_running:

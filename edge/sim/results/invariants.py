@@ -63,7 +63,7 @@ def find_split_brain(history: Iterable[ContainerRun], now: float) -> list[SplitB
     return [overlap for one, other in pairs if (overlap := _overlap(one, other, now))]
 
 
-def find_unsigned_revisions_run(
+def find_unauthorised_runs(
     history: Iterable[ContainerRun], signed: SignedRevisions, sites: Mapping[str, str]
 ) -> list[str]:
     """Report containers that ran a revision that no operator signed, or ran at the wrong site.

@@ -6,7 +6,7 @@ from random import Random
 
 from edge.model import Rejoin, Run, Workload
 from edge.sim import fleet
-from edge.sim.network import GOOD_LAN_QUALITY, LinkQuality
+from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import RandomFaultConfig
 from edge.sim.scenario.scenario import Scenario
@@ -20,7 +20,7 @@ BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
 
 
-LINK_QUALITY_CHOICES = (*[GOOD_LAN_QUALITY] * 2, LinkQuality(loss=0.05), BAD_NETWORK)
+LINK_QUALITY_CHOICES = (*[GOOD_LAN] * 2, LinkQuality(loss=0.05), BAD_NETWORK)
 
 
 def fake_workload(name: str, failover: str, replicas: int = 0, **more: object) -> Workload:
@@ -93,7 +93,7 @@ def at_most_once_scenario(seed: int) -> Scenario:
     """
     rng = _rng(seed, "strict")
     count = (2, 3, 5)[seed % 3]
-    quality = rng.choice([*[GOOD_LAN_QUALITY] * 3, LinkQuality(loss=0.1), BAD_NETWORK])
+    quality = rng.choice([*[GOOD_LAN] * 3, LinkQuality(loss=0.1), BAD_NETWORK])
     rec = fake_workload("rec", "strict", 1, lease=_lease(quality, rng))
     scenario = Scenario(
         seed=seed,

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from edge.model import Workload
-from edge.sim.network import GOOD_LAN_QUALITY, LinkQuality
+from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario.faults import SimFault
 
 
@@ -19,7 +19,7 @@ class Scenario:
     duration: float
     together: frozenset[str] = frozenset()
     """Deployments whose workloads are co-located on one device."""
-    link_quality: LinkQuality = GOOD_LAN_QUALITY
+    link_quality: LinkQuality = GOOD_LAN
     faults: tuple[SimFault, ...] = ()
     labels: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """The labels of each device, by device name."""

@@ -19,13 +19,13 @@ from hub.dashboard.model.devices import DeviceSummary
 from hub.dashboard.model.failures import DeviceFailure
 from hub.dashboard.model.jobs import JobSummary
 from hub.dashboard.model.replicas import ReplicaSummary
-from hub.fleet.devices import time_when_liveness_is_known
+from hub.fleet.devices import liveness_known_at
 from hub.keys import enrolment
 from hub.store.state import HubState
 from hub.telemetry.history import MetricsHistory
 
 
-class ExtraDashboardData(Struct, frozen=True, kw_only=True):
+class DashboardExtras(Struct, frozen=True, kw_only=True):
     """Dashboard data that is not part of the hub's fleet state."""
 
     version: str = ""
@@ -50,7 +50,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
     taken_at: float
     rollouts: rollout_rows.RolloutSnapshot
     """The full fleet and rollout state, for pages about a single device or deployment."""
-    extras: ExtraDashboardData = field(default_factory=ExtraDashboardData)
+    extras: DashboardExtras = field(default_factory=DashboardExtras)
     known_at: float = 0.0
     """When a restarted hub will know which devices are offline; 0.0 if it already knows."""
     listens_since: float = 0.0
@@ -76,7 +76,7 @@ class DashboardSnapshot(Struct, frozen=True, kw_only=True):
         return tuple(each for each in self.devices.values() if each.state == "pending")
 
 
-def take_snapshot(state: HubState, extras: ExtraDashboardData, now: float) -> DashboardSnapshot:
+def take_snapshot(state: HubState, extras: DashboardExtras, now: float) -> DashboardSnapshot:
     """Return the dashboard's snapshot as of ``now``."""
     view = rollout_rows.take_rollout_snapshot(state, now)
     specs, states = state.ledger.deployments, devices.device_states(view.fleet)
@@ -85,7 +85,7 @@ def take_snapshot(state: HubState, extras: ExtraDashboardData, now: float) -> Da
         fleet=state.ledger.fleet,
         taken_at=now,
         extras=extras,
-        known_at=time_when_liveness_is_known(state.ledger, state.device_liveness_data),
+        known_at=liveness_known_at(state.ledger, state.device_liveness_data),
         listens_since=state.subscribed_since,
         recovering=state.recovery.summary,
         devices=devices.summarise_devices(view.fleet, states, slots),

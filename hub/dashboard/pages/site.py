@@ -153,7 +153,7 @@ def _movable_slots(device: DeviceStatus, inputs: FailoverCheckInput) -> list[Slo
     """Return the IDs of the replicas that would fail over if this device went down."""
     assignment = inputs.assignments.get(device.device)
     slots = [Slot(each.slot) for each in assignment.replicas] if assignment else []
-    specs = ((slot, moves.workload_spec_for_replica(inputs.deployments, slot)) for slot in slots)
+    specs = ((slot, moves.find_replica_spec(inputs.deployments, slot)) for slot in slots)
     return [slot for slot, owner in specs if owner and moves.can_fail_over(owner[1], slot)]
 
 

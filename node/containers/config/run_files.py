@@ -45,7 +45,7 @@ def prepare_job_folders(root: str, replica: Replica) -> None:
         file.chmod(FILE_MODE)
 
 
-def read_function_response(root: str, deployment: str, run: str, workload: str) -> bytes:
+def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
     """Return the response file that a serverless function wrote, or b"" if there is none.
 
     A symlink is ignored, because it would resolve to a file on the host.

@@ -136,7 +136,7 @@ def test_reports_a_full_disk():
     assert issues(nodes=(node(facts=facts),)) == []  # its disk size is unknown
     facts = replace(facts, disk_total=10_000 * MIB)
     (result,) = issues(nodes=(node(facts=facts), node(name="n2")))
-    assert result.text == "n1: its disk is full (3 MiB free), so it cannot pull images"
+    assert result.text == "n1: the device's disk is full (3 MiB free), so it cannot pull images"
     assert "podman system df" in result.advice
 
 

@@ -102,7 +102,7 @@ def test_rejects_an_unwritable_output_path(tmp_path):
 
 def test_scales_a_steps_progress_into_its_range():
     reports = []
-    report = build.scaled_progress_callback(
+    report = build.scale_progress(
         lambda activity, fraction: reports.append((activity, fraction)), 0.5, 1.0
     )
     report("x", 0.0)

@@ -49,7 +49,7 @@ def test_explains_missing_modules_of_several_extras():
 def test_cli_extra_is_enough_to_import_every_command():
     every = {name for names in extras.MODULES_BY_PIP_EXTRA.values() for name in names}
     others = sorted(every - set(extras.MODULES_BY_PIP_EXTRA["cli"]))
-    modules = [target.partition(":")[0] for target, _ in COMMANDS.values()]
+    modules = [f"edge.ctl.commands.{target.partition(':')[0]}" for target, _ in COMMANDS.values()]
     script = (
         "import importlib, sys\n"
         f"sys.modules.update(dict.fromkeys({others}))\n"

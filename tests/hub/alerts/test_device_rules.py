@@ -7,7 +7,7 @@ from edge.model import MIB, Neighbour
 from hub.alerts import device_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.intake import decision
 from hub.store.state import HubState
 from tests.support import builders
@@ -39,7 +39,7 @@ def findings(rule: Rule, state: HubState, **changes: Any) -> list[DetectedProble
 
 def disconnect(state: HubState, device: Device) -> None:
     """Mark a device offline, as its MQTT last will does."""
-    state.presence[device.id] = DeviceOnlineState(is_online=False, at=NOW)
+    state.presence[device.id] = DevicePresence(is_online=False, at=NOW)
 
 
 def test_finds_an_unreachable_device_whose_replicas_run_nowhere() -> None:
@@ -61,7 +61,7 @@ def test_ignores_an_unreachable_device_whose_replicas_moved() -> None:
     disconnect(state, N2)
     assert not findings(device_rules.check_devices_down, state)
     disconnect(state, N1)
-    state.presence[N2.id] = DeviceOnlineState(is_online=True, at=NOW)
+    state.presence[N2.id] = DevicePresence(is_online=True, at=NOW)
     state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.1"),))
     assert not findings(device_rules.check_devices_down, state)
 

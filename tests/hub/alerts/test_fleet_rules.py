@@ -4,7 +4,7 @@ from typing import Any
 
 from edge.units import DAY
 from hub.alerts import fleet_rules
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.keys.enrolment import IssuedCertificate
 from hub.store.state import HubState
 from tests.hub.alerts.test_device_rules import N1, findings, hub
@@ -38,7 +38,7 @@ def test_finds_a_device_certificate_overdue_for_renewal() -> None:
 def test_offline_device_starts_no_certificate_alert() -> None:
     """It renews when it is back."""
     fleet = certified("n1", 3)
-    fleet.presence[N1.id] = DeviceOnlineState(is_online=False, at=NOW)
+    fleet.presence[N1.id] = DevicePresence(is_online=False, at=NOW)
     assert [e.only_sustains for e in findings(fleet_rules.check_certificate_expiry, fleet)] == [
         True
     ]

@@ -12,7 +12,7 @@ from hub.alerts.loop import (
     STARTUP_GRACE,
     AlertEvaluator,
 )
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from tests.support import builders, metric_samples, offline_hub
@@ -27,7 +27,7 @@ async def prepare(writer: StateWriter) -> None:
     await offline_hub.adopt_and_enrol(writer, N1)
     offline_hub.report(writer, N1)
     await offline_hub.post(writer, signed(builders.deployment()))
-    writer.state.presence[N1.id] = DeviceOnlineState(is_online=False, at=writer.clock())
+    writer.state.presence[N1.id] = DevicePresence(is_online=False, at=writer.clock())
 
 
 async def evaluate_for(evaluator: AlertEvaluator, clock: Clock, seconds: float) -> None:
@@ -52,7 +52,7 @@ async def test_alert_survives_a_restart_and_is_emitted_once(tmp_path: Path) -> N
         assert (event.node, event.site) == ("n1", "home")
         await writer.flush()
     async with offline_hub.open_writer(tmp_path, clock) as writer:
-        writer.state.presence[N1.id] = DeviceOnlineState(is_online=False, at=writer.clock())
+        writer.state.presence[N1.id] = DevicePresence(is_online=False, at=writer.clock())
         evaluator = AlertEvaluator(writer=writer)
         evaluator.load_stored_alerts()
         assert writer.alerts.alerts == (row,)

@@ -44,7 +44,7 @@ async def test_creates_lists_and_revokes_a_link(client: Operator) -> None:
     assert head == f"{DASHBOARD_URL}/enter"
     stored = client.desk.get_db_metadata(links.SHARE_LINKS_DB_KEY)
     assert secret not in stored
-    assert links.find_share_link_by_secret(links.decode_share_links(stored), secret)
+    assert links.find_share_link(links.decode_share_links(stored), secret)
     (row,) = (await client.ask("GET", "/v1/links")).json["links"]
     assert (row["name"], row["shows"]) == ("kitchen", "wall")
     assert secret not in str(row)

@@ -39,11 +39,7 @@ def reporting(*slots: str, **changes: object) -> dict[str, object]:
     ledger = ledger_of(enrolled(N1, N2))
     replicas = tuple(builders.status(slot, **changes) for slot in slots)
     reports = {N1.id: received_report(N1, replicas=replicas, address="10.0.0.1")}
-    return {
-        "statuses": devices.device_statuses(
-            ledger, devices.DeviceLivenessData(reports=reports), NOW
-        )
-    }
+    return {"statuses": devices.device_statuses(ledger, devices.LivenessData(reports=reports), NOW)}
 
 
 def assigned(*slots: str) -> dict[str, object]:
@@ -63,7 +59,7 @@ def test_newer_facts_are_kept_outside_the_facts_object() -> None:
     new |= {"firewall": "ufw"}
     reports = {N1.id: received_report(N1, facts=builders.facts(**new))}
     by_name = devices.device_statuses(
-        ledger_of(enrolled(N1, N2)), devices.DeviceLivenessData(reports=reports), NOW
+        ledger_of(enrolled(N1, N2)), devices.LivenessData(reports=reports), NOW
     )
     row = msgspec.to_builtins(rows.node_row(view(statuses=by_name), by_name["n1"]))
     later = {e.field for e in schemas.SCHEMA_VERSION_BY_FEATURE if e.shape is Facts}
@@ -125,9 +121,9 @@ def test_unschedulable_replica_has_a_reason_and_no_node() -> None:
 def test_replica_on_an_offline_device_is_unknown() -> None:
     signalled = reporting("web/web.1")
     ledger = ledger_of(enrolled(N1, N2))
-    offline = devices.DeviceLivenessData(
+    offline = devices.LivenessData(
         reports={N1.id: signalled["statuses"]["n1"].latest},
-        presence={N1.id: devices.DeviceOnlineState(is_online=False, at=NOW)},
+        presence={N1.id: devices.DevicePresence(is_online=False, at=NOW)},
     )
     (row,) = rows.replica_rows(view(statuses=devices.device_statuses(ledger, offline, NOW)))
     assert (row.state, row.healthy) == ("unknown", False)
@@ -164,7 +160,7 @@ def test_deployment_status_has_failures_of_the_newest_revision_only() -> None:
     )
     reports = {N1.id: received_report(N1, failures=failures)}
     ledger = ledger_of((*enrolled(N1, N2), deployment))
-    signalled = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
+    signalled = devices.device_statuses(ledger, devices.LivenessData(reports=reports), NOW)
     result = rows.deployment_status(view(deployment, statuses=signalled), "web")
     assert result.failures == (FailureRow(slot="web/web.1", node="n1", reason="exit 2"),)
 
@@ -219,9 +215,9 @@ def test_revoked_overrides_connectivity() -> None:
 
 
 def test_unknown_replica_names_the_connection_state_of_its_device() -> None:
-    offline = {N1.id: devices.DeviceOnlineState(is_online=False, at=NOW)}
+    offline = {N1.id: devices.DevicePresence(is_online=False, at=NOW)}
     reports = {N1.id: received_report(N1, replicas=(builders.status("web/web.1"),))}
-    signals = devices.DeviceLivenessData(reports=reports, presence=offline)
+    signals = devices.LivenessData(reports=reports, presence=offline)
     statuses = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW)
     (row,) = rows.replica_rows(view(statuses=statuses, **with_connectivity("relayed")))
     assert row.state == "unknown"
@@ -241,7 +237,7 @@ def with_two_replicas(*envelopes: bytes, **changes: object) -> FleetView:
         each.id: received_report(each, replicas=(builders.status(slot),))
         for each, slot in slots.items()
     }
-    current = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
+    current = devices.device_statuses(ledger, devices.LivenessData(reports=reports), NOW)
     return view(*envelopes, statuses=current, **changes)
 
 
@@ -280,7 +276,7 @@ def test_takeover_reasons_are_truncated_at_a_large_site() -> None:
         each.id: received_report(each, replicas=(builders.status(f"web/web.{number}"),))
         for number, each in enumerate(members, 1)
     }
-    current = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
+    current = devices.device_statuses(ledger, devices.LivenessData(reports=reports), NOW)
     first, *_ = rows.replica_rows(
         view(ledger=ledger, statuses=current, **with_connectivity("dead"))
     )
@@ -291,7 +287,7 @@ def test_neighbour_rows_have_the_path_and_are_filtered_by_site() -> None:
     reports = Neighbour(device=N2.id, name="n2", state="alive", path="peer")
     by_name = {N1.id: received_report(N1, neighbours=(reports,))}
     fleet = devices.device_statuses(
-        ledger_of(enrolled(N1, N2)), devices.DeviceLivenessData(reports=by_name), NOW
+        ledger_of(enrolled(N1, N2)), devices.LivenessData(reports=by_name), NOW
     )
     (row,) = rows.mesh_connectivity_rows(view(statuses=fleet))
     assert (row.node, row.peer, row.state, row.path) == ("n1", "n2", "alive", "peer")

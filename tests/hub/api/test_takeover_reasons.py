@@ -31,7 +31,7 @@ def reasons(document: Deployment, *envelopes: bytes, **runs: str) -> dict[str, s
         )
         for each in (N1, N2)
     }
-    statuses = devices.device_statuses(ledger, devices.DeviceLivenessData(reports=reports), NOW)
+    statuses = devices.device_statuses(ledger, devices.LivenessData(reports=reports), NOW)
     inputs = takeover_reasons.FailoverCheckInput(
         deployments=ledger.deployments, assignments={}, sealed={}
     )

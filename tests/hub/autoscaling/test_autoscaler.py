@@ -10,7 +10,7 @@ from edge import documents
 from edge.model import Port, Resources, Scale
 from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.sim import fleet, network
-from edge.sim.network import GOOD_LAN_QUALITY
+from edge.sim.network import GOOD_LAN
 from edge.sim.scenario import generators
 from edge.sim.simulation import Simulation
 from hub.autoscaling import autoscaler
@@ -23,7 +23,7 @@ def shop(devices: int = 2, failover: str = "available", **more) -> Simulation:
     more |= {"scale": Scale(max=3, cpu=70), "resources": Resources(cpus=0.5)}
     web = generators.fake_workload("web", failover, 1, **more)
     quiet = replace(
-        generators.healthy_scenario(3), sites={"a": devices}, busy=(), link_quality=GOOD_LAN_QUALITY
+        generators.healthy_scenario(3), sites={"a": devices}, busy=(), link_quality=GOOD_LAN
     )
     return Simulation(replace(quiet, deployments={"shop": (web,)})).run(30.0)
 

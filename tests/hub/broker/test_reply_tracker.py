@@ -2,14 +2,14 @@ import pytest
 
 from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.fleet import devices
-from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState
+from hub.fleet.devices import DevicePresence, LivenessData
 from tests.support import builders
 
 
-def retry_times(reported_at: float, presence: DeviceOnlineState | None) -> list[int]:
+def retry_times(reported_at: float, presence: DevicePresence | None) -> list[int]:
     """Return when the hub republishes for a device that was asked at time 100."""
     report = builders.report(builders.Device("n1"), 1)
-    signals = DeviceLivenessData(
+    signals = LivenessData(
         reports={"id": devices.to_received_report(report, reported_at, None)},
         presence={"id": presence} if presence else {},
     )
@@ -22,7 +22,7 @@ def retry_times(reported_at: float, presence: DeviceOnlineState | None) -> list[
 
 @pytest.mark.parametrize(
     ("reported_at", "presence"),
-    [(50, None), (101, None), (50, DeviceOnlineState(is_online=True, at=101))],
+    [(50, None), (101, None), (50, DevicePresence(is_online=True, at=101))],
     ids=["silent", "a report that the broker kept", "here without a report"],
 )
 def test_retries_three_times_without_a_reply(reported_at, presence):
@@ -30,5 +30,5 @@ def test_retries_three_times_without_a_reply(reported_at, presence):
 
 
 def test_does_not_retry_for_a_device_that_replied_or_is_offline():
-    assert retry_times(101, DeviceOnlineState(is_online=True, at=101)) == []
-    assert retry_times(50, DeviceOnlineState(is_online=False, at=60)) == []
+    assert retry_times(101, DevicePresence(is_online=True, at=101)) == []
+    assert retry_times(50, DevicePresence(is_online=False, at=60)) == []

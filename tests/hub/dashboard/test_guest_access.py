@@ -13,7 +13,7 @@ from hub.dashboard.routes import Dashboard
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake.writer import StateWriter
 from hub.keys import links
-from hub.keys.links import DashboardShareLink
+from hub.keys.links import ShareLink
 from tests.support import asgi, builders, offline_hub
 from tests.support.asgi import AsgiResponse
 from tests.support.builders import NOW
@@ -51,10 +51,10 @@ class Browser:
         return answer
 
 
-def link(name: str, **changes: object) -> DashboardShareLink:
+def link(name: str, **changes: object) -> ShareLink:
     """A link whose secret is its name."""
     fields = {"shows": "wall", "ends_at": NOW + 60, **changes}
-    return DashboardShareLink(
+    return ShareLink(
         name=name,
         digest=links.hash_share_link_secret(name),
         key=builders.OPERATOR.public,

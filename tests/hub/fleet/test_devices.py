@@ -7,8 +7,8 @@ from hub.fleet import devices
 from hub.fleet.devices import (
     OFFLINE_TIMEOUT,
     RECONNECT_TIMEOUT,
-    DeviceLivenessData,
-    DeviceOnlineState,
+    DevicePresence,
+    LivenessData,
 )
 from tests.support import builders
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
@@ -20,7 +20,7 @@ N1 = Device("n1")
 def state(*envelopes: bytes, **changes: object) -> str:
     """Return the state of n1, which has just reported."""
     ledger = ledger_of((*enrolled(N1), *envelopes))
-    given = DeviceLivenessData(**{"reports": {N1.id: received_report(N1)}, **changes})
+    given = LivenessData(**{"reports": {N1.id: received_report(N1)}, **changes})
     return devices.device_statuses(ledger, given, NOW)["n1"].state
 
 
@@ -58,25 +58,22 @@ def test_device_that_never_reported_is_offline() -> None:
 def test_presence_is_known_once_all_devices_are_seen_or_time_out() -> None:
     ledger = ledger_of(enrolled(N1))
     given = {"reports": {N1.id: received_report(N1)}}
-    online, gone = (DeviceOnlineState(is_online=each, at=NOW) for each in (True, False))
-    assert devices.time_when_liveness_is_known(ledger, DeviceLivenessData(**given)) == 0.0
-    listening = DeviceLivenessData(**given, subscribed_since=NOW)
-    assert devices.time_when_liveness_is_known(ledger, listening) == NOW + RECONNECT_TIMEOUT
+    online, gone = (DevicePresence(is_online=each, at=NOW) for each in (True, False))
+    assert devices.liveness_known_at(ledger, LivenessData(**given)) == 0.0
+    listening = LivenessData(**given, subscribed_since=NOW)
+    assert devices.liveness_known_at(ledger, listening) == NOW + RECONNECT_TIMEOUT
     for presence in (online, gone):
         assert (
-            devices.time_when_liveness_is_known(
-                ledger, replace(listening, presence={N1.id: presence})
-            )
-            == 0
+            devices.liveness_known_at(ledger, replace(listening, presence={N1.id: presence})) == 0
         )
     before = replace(listening, presence={N1.id: replace(online, at=NOW - 1)})
-    assert devices.time_when_liveness_is_known(ledger, before) == NOW + RECONNECT_TIMEOUT
+    assert devices.liveness_known_at(ledger, before) == NOW + RECONNECT_TIMEOUT
     ended = ledger_of((*enrolled(N1), signed(builders.revocation(devices=(N1.id,)))))
-    assert devices.time_when_liveness_is_known(ended, listening) == 0.0
+    assert devices.liveness_known_at(ended, listening) == 0.0
 
 
 def test_last_will_makes_a_device_offline_at_once() -> None:
-    assert state(presence={N1.id: DeviceOnlineState(is_online=False, at=NOW)}) == "offline"
+    assert state(presence={N1.id: DevicePresence(is_online=False, at=NOW)}) == "offline"
 
 
 def test_device_is_offline_after_the_offline_timeout() -> None:
@@ -91,7 +88,7 @@ def test_device_that_does_not_reconnect_to_a_restarted_broker_is_offline() -> No
     silent = {N1.id: received_report(N1, since - 5)}
     assert state(reports=silent, broker_since=since) == "offline"
     assert state(reports=silent, broker_since=NOW - 1) == "ready"
-    returned = {N1.id: DeviceOnlineState(is_online=True, at=since + 2)}
+    returned = {N1.id: DevicePresence(is_online=True, at=since + 2)}
     assert state(reports=silent, presence=returned, broker_since=since) == "ready"
 
 
@@ -134,7 +131,7 @@ def test_replaced_device_is_not_listed() -> None:
         builders.successor(spare, "n1", "v2"),
     )
     ledger = ledger_of((*enrolled(N1), *given))
-    result = devices.device_statuses(ledger, devices.DeviceLivenessData(), NOW)
+    result = devices.device_statuses(ledger, devices.LivenessData(), NOW)
     assert {name: each.device for name, each in result.items()} == {"n1": spare.id}
 
 

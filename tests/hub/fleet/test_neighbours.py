@@ -8,7 +8,7 @@ from edge.documents import Report
 from edge.model import Neighbour
 from edge.names import NodeName
 from hub.fleet import devices, neighbours
-from hub.fleet.devices import DeviceLivenessData, DeviceOnlineState
+from hub.fleet.devices import DevicePresence, LivenessData
 from hub.fleet.neighbours import HEARTBEAT_MAX_AGE, Connectivity, ForwardedHeartbeat
 from netmesh import wire
 from netmesh.cipher import PairwiseKeyCipher
@@ -33,7 +33,7 @@ def connectivity(
     """Classify the devices; ``observations`` maps observer → neighbour → state (default alive)."""
     reported = reported_at or {}
     ledger = ledger_of((*enrolled(*DEVICES), *envelopes))
-    signals = DeviceLivenessData(
+    signals = LivenessData(
         reports={
             each.id: received_report(
                 each,
@@ -42,7 +42,7 @@ def connectivity(
             )
             for each in DEVICES
         },
-        presence={BY_NAME[name].id: DeviceOnlineState(is_online=False, at=NOW) for name in silent},
+        presence={BY_NAME[name].id: DevicePresence(is_online=False, at=NOW) for name in silent},
     )
     standings = devices.device_statuses(ledger, signals, NOW)
     return neighbours.connectivity_by_device(standings, beats or {}, NOW)

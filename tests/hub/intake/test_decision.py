@@ -4,7 +4,7 @@ from edge import documents
 from edge.documents import Assignment
 from edge.model import Neighbour
 from edge.trust import Accepted, judge
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.fleet.neighbours import ForwardedHeartbeat
 from hub.intake import decision
 from hub.placement.assignments import AssignmentChanges
@@ -147,7 +147,7 @@ def test_relayed_node_keeps_its_replicas_but_gets_no_new_ones() -> None:
     """It is healthy, but may not receive what the hub publishes."""
     hub_state = state(signed(builders.deployment()))
     decide_and_apply(hub_state)
-    hub_state.presence = {N1.id: DeviceOnlineState(is_online=False, at=NOW)}
+    hub_state.presence = {N1.id: DevicePresence(is_online=False, at=NOW)}
     hub_state.heartbeats = {N1.id: ForwardedHeartbeat(sequence=2, text="", at=NOW)}
     neighbour = Neighbour(device=N1.id, name="n1", state="alive")
     hub_state.reports[N2.id] = received_report(N2, neighbours=(neighbour,))

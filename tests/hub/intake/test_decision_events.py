@@ -21,7 +21,7 @@ def accept(hub_state: HubState, *documents) -> None:
 
 def next_events(hub_state: HubState, kind: str) -> list[decision_events.PendingEvent]:
     """Return the next decision's events of one kind."""
-    events = decision_events.events_for_scheduling(
+    events = decision_events.scheduling_events(
         hub_state, decision.compute_scheduling_decision(hub_state, NOW)
     )
     return [each for each in events if each.kind == kind]

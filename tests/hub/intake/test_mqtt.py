@@ -9,7 +9,7 @@ from edge.model import Held, Neighbour
 from edge.mqtt.events import MqttMessage
 from edge.names import NodeName, Slot
 from edge.trust import Accepted, judge
-from hub.fleet.devices import DeviceOnlineState
+from hub.fleet.devices import DevicePresence
 from hub.intake import mqtt
 from hub.intake.mqtt import (
     NO_EFFECTS,
@@ -117,7 +117,7 @@ def test_retained_report_does_not_mark_a_device_online(hub: FakeHub) -> None:
     hub.report(retain=True)
     assert hub.state.presence == {}
     hub.report(retain=False)
-    assert hub.state.presence[N1.id] == DeviceOnlineState(is_online=True, at=NOW)
+    assert hub.state.presence[N1.id] == DevicePresence(is_online=True, at=NOW)
 
 
 def test_last_will_marks_a_device_offline_until_its_next_report(hub: FakeHub) -> None:

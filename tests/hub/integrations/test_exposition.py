@@ -1,15 +1,15 @@
-from hub.integrations.exposition import Metric, PrometheusExposition
+from hub.integrations.exposition import Metric, MetricsPage
 
 UP = Metric(name="tutti_node_up", text="whether it reports")
 
 
-def text(exposition: PrometheusExposition) -> str:
+def text(exposition: MetricsPage) -> str:
     return "".join(exposition.render())
 
 
 def test_groups_samples_by_metric() -> None:
     """Prometheus rejects them otherwise."""
-    exposition = PrometheusExposition()
+    exposition = MetricsPage()
     other = Metric(name="tutti_a_total", text="a", kind="counter")
     exposition.add_sample(UP, 1, {"node": "n1"})
     exposition.add_sample(other, 2**53, {})
@@ -26,7 +26,7 @@ def test_groups_samples_by_metric() -> None:
 
 
 def test_escapes_and_truncates_label_values() -> None:
-    exposition = PrometheusExposition()
+    exposition = MetricsPage()
     exposition.add_sample(UP, 1, {"version": '1"} 1\nforged{a="\\'})
     assert text(exposition).splitlines()[-1] == (
         r'tutti_node_up{version="1\"} 1\nforged{a=\"\\"} 1'

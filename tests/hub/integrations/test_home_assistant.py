@@ -26,7 +26,7 @@ def n1(fleet: Ledger, release: str = "0.1.0") -> DeviceStatus:
     """Return a device that reports this release."""
     payload = schemas.encode_capabilities(schemas.newest_schema(), release)
     latest = devices.to_received_report(builders.report(N1, schemas=payload), NOW, None)
-    signals = devices.DeviceLivenessData(reports={N1.id: latest})
+    signals = devices.LivenessData(reports={N1.id: latest})
     result = devices.device_status(fleet, signals, "n1", NOW)
     assert result is not None
     return result

@@ -5,13 +5,13 @@ from edge.api.nodes import NodeRow
 from edge.model.jobs import JobStatus
 from edge.telemetry import keys
 from hub.integrations import metrics
-from hub.integrations.exposition import PrometheusExposition
+from hub.integrations.exposition import MetricsPage
 from tests.support import builders
 
 N1 = NodeRow(name="n1", id="d-1", site="kiel", labels={}, state="ready", last_seen=7.0, version="1")
 
 
-def samples(output: PrometheusExposition) -> dict[str, float]:
+def samples(output: MetricsPage) -> dict[str, float]:
     """Return each sample's value, by name and labels."""
     lines = "".join(output.render()).splitlines()
     pairs = (line.rsplit(" ", 1) for line in lines if not line.startswith("#"))
@@ -20,7 +20,7 @@ def samples(output: PrometheusExposition) -> dict[str, float]:
 
 def node_samples(latest: dict[str, float], row: NodeRow = N1) -> dict[str, float]:
     """Return the samples of one device."""
-    output = PrometheusExposition()
+    output = MetricsPage()
     metrics.add_device_metrics(output, row, latest, 9.0)
     return samples(output)
 
@@ -66,7 +66,7 @@ def test_exports_every_known_metric_and_no_unknown_one() -> None:
 
 
 def test_exports_deployment_and_hub_metrics() -> None:
-    output = PrometheusExposition()
+    output = MetricsPage()
     row = DeploymentRow(name="shop", version=3, expected=2, healthy=1, unplaced=1)
     metrics.add_deployment_metrics(output, (row,))
     metrics.add_hub_metrics(output, "1.0", {"report: conflict": 2})
@@ -91,6 +91,6 @@ def test_past_job_results_stay_while_the_device_is_offline() -> None:
     }
     now = {"tutti_job_running": 1, "tutti_job_next_run_timestamp_seconds": 90}
     for is_online, wanted in ((True, past | now), (False, past)):
-        output = PrometheusExposition()
+        output = MetricsPage()
         metrics.add_job_metrics(output, structs.replace(N1, reporting=is_online), replicas)
         assert {k.partition("{")[0]: v for k, v in samples(output).items()} == wanted

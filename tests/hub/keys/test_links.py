@@ -2,12 +2,12 @@ import msgspec
 
 from edge.trust import Ledger
 from hub.keys import links
-from hub.keys.links import DashboardShareLink
+from hub.keys.links import ShareLink
 from tests.support import builders
 from tests.support.builders import NOW, OPERATOR
 
 LEDGER = Ledger(fleet=builders.FLEET, anchor="", trust=builders.trusted(1))
-KITCHEN = DashboardShareLink(
+KITCHEN = ShareLink(
     name="kitchen",
     digest=links.hash_share_link_secret("secret"),
     shows="wall",
@@ -17,7 +17,7 @@ KITCHEN = DashboardShareLink(
 )
 
 
-def changed(**changes: object) -> DashboardShareLink:
+def changed(**changes: object) -> ShareLink:
     return msgspec.structs.replace(KITCHEN, **changes)
 
 
@@ -25,9 +25,9 @@ def test_finds_a_link_by_its_secret_without_storing_it() -> None:
     stored = links.encode_share_links((KITCHEN,))
     assert "secret" not in stored
     result = links.decode_share_links(stored)
-    assert links.find_share_link_by_secret(result, "secret") == KITCHEN
+    assert links.find_share_link(result, "secret") == KITCHEN
     for wrong in ("", "Secret", KITCHEN.digest):
-        assert links.find_share_link_by_secret(result, wrong) is None
+        assert links.find_share_link(result, wrong) is None
 
 
 def test_link_ends_at_expiry_or_with_its_operator() -> None:

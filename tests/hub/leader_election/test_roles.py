@@ -29,9 +29,9 @@ def test_gap_between_polls_restarts_the_timeout() -> None:
 
 def test_lists_hub_roles_and_their_changes() -> None:
     meta = {"term": "4", "leads-since": "50.0"}
-    rows = roles.hub_status_rows([B, A], meta)
+    rows = roles.hub_rows([B, A], meta)
     summaries = [(each.summary, each.since) for each in rows]
     assert summaries == [("a:1 leads in term 4", 50.0), ("b:1 follows", 20.0)]
-    hangs = roles.hub_status_rows([A, replace(B, last_seen=80.0)], meta)
+    hangs = roles.hub_rows([A, replace(B, last_seen=80.0)], meta)
     assert roles.role_changes(rows, hangs) == [("b:1", "b:1 is silent")]
     assert roles.role_changes(rows, rows[:1]) == [("b:1", "b:1 disconnected")]

@@ -25,7 +25,7 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
     ledger = ledger_of(base)
     plan = builders.plan(*DEVICES, slots=(builders.plan_slot(SLOT, N1),))
     here = Held(stream=plan.stream, version=1, digest=builders.digest(plan))
-    signals = devices.DeviceLivenessData(
+    signals = devices.LivenessData(
         reports={
             each.id: received_report(each, held=(here,) if each in planned else ())
             for each in DEVICES

@@ -108,15 +108,15 @@ def test_per_device_replica_is_not_handed_over() -> None:
 )
 def test_spec_exists_only_for_slots_of_the_deployment(slot: str, *, exists: bool) -> None:
     spec = builders.deployment(workloads=(builders.workload(replicas=3),))
-    assert bool(moves.workload_spec_for_replica({"web": spec}, Slot(slot))) == exists
+    assert bool(moves.find_replica_spec({"web": spec}, Slot(slot))) == exists
 
 
 def test_numbered_and_per_device_slots_are_distinct() -> None:
     everywhere = builders.deployment(workloads=(builders.workload(every="*"),))
     numbered = builders.deployment(workloads=(builders.workload(replicas=2),))
-    assert moves.workload_spec_for_replica({"web": everywhere}, Slot("web/web@n1"))
-    assert not moves.workload_spec_for_replica({"web": everywhere}, Slot("web/web.1"))
-    assert not moves.workload_spec_for_replica({"web": numbered}, Slot("web/web@n1"))
+    assert moves.find_replica_spec({"web": everywhere}, Slot("web/web@n1"))
+    assert not moves.find_replica_spec({"web": everywhere}, Slot("web/web.1"))
+    assert not moves.find_replica_spec({"web": numbered}, Slot("web/web@n1"))
 
 
 def test_newer_revision_alone_is_no_cause_during_a_rollout() -> None:

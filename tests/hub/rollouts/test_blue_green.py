@@ -8,10 +8,10 @@ from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave
 from hub.rollouts import state_machine
 from hub.rollouts.models import (
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    RolloutStepResult,
-    StoredRolloutProgress,
+    RolloutScope,
+    RolloutStep,
 )
 from tests.hub.rollouts.test_state_machine import NEW, OLD, failed, fleet, proved, unit
 from tests.hub.rollouts.test_state_machine import given as has
@@ -25,23 +25,21 @@ LATER = 10 * BLUE_GREEN.progress_deadline
 
 
 def step(
-    scope: RolloutReplicasAndControls, memory: StoredRolloutProgress | None = None, now: float = 0.0
-) -> RolloutStepResult:
+    scope: RolloutScope, memory: RolloutProgress | None = None, now: float = 0.0
+) -> RolloutStep:
     """Step a blue-green rollout, which has a single wave."""
     units = tuple(replace(each, wave=0) for each in scope.units)
     return state_machine.step(BLUE_GREEN, memory, replace(scope, units=units), now)
 
 
-def with_control(
-    scope: RolloutReplicasAndControls, action: str, version: int = 1
-) -> RolloutReplicasAndControls:
+def with_control(scope: RolloutScope, action: str, version: int = 1) -> RolloutScope:
     control = builders.control(version=version, target=NEW, action=action)
     return replace(scope, control=control, is_aborted=action == "abort")
 
 
 def ready(
-    memory: StoredRolloutProgress | None = None,
-) -> tuple[RolloutReplicasAndControls, RolloutStepResult]:
+    memory: RolloutProgress | None = None,
+) -> tuple[RolloutScope, RolloutStep]:
     """Return a scope in which all units passed their health checks, and its step."""
     scope = fleet(*(proved(name) for name in NAMES))
     return scope, step(scope, memory)

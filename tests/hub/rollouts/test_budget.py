@@ -9,9 +9,9 @@ from hub.rollouts import budget
 from hub.rollouts.budget import UpdateSelection
 from hub.rollouts.models import (
     RolloutInput,
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
+    RolloutScope,
 )
 
 LIMITS = Rollout(strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=2))
@@ -35,8 +35,8 @@ def rollout_input(
     *units: RolloutReplica, limits: Rollout = LIMITS, **memory_fields: Any
 ) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    scope = RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
-    memory = StoredRolloutProgress(since=0.0, progress_at=0.0, **memory_fields)
+    scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
+    memory = RolloutProgress(since=0.0, progress_at=0.0, **memory_fields)
     return RolloutInput(rollout=limits, scope=scope, memory=memory, now=100.0)
 
 

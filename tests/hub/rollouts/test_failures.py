@@ -7,9 +7,9 @@ from hub.rollouts import failures
 from hub.rollouts.failures import PREEXISTING_FAILURE_MIN_SECONDS, FailureAnalysis
 from hub.rollouts.models import (
     RolloutInput,
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
+    RolloutScope,
 )
 from tests.support import builders
 
@@ -34,18 +34,16 @@ def proved(name: str) -> RolloutReplica:
     return unit(name, running=NEW, assigned=NEW, proved=True)
 
 
-def scope(*units: RolloutReplica) -> RolloutReplicasAndControls:
-    return RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
+def scope(*units: RolloutReplica) -> RolloutScope:
+    return RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
 
 
-def analyse(
-    memory: StoredRolloutProgress, *units: RolloutReplica, now: float = 0.0
-) -> FailureAnalysis:
+def analyse(memory: RolloutProgress, *units: RolloutReplica, now: float = 0.0) -> FailureAnalysis:
     inputs = RolloutInput(rollout=LIMITS, scope=scope(*units), memory=memory, now=now)
     return failures.analyse_failures(inputs)
 
 
-def first_memory(*units: RolloutReplica) -> StoredRolloutProgress:
+def first_memory(*units: RolloutReplica) -> RolloutProgress:
     return failures.initial_progress(scope(*units), 0.0)
 
 
@@ -112,7 +110,7 @@ def test_unit_that_does_not_roll_back_is_blamed_at_the_deadline() -> None:
 
 
 def test_failure_after_the_rollout_is_done_does_not_count() -> None:
-    memory = StoredRolloutProgress(since=0.0, progress_at=0.0, verdict="done")
+    memory = RolloutProgress(since=0.0, progress_at=0.0, verdict="done")
     analysis = analyse(memory, bad("n1"), proved("n2"))
     assert (blamed(analysis), analysis.memory.harmless) == ([], ("n1",))
     assert analyse(analysis.memory, unit("n1")).memory.harmless == ()
@@ -133,7 +131,7 @@ def test_finished_rollout_is_detected_without_memory() -> None:
 
 
 def test_forgets_slots_that_no_longer_exist() -> None:
-    memory = StoredRolloutProgress(
+    memory = RolloutProgress(
         since=0.0,
         progress_at=0.0,
         failing=("n1",),
@@ -143,4 +141,4 @@ def test_forgets_slots_that_no_longer_exist() -> None:
         doubted={"n1": 0.0},
     )
     left = analyse(memory, unit("n2")).memory
-    assert left == StoredRolloutProgress(since=0.0, progress_at=0.0, new=("n2",))
+    assert left == RolloutProgress(since=0.0, progress_at=0.0, new=("n2",))

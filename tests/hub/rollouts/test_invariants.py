@@ -12,9 +12,9 @@ from edge.documents import Control
 from edge.rollout.shapes import Rollout
 from hub.rollouts import state_machine
 from hub.rollouts.models import (
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
+    RolloutScope,
     UnexpectedUpdatedReplica,
 )
 from tests.support import virtual_fleet
@@ -50,9 +50,9 @@ def units(names: list[str]) -> st.SearchStrategy[tuple[RolloutReplica, ...]]:
     )
 
 
-def scopes() -> st.SearchStrategy[RolloutReplicasAndControls]:
+def scopes() -> st.SearchStrategy[RolloutScope]:
     return st.builds(
-        RolloutReplicasAndControls,
+        RolloutScope,
         deployment=st.just("web"),
         version=st.just(NEW),
         fallback=st.just(OLD),
@@ -65,17 +65,17 @@ def scopes() -> st.SearchStrategy[RolloutReplicasAndControls]:
     )
 
 
-@given(values(Rollout), st.none() | values(StoredRolloutProgress), scopes(), st.floats(0, 1e10))
+@given(values(Rollout), st.none() | values(RolloutProgress), scopes(), st.floats(0, 1e10))
 def test_step_never_raises(
     limits: Rollout,
-    memory: StoredRolloutProgress | None,
-    fleet: RolloutReplicasAndControls,
+    memory: RolloutProgress | None,
+    fleet: RolloutScope,
     now: float,
 ) -> None:
     result = state_machine.step(limits, memory, fleet, now)
     assert set(result.versions) == {unit.slot for unit in fleet.units}
     kept = msgspec.json.encode(result.memory)
-    assert msgspec.json.decode(kept, type=StoredRolloutProgress) == result.memory
+    assert msgspec.json.decode(kept, type=RolloutProgress) == result.memory
 
 
 @given(SEEDS, st.sampled_from((0.0, 0.05)), st.sampled_from((0.0, 0.01)))
@@ -159,7 +159,7 @@ def test_newer_revision_starts_from_the_running_revisions(seed: int) -> None:
     world.play(20)
     fleet = world.fleet()
     units_now = tuple(replace(u, proved=False, bad=False) for u in fleet.units)
-    newer = RolloutReplicasAndControls(deployment="web", version=3, fallback=OLD, units=units_now)
+    newer = RolloutScope(deployment="web", version=3, fallback=OLD, units=units_now)
     result = state_machine.step(world.rollout, None, newer, world.now)
     runs = {unit.slot: {unit.running, unit.assigned, OLD} for unit in units_now}
     for unit in units_now:

@@ -7,9 +7,9 @@ from edge.rollout.shapes import Rollout, Wave
 from hub.rollouts import progress
 from hub.rollouts.models import (
     RolloutInput,
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    StoredRolloutProgress,
+    RolloutScope,
 )
 from tests.support import builders
 
@@ -37,16 +37,12 @@ def rollout_input(
     *units: RolloutReplica, control: Any = None, **memory_fields: Any
 ) -> RolloutInput:
     """A rollout of these units at 100 s."""
-    scope = RolloutReplicasAndControls(
-        deployment="web", version=NEW, fallback=OLD, units=units, control=control
-    )
-    memory = StoredRolloutProgress(**{"since": 0.0, "progress_at": 0.0, **memory_fields})
+    scope = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units, control=control)
+    memory = RolloutProgress(**{"since": 0.0, "progress_at": 0.0, **memory_fields})
     return RolloutInput(rollout=LIMITS, scope=scope, memory=memory, now=100.0)
 
 
-def advance(
-    *units: RolloutReplica, is_halted: bool = False, **changes: Any
-) -> StoredRolloutProgress:
+def advance(*units: RolloutReplica, is_halted: bool = False, **changes: Any) -> RolloutProgress:
     return progress.advance_waves(rollout_input(*units, **changes), is_halted=is_halted)
 
 
@@ -92,7 +88,7 @@ def test_rollout_is_done_when_the_last_wave_passed() -> None:
     assert advance(*last, doubted={"n4": 0.0}).verdict == ""
 
 
-def timed(*units: RolloutReplica, **changes: Any) -> tuple[StoredRolloutProgress, float | None]:
+def timed(*units: RolloutReplica, **changes: Any) -> tuple[RolloutProgress, float | None]:
     """Return the memory and the progress deadline, with all windows open."""
     inputs = rollout_input(*units, **changes)
     opens = {u.slot: 100.0 for u in units if not inputs.scope.has_new_revision(u) and u.wave == 0}
@@ -115,7 +111,7 @@ def test_deadline_starts_after_an_offline_unit_releases_the_budget() -> None:
 
 def test_no_deadline_for_offline_units_or_closed_windows() -> None:
     assert timed(unit(1, online=False), is_timed=True) == (
-        StoredRolloutProgress(since=0.0, progress_at=0.0),
+        RolloutProgress(since=0.0, progress_at=0.0),
         None,
     )
     inputs = rollout_input(unit(1), is_timed=True)

@@ -8,10 +8,10 @@ from edge.documents import Control
 from edge.rollout.shapes import Limit, Rollout, Wave, Window
 from hub.rollouts import state_machine
 from hub.rollouts.models import (
+    RolloutProgress,
     RolloutReplica,
-    RolloutReplicasAndControls,
-    RolloutStepResult,
-    StoredRolloutProgress,
+    RolloutScope,
+    RolloutStep,
 )
 from tests.support import builders
 
@@ -55,9 +55,9 @@ def failed(name: str, **changes: Any) -> RolloutReplica:
     return unit(name, **fields)
 
 
-def fleet(*units: RolloutReplica, **changes: Any) -> RolloutReplicasAndControls:
+def fleet(*units: RolloutReplica, **changes: Any) -> RolloutScope:
     """Return the scope of a rollout from revision 1 to 2."""
-    base = RolloutReplicasAndControls(deployment="web", version=NEW, fallback=OLD, units=units)
+    base = RolloutScope(deployment="web", version=NEW, fallback=OLD, units=units)
     return replace(base, **changes)
 
 
@@ -65,12 +65,12 @@ def control_of(action: str, version: int = 1, **changes: Any) -> Control:
     return builders.control("web", version, target=NEW, action=action, **changes)
 
 
-def newest(result: RolloutStepResult) -> set[str]:
+def newest(result: RolloutStep) -> set[str]:
     """Return the devices that get the new revision."""
     return {slot[8:] for slot, version in result.versions.items() if version == NEW}
 
 
-def after(*units: RolloutReplica, limits: Rollout = CANARY) -> StoredRolloutProgress:
+def after(*units: RolloutReplica, limits: Rollout = CANARY) -> RolloutProgress:
     """Return the memory after the first step."""
     return state_machine.step(limits, None, fleet(*units), 0.0).memory
 

@@ -19,7 +19,7 @@ from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports, SignedHealthReport
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import StoredRolloutProgress
+from hub.rollouts.models import RolloutProgress
 from hub.settings import Settings
 from hub.store import connect, database, tables
 from hub.store.database import SCHEMA_REVISION, STORED_EVENTS_MAX, Database
@@ -331,7 +331,7 @@ def test_keeps_the_pinned_rollback_revision(store: OpenDatabase) -> None:
 def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) -> None:
     opened = store()
     for version in (2, 3):
-        memory = StoredRolloutProgress(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
+        memory = RolloutProgress(since=1.0, progress_at=2.0, wave=version, doubted={"a": 1.5})
         opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=version, memory=memory)}))
     (result,) = opened.rollouts().values()
     assert (result.version, result.memory) == (3, memory)
@@ -339,7 +339,7 @@ def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) ->
 
 def test_skips_a_damaged_rollout_record(store: OpenDatabase) -> None:
     opened = store()
-    memory = StoredRolloutProgress(since=1.0, progress_at=2.0)
+    memory = RolloutProgress(since=1.0, progress_at=2.0)
     opened.commit(WriteBatch(rollouts={"web": RolloutRecord(version=2, memory=memory)}))
     with opened.engine.transaction("write") as raw:
         raw.execute(sa.update(tables.ROLLOUTS).values(memory=b"?"))

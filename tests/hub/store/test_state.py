@@ -1,7 +1,7 @@
 from edge.names import NodeName, Slot
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.manager import RolloutRecord
-from hub.rollouts.models import StoredRolloutProgress
+from hub.rollouts.models import RolloutProgress
 from hub.store import records, state
 from hub.store.records import DocumentRow
 from hub.store.state import DatabaseSnapshot, HubState
@@ -134,7 +134,7 @@ SENT = {"web/web.1": NOW - 9_999.0}
 
 def test_rollout_timers_are_reset_on_load() -> None:
     """No reports arrived while the hub was down."""
-    memory = StoredRolloutProgress(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
+    memory = RolloutProgress(since=NOW, progress_at=NOW, is_timed=True, wave=1, changing=SENT)
     loaded = restored(rollouts={"web": RolloutRecord(version=2, memory=memory)})
     reset = loaded.rollout_records["web"].memory
     assert (reset.wave, reset.is_timed, reset.changing) == (1, False, SENT)

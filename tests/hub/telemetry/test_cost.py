@@ -30,7 +30,7 @@ def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
     traffic.count("n1", "telemetry/system", 50)
     traffic.count("n1", "desired", 1000)
     traffic.count("n1", "odd", 1000)
-    result = cost.traffic_and_flash_row(history, traffic, "n1", "kiel")
+    result = cost.device_cost_row(history, traffic, "n1", "kiel")
     assert (result.received, result.sent, result.written) == (200, 0, 14)
     assert result.measured_for == 7200
     (web,) = result.workloads
@@ -42,5 +42,5 @@ def test_cost_row_covers_the_device_its_workloads_and_features() -> None:
 
 
 def test_device_without_metrics_has_an_empty_row() -> None:
-    result = cost.traffic_and_flash_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
+    result = cost.device_cost_row(MetricsHistory(), MqttTraffic(since=NOW), "n1", "kiel")
     assert (result.node, result.measured_for, result.features) == ("n1", 0, {})

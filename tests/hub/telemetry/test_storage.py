@@ -17,7 +17,7 @@ async def save_and_load(history: MetricsHistory, state: Path, now: float = NOW) 
     logged: list[str] = []
     await storage.save_history(history, state, now, logged.append)
     loaded = MetricsHistory()
-    storage.load_metrics_history(loaded, state, now, logged.append)
+    storage.load_history(loaded, state, now, logged.append)
     assert logged == []
     return loaded
 
@@ -79,7 +79,7 @@ async def test_corrupt_file_is_logged_and_skipped(tmp_path: Path) -> None:
     newest.write_bytes(b"\x00" * 100)
     logged: list[str] = []
     loaded = MetricsHistory()
-    storage.load_metrics_history(loaded, tmp_path, NOW, logged.append)
+    storage.load_history(loaded, tmp_path, NOW, logged.append)
     assert len(loaded.points_of_last_day("n1", ["temp_c"])["temp_c"]) == 2
     assert str(newest) in logged[0]
 

@@ -183,6 +183,6 @@ def test_locally_rejected_revision_is_reported_as_failed():
     places = (a.place("web/web.1"),)
     both = [a.signed(a.deployment()), a.signed(a.assignment(N1, replicas=places))]
     verifier.receive(envelope.bundle(both), a.NOW)
-    (status,) = verifier.rejected_replica_statuses(())
+    (status,) = verifier.rejected_statuses(())
     assert (status.slot, status.state, status.reason) == ("web/web.1", "failed", "it looks")
-    assert verifier.rejected_replica_statuses([status]) == ()
+    assert verifier.rejected_statuses([status]) == ()

@@ -11,12 +11,12 @@ AMPLE = FreeSpace(disk_free=2048 * MIB, memory_total=1024 * MIB, memory_availabl
 
 
 def test_enough_space_allows_a_pull():
-    assert disk_space.why_pull_is_blocked(AMPLE, a_workload()) == ""
+    assert disk_space.image_pull_problem(AMPLE, a_workload()) == ""
 
 
 def test_disk_reserve_blocks_a_pull():
     tight = replace(AMPLE, disk_free=disk_space.DISK_RESERVE + 1)
-    assert "of disk" in disk_space.why_pull_is_blocked(tight, a_workload())
+    assert "of disk" in disk_space.image_pull_problem(tight, a_workload())
 
 
 def test_disk_is_full_below_the_reserve():
@@ -28,8 +28,8 @@ def test_disk_is_full_below_the_reserve():
 
 def test_known_image_size_must_fit_above_the_reserve():
     space = replace(AMPLE, disk_free=disk_space.DISK_RESERVE + 300 * MIB)
-    assert disk_space.why_pull_is_blocked(space, a_workload(), 300 * MIB) == ""
-    message = disk_space.why_pull_is_blocked(space, a_workload(), 301 * MIB)
+    assert disk_space.image_pull_problem(space, a_workload(), 300 * MIB) == ""
+    message = disk_space.image_pull_problem(space, a_workload(), 301 * MIB)
     assert "301 MiB" in message
     assert "364 MiB are free" in message
     assert "64 MiB are reserved" in message
@@ -38,15 +38,15 @@ def test_known_image_size_must_fit_above_the_reserve():
 def test_memory_limit_may_exceed_free_memory():
     """The old revision still runs, and will release its memory."""
     big = a_workload(resources=Resources(memory=900 * MIB))
-    assert disk_space.why_pull_is_blocked(AMPLE, big) == ""
+    assert disk_space.image_pull_problem(AMPLE, big) == ""
 
 
 def test_memory_limit_above_total_memory_blocks_a_pull():
     huge = a_workload(resources=Resources(memory=2048 * MIB))
-    assert "2048 MiB" in disk_space.why_pull_is_blocked(AMPLE, huge)
+    assert "2048 MiB" in disk_space.image_pull_problem(AMPLE, huge)
 
 
 def test_low_free_memory_blocks_a_pull():
     """Unpacking could make the OOM killer stop running containers."""
     full = replace(AMPLE, memory_available=1 * MIB)
-    assert "unpack" in disk_space.why_pull_is_blocked(full, a_workload())
+    assert "unpack" in disk_space.image_pull_problem(full, a_workload())

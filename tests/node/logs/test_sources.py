@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from node.containers.log_config import LogLocations
 from node.device import journal
-from node.logs.messages import DEVICE_LOG_SOURCE_NAME
+from node.logs.messages import DEVICE_LOG_NAME
 from node.logs.records import NANOS_PER_SECOND
 from node.logs.sources import EventLogReader, LogCatalog
 from tests.support.logs import line, texts
@@ -43,7 +43,7 @@ WEB, WEB_2, DB = (
 def test_finds_the_logs_of_a_device_or_of_one_replica(tmp_path, slot, slots):
     result = make_catalog(tmp_path, WEB, WEB_2, DB).find(slot)
     assert [each.slot for each in result] == slots
-    assert [each.name for each in result if not each.slot] == [DEVICE_LOG_SOURCE_NAME] * (not slot)
+    assert [each.name for each in result if not each.slot] == [DEVICE_LOG_NAME] * (not slot)
 
 
 @pytest.mark.parametrize("location", ["disk", "memory"])

@@ -59,7 +59,7 @@ def vault() -> RecordingVault:
     ],
 )
 async def test_container_actions_go_to_the_runtime(action, runtime, vault):
-    assert await perform.perform_container_action(action, runtime, vault, open_secrets) == ()
+    assert await perform.perform_action(action, runtime, vault, open_secrets) == ()
     assert (runtime.asked, vault.asked) == ([("perform", action)], [])
 
 
@@ -67,14 +67,14 @@ async def test_create_prepares_secret_folders_and_returns_warnings(runtime, vaul
     """Podman refuses to mount a missing folder."""
     create = Create(replica=SECRET, container="c", reason="")
     runtime.warnings = ("no memory limit here",)
-    warnings = await perform.perform_container_action(create, runtime, vault, open_secrets)
+    warnings = await perform.perform_action(create, runtime, vault, open_secrets)
     assert vault.asked == [("prepare", "c", ("/run/secrets/token",))]
     assert warnings == ("no memory limit here",)
 
 
 async def test_secrets_are_written_for_the_containers_user(runtime, vault):
     provide = ProvideSecrets(replica=SECRET, container="c", reason="")
-    await perform.perform_container_action(provide, runtime, vault, open_secrets)
+    await perform.perform_action(provide, runtime, vault, open_secrets)
     files = {"/run/secrets/token": b"x"}
     assert vault.asked == [("write_secrets", "c", files, SecretAccess(UserIds(1234, 2345)), "p")]
 
@@ -86,12 +86,12 @@ async def test_undecryptable_secrets_write_nothing(runtime, vault):
 
     provide = ProvideSecrets(replica=SECRET, container="c", reason="")
     with pytest.raises(TrustError, match="token"):
-        await perform.perform_container_action(provide, runtime, vault, damaged)
+        await perform.perform_action(provide, runtime, vault, damaged)
     assert vault.asked == []
 
 
 async def test_wipe_goes_to_the_vault(runtime, vault):
-    await perform.perform_container_action(
+    await perform.perform_action(
         WipeSecrets(container="c", reason=""), runtime, vault, open_secrets
     )
     assert (runtime.asked, vault.asked) == ([], [("wipe", "c")])

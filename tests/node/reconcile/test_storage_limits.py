@@ -63,7 +63,7 @@ class Device:
             clock=lambda: self.now,
             on_excess=self.wake,
         )
-        self.limits.set_container_limits({"c1": MIB})
+        self.limits.set_limits({"c1": MIB})
 
     def wake(self) -> None:
         self.woken += 1
@@ -86,7 +86,7 @@ def test_violation_is_reported_until_the_container_is_gone():
     assert "wrote 3 MiB" in device.limits.violations["c1"]
     assert "its limit is 1 MiB" in device.limits.violations["c1"]
     assert device.woken == 1
-    device.limits.set_container_limits({"c2": MIB})
+    device.limits.set_limits({"c2": MIB})
     assert not device.limits.violations
 
 
@@ -97,7 +97,7 @@ def test_small_disk_growth_causes_no_measurement():
     device.write(MIB // 2)
     device.check()
     assert device.runtime.asked == [("written", "c1")]
-    device.limits.set_container_limits({"c1": MIB // 4})  # a new version allows less
+    device.limits.set_limits({"c1": MIB // 4})  # a new version allows less
     device.check()
     assert len(device.runtime.asked) == 2
     assert device.limits.violations

@@ -6,18 +6,16 @@ from msgspec.structs import replace
 from edge.model import Run
 from node.runs.job_state import CLOCK_POLL_INTERVAL, JobState, derive_job_state
 from node.runs.record import JobRecord, JobRun
-from node.runs.state_machine import JobConfig, JobStateMachineInput
+from node.runs.state_machine import JobConfig, JobObservation
 from tests.support.replicas import a_container, a_replica
 
 WALL = 1_800_000_000.0  # 08:00 UTC
-NOW = JobStateMachineInput(wall=WALL, since_boot=1000.0)
+NOW = JobObservation(wall=WALL, since_boot=1000.0)
 ONCE = JobConfig(name="a/b", node="n1", version=1, run=Run(retries=2))
 DAILY = replace(ONCE, run=Run(at="0 2 * * *", zone="Europe/Berlin"))
 
 
-def state_of(
-    job: JobConfig, run: JobRun | None = None, now: JobStateMachineInput = NOW
-) -> JobState:
+def state_of(job: JobConfig, run: JobRun | None = None, now: JobObservation = NOW) -> JobState:
     return derive_job_state(JobRecord(runs=(run,) if run else ()), job, now)
 
 

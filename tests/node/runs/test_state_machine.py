@@ -11,7 +11,7 @@ from edge.model import Run
 from node.containers.replica import Container, JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord
-from node.runs.state_machine import JobConfig, JobStateMachineInput
+from node.runs.state_machine import JobConfig, JobObservation
 from tests.support.replicas import a_container, a_replica
 
 WALL = 1_800_000_000.0  # a Friday, 08:00 UTC
@@ -29,10 +29,8 @@ class Device:
         self.starts: Counter[str] = Counter()
         self.events: list[str] = []
 
-    def now(self, **changes) -> JobStateMachineInput:
-        observation = JobStateMachineInput(
-            wall=self.wall, since_boot=self.boot, container=self.container
-        )
+    def now(self, **changes) -> JobObservation:
+        observation = JobObservation(wall=self.wall, since_boot=self.boot, container=self.container)
         return replace(observation, **changes)
 
     def step(self, **changes) -> None:

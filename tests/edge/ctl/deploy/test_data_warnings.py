@@ -4,7 +4,7 @@ import pytest
 
 from edge import manifest, placement
 from edge.ctl.deploy import data_warnings, manifests, plan
-from edge.ctl.deploy.impact import DeployImpactInput
+from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.rollout import drain_status
 from edge.model import Volume, VolumeStatus
 from edge.placement import NodeView
@@ -27,7 +27,7 @@ def warnings(*workloads, before=None, stored=(), default_failover=(), **ground):
     nodes, where = fleet(*stored), {DB: "n1"} if old else {}
     placed = placement.assign([new], nodes, placement.held([old] if old else [], where))
     by_name = {node.name: node for node in nodes}
-    known = DeployImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
+    known = ImpactInput(before=old, after=new, nodes=by_name, others={}, **ground)
     planned = plan.make_deploy_plan(old, new, placed, where)
     return data_warnings.add_data_warnings(planned, known, default_failover).warnings
 

@@ -23,7 +23,7 @@ from edge.model import (
 from edge.names import NodeName, Slot
 from edge.placement import Placement, Unmatched, Unplaced
 from node.containers import container_spec
-from node.containers.container_spec import ContainerHostSettings
+from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.replica import Replica
 from tests.support import builders as a
@@ -163,7 +163,7 @@ def digest(workload):
     """Return the spec digest that identifies the workload's container."""
     replica = Replica(slot=Slot("web/web.1"), deployment="web", version=1, workload=workload)
     folders = LogLocations("/var/l", "/run/l")
-    host = ContainerHostSettings(
+    host = HostSettings(
         fleet="shop", node="n1", architecture="amd64", secrets="/run/s", logs=folders
     )
     return container_spec.spec_digest(replica, host)

@@ -47,34 +47,34 @@ def replica(**changes):
 
 def test_site_and_labels_come_from_signed_documents():
     document = a.node(N1, labels={"role": "sensor"})
-    (view,) = device_rows.scheduler_node_views([row()], ledger(document))
+    (view,) = device_rows.scheduler_views([row()], ledger(document))
     assert (view.site, view.labels["role"], view.scheduling) == ("home", "sensor", "active")
 
 
 def test_uses_the_hubs_row_if_there_are_no_documents():
     """Most deploys do not fetch device documents."""
-    (view,) = device_rows.scheduler_node_views([row()], a.ledger_of((), counts_uses=False))
+    (view,) = device_rows.scheduler_views([row()], a.ledger_of((), counts_uses=False))
     assert (view.site, view.scheduling) == ("elsewhere", "drained")
 
 
 def test_facts_become_labels():
-    (view,) = device_rows.scheduler_node_views([row()], ledger())
+    (view,) = device_rows.scheduler_views([row()], ledger())
     assert (view.architecture, view.labels["fact.arch"]) == ("amd64", "amd64")
 
 
 def test_device_without_facts_is_unknown():
-    (view,) = device_rows.scheduler_node_views([row(facts=None)], ledger())
+    (view,) = device_rows.scheduler_views([row(facts=None)], ledger())
     assert not view.is_known
 
 
 def test_omits_a_revoked_device():
-    assert device_rows.scheduler_node_views([row(state="revoked")], ledger()) == ()
+    assert device_rows.scheduler_views([row(state="revoked")], ledger()) == ()
 
 
 def test_sealed_secrets_come_from_documents_and_the_hub():
     """So a plan need not fetch every secret."""
     held = a.secret("web/token", N1)
-    (view,) = device_rows.scheduler_node_views([row(sealed=("web/other",))], ledger(held))
+    (view,) = device_rows.scheduler_views([row(sealed=("web/other",))], ledger(held))
     assert view.sealed == {"web/token", "web/other"}
 
 

@@ -23,7 +23,7 @@ def ledger_with(rows, **more):
 def test_unchanged_fleet_needs_no_documents():
     """Two signatures for each device would take most of the command's time."""
     assert (
-        device_verification.device_signed_document_names(
+        device_verification.device_document_names(
             device_verification.devices_to_verify(ROWS, ledger_with(ROWS))
         )
         == ()
@@ -43,7 +43,7 @@ def test_verifies_a_device_whose_row_differs(other):
     """Its keys, node document or name changed, or its token was revoked."""
     rows = [replace(ROWS[0], **other), *ROWS[1:]]
     ids = device_verification.devices_to_verify(rows, ledger_with(ROWS, closed=frozenset("v")))
-    assert device_verification.device_signed_document_names(ids) == (
+    assert device_verification.device_document_names(ids) == (
         "voucher/",
         "member/d0",
         "node/d0",

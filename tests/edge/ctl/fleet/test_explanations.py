@@ -61,8 +61,8 @@ def test_history_has_the_deploy_placement_failure_and_takeover():
 
 
 def test_finds_the_devices_that_took_over_a_replica():
-    assert explanations.devices_reacting_to_peer_state(FAILOVER) == ["n2"]
-    assert explanations.devices_reacting_to_peer_state(FAILOVER[:3]) == []
+    assert explanations.devices_reacting_to_peers(FAILOVER) == ["n2"]
+    assert explanations.devices_reacting_to_peers(FAILOVER[:3]) == []
 
 
 def test_explains_a_taken_over_replica_once():

@@ -38,7 +38,7 @@ def test_formats_device_usage_with_the_age_of_its_metrics():
     }
     speeds = {"net_rx_bytes": 1229.0, "net_tx_bytes": 0.0}
     rows = [usage.device_usage(metrics("n1", latest=latest, speeds=speeds))]
-    titles, line = usage.format_device_usage_table(rows, NOW).splitlines()
+    titles, line = usage.format_device_table(rows, NOW).splitlines()
     assert titles.split()[:4] == ["NODE", "SITE", "CPU", "MEMORY"]
     expected = "n1 shop 3.1 % 394 MiB of 2.0 GiB 28 GiB 51 °C 1.2 KiB/s 0 B/s 12s"
     assert " ".join(line.split()) == expected
@@ -46,7 +46,7 @@ def test_formats_device_usage_with_the_age_of_its_metrics():
 
 def test_shows_dashes_and_a_reason_for_missing_metrics():
     rows = [usage.device_usage(metrics("n1", at=0.0, state="offline"))]
-    line = usage.format_device_usage_table(rows, NOW).splitlines()[1]
+    line = usage.format_device_table(rows, NOW).splitlines()[1]
     expected = "n1 shop - - - - - - - offline, no metrics reported yet"
     assert " ".join(line.split()) == expected
     assert usage.usage_row_to_json(rows[0])["cpu_percent"] is None
@@ -81,7 +81,7 @@ def test_replicas_of_a_workload_on_one_device_share_a_row():
     assert (first.replicas, first.cpu_percent) == (("web.1", "web.2"), 12.0)
     assert (first.restarts, first.state) == (2, "healthy")
     assert (second.node, second.cpu_percent, second.at) == ("n2", None, 0.0)
-    lines = usage.format_workload_usage_table([first, second], NOW).splitlines()
+    lines = usage.format_workload_table([first, second], NOW).splitlines()
     assert lines[1].split()[:2] == ["web/web.1,", "web/web.2"]
 
 

@@ -12,14 +12,14 @@ from edge.api.nodes import NodeRow
 from edge.ctl.integrations import prometheus
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.integrations import metrics
-from hub.integrations.exposition import PrometheusExposition
+from hub.integrations.exposition import MetricsPage
 
 ASSETS = Path(prometheus.__file__).parent
 
 
 def metric_names() -> set[str]:
     """Every name that a hub can expose."""
-    result = PrometheusExposition()
+    result = MetricsPage()
     row = NodeRow(name="n1", id="d", site="s", labels={}, state="ready", last_seen=1.0)
     latest = dict.fromkeys(METRICS_BY_NAME, 1.0) | {f"a/b/{key}": 1.0 for key in METRICS_BY_NAME}
     metrics.add_device_metrics(result, row, latest, 1.0)

@@ -93,7 +93,7 @@ def test_device_row_shows_its_reason_or_disk_warning():
     assert tables.format_nodes([row], a.NOW).endswith("10.0.0.1  n2: silent for 9 s")
     full = FactsRow(architecture="arm64", memory=1, cpus=1, disk_total=10 * 2**30)
     row = msgspec.structs.replace(NODE, facts=full)
-    assert "its disk is full (0 MiB free)" in tables.format_nodes([row], a.NOW)
+    assert "the device's disk is full (0 MiB free)" in tables.format_nodes([row], a.NOW)
 
 
 def test_shows_the_term_column_after_a_failover():

@@ -74,7 +74,7 @@ def fleet(tmp_path):
             return says_yes
 
         rows = FleetStatus(nodes=tuple(map(row, devices)), replicas=tuple(replicas))
-        return eligibility.load_secret_eligibility(opened, rows, ask), asked
+        return eligibility.load_eligibility(opened, rows, ask), asked
 
     return known
 

@@ -54,7 +54,7 @@ def test_all_copies_share_one_version_and_are_accepted():
 def test_largest_value_fits_a_document():
     """The 64 KiB are base64-encoded three times."""
     large = PlainSecret(
-        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_SECRET_VALUE_BYTES
+        fleet=a.FLEET, name="web/token", version=1, content=b"x" * sealed.MAX_SECRET_BYTES
     )
     assert all(a.signed(each) for each in copies(large))
 
@@ -89,7 +89,7 @@ def test_splits_a_name_into_deployment_and_short_name():
     assert sealed.split_secret_name("sensor/token") == ("sensor", "token")
 
 
-@pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_SECRET_VALUE_BYTES + 1)])
+@pytest.mark.parametrize("content", [b"", b"x" * (sealed.MAX_SECRET_BYTES + 1)])
 def test_rejects_an_empty_or_large_value(content):
     """An empty file is usually a shell mistake."""
     with pytest.raises(ConfigError):

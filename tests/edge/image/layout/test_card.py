@@ -63,10 +63,10 @@ def test_uncommented_template_is_a_valid_network_file():
 
 def test_default_card_has_no_join_file():
     assert sorted(ConfigPartitionFiles().files) == ["README.txt", "network.toml"]
-    assert ConfigPartitionFiles().read_join_token is None
+    assert ConfigPartitionFiles().join_token is None
 
 
 def test_card_exposes_the_voucher_of_its_join_file():
-    voucher = ConfigPartitionFiles(join=images.join_text()).read_join_token
+    voucher = ConfigPartitionFiles(join=images.join_text()).join_token
     assert voucher is not None
     assert (voucher.site, voucher.uses) == ("store-7", 20)

@@ -1,6 +1,6 @@
 from hub.dashboard.model import snapshot
 from hub.dashboard.model.deployments import DeploymentSummary
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.store.state import HubState
 from tests.support import corner_shops, rollout_hub
 from tests.support.rollout_hub import Hub
@@ -8,7 +8,7 @@ from tests.support.rollout_hub import Hub
 
 def summary(state: HubState, name: str, now: float) -> DeploymentSummary:
     """Return a deployment's summary."""
-    result = snapshot.take_snapshot(state, ExtraDashboardData(), now).deployments
+    result = snapshot.take_snapshot(state, DashboardExtras(), now).deployments
     (only,) = [each for each in result if each.name == name]
     return only
 

@@ -2,7 +2,7 @@ import pytest
 
 from hub.dashboard.model import devices, snapshot
 from hub.dashboard.model.devices import DeviceSummary
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from tests.support import corner_shops
 
 
@@ -10,7 +10,7 @@ from tests.support import corner_shops
 def summaries() -> dict[str, DeviceSummary]:
     """The device summaries of a fleet with several problems."""
     shops = corner_shops.faulty_fleet()
-    return dict(snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now).devices)
+    return dict(snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now).devices)
 
 
 def test_dead_device_is_down_only_if_a_replica_runs_nowhere(summaries) -> None:

@@ -3,7 +3,7 @@ import pytest
 from edge.model import Run
 from edge.model.jobs import JobStatus
 from hub.dashboard.model import jobs, snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from tests.support import builders, rollout_hub
 from tests.support.builders import NOW
 from tests.support.rollout_hub import N1, N2, NewHub
@@ -14,7 +14,7 @@ DONE = JobStatus(next_at=NOW + 60, outcome="done", ended_at=NOW - 9, took=4.0)
 
 def summaries(hub: NewHub):
     """Return the hub's job summaries."""
-    return snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now).jobs
+    return snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now).jobs
 
 
 @pytest.mark.parametrize(

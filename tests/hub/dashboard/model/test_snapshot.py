@@ -1,11 +1,11 @@
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from tests.support import corner_shops
 
 
 def test_snapshot_has_devices_replicas_and_tokens() -> None:
     shops = corner_shops.faulty_fleet()
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(version="1.2"), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(version="1.2"), shops.now)
     assert (taken.fleet, taken.taken_at) == ("corner-shops", shops.now)
     assert len(taken.devices) == 8 * 7 + 6 + 3
     assert [each.name for each in taken.pending_devices] == [

@@ -1,7 +1,7 @@
 import pytest
 
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import deployment
 from hub.dashboard.pages.deployment import DeploymentPage
 from hub.dashboard.parts.times import TimeFormatter
@@ -11,7 +11,7 @@ from tests.support.rollout_hub import N1, Hub
 
 def page(hub: Hub, name: str = "web") -> DeploymentPage:
     """Build a deployment's page."""
-    taken = snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now)
+    taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
     result = deployment.build_page(taken, name, TimeFormatter(now=hub.now))
     assert result is not None
     return result
@@ -73,7 +73,7 @@ def test_lists_revisions_newest_first() -> None:
 
 def test_unknown_deployment_has_no_page() -> None:
     hub = Hub()
-    taken = snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now)
+    taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
     assert deployment.build_page(taken, "nope", TimeFormatter(now=hub.now)) is None
 
 

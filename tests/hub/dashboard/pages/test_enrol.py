@@ -1,5 +1,5 @@
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import enrol, filters
 from hub.dashboard.pages.enrol import EnrolPage
 from hub.dashboard.parts.times import TimeFormatter
@@ -11,7 +11,7 @@ NAMES = "store-45-camera-1 store-45-till-1 store-45-till-2"
 
 def page(shops: Shops, query: str = "") -> EnrolPage:
     """Build the enrolment page."""
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), NOW)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), NOW)
     return enrol.build_page(taken, filters.parse_page_filters(query), TimeFormatter(now=NOW))
 
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from edge.api.alerts import AlertRow
 from edge.api.hub import Event
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import render_page
 from tests.support import builders, corner_shops
 from tests.support.corner_shops import NOW, Shops
@@ -49,7 +49,7 @@ def fleet(text: str) -> DashboardSnapshot:
     alert = AlertRow(
         id="a", kind="clock-wrong", text=f"{text}: {text}", began_at=NOW, subjects=(gate,)
     )
-    extras = ExtraDashboardData(version=text, url="https://h:1", events=(event,), alerts=(alert,))
+    extras = DashboardExtras(version=text, url="https://h:1", events=(event,), alerts=(alert,))
     return replace(snapshot.take_snapshot(shops.state, extras, NOW), fleet=text)
 
 

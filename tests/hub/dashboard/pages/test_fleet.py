@@ -1,7 +1,7 @@
 import pytest
 
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import filters, fleet
 from hub.dashboard.pages.fleet import FleetPage
 from hub.dashboard.parts.times import TimeFormatter
@@ -12,7 +12,7 @@ from tests.support import builders, corner_shops
 def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
     shops = corner_shops.faulty_fleet()
-    return snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    return snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
 
 
 def page(taken: DashboardSnapshot, query: str = "") -> FleetPage:
@@ -41,7 +41,7 @@ def test_site_under_maintenance_is_not_highlighted() -> None:
     shops = corner_shops.faulty_fleet()
     until = corner_shops.NOW + 60
     shops.add_document(builders.maintenance(site="store-7", until=until))
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     (tile,) = (each for each in page(taken).tiles if each.name == "store-7")
     assert (tile.tint, tile.badge, tile.state) == ("tint-muted", "inactive", "maintenance")
     assert tile.counts == {"inactive": 1, "ok": 6}
@@ -64,7 +64,7 @@ def test_large_fleet_shows_only_sites_with_problems() -> None:
     for number in range(fleet.SITES_SHOWN_MAX + 1):
         shops.site(f"store-{number}", ["gate"])
     shops.settle().silence("store-200-gate", shops.now)
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     whole = page(taken)
     assert [each.name for each in whole.tiles] == ["store-200"]
     assert whole.more_sites == fleet.SITES_SHOWN_MAX
@@ -74,7 +74,5 @@ def test_large_fleet_shows_only_sites_with_problems() -> None:
 def test_large_site_shows_counts_instead_of_badges() -> None:
     shops = corner_shops.Shops()
     shops.site("depot", [f"gate-{number}" for number in range(40)])
-    (tile,) = page(
-        snapshot.take_snapshot(shops.settle().state, ExtraDashboardData(), shops.now)
-    ).tiles
+    (tile,) = page(snapshot.take_snapshot(shops.settle().state, DashboardExtras(), shops.now)).tiles
     assert (tile.badges, tile.counts) == ((), {"ok": 40})

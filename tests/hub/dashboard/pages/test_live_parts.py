@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import RenderedPage, render_page
 from hub.telemetry.history import MetricsHistory
 from tests.support import corner_shops, metric_samples, rollout_hub
@@ -46,7 +46,7 @@ def full_snapshot() -> DashboardSnapshot:
         began_at=NOW,
         subjects=(dead,),
     )
-    extras = ExtraDashboardData(
+    extras = DashboardExtras(
         events=shops.events, metrics=history, url="https://hub:1", alerts=(alert,)
     )
     return snapshot.take_snapshot(shops.state, extras, NOW)
@@ -63,7 +63,7 @@ def states() -> tuple[DashboardSnapshot, ...]:
         corner_shops.healthy_fleet(),
     )
     rollouts = (Hub(), rollout_hub.rolling(), rollout_hub.past_canary(), rollout_hub.failed())
-    extras = ExtraDashboardData(url="https://hub:1")
+    extras = DashboardExtras(url="https://hub:1")
     return (
         full_snapshot(),
         *(snapshot.take_snapshot(each.state, extras, NOW) for each in shops),

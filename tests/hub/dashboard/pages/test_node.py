@@ -3,7 +3,7 @@ from typing import Any
 import pytest
 
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import node
 from hub.dashboard.pages.node import NodePage
 from hub.dashboard.parts.times import TimeFormatter
@@ -17,7 +17,7 @@ CLOCK = TimeFormatter(now=NOW)
 def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
     shops = corner_shops.faulty_fleet()
-    return snapshot.take_snapshot(shops.state, ExtraDashboardData(events=shops.events), shops.now)
+    return snapshot.take_snapshot(shops.state, DashboardExtras(events=shops.events), shops.now)
 
 
 def page(taken: DashboardSnapshot, name: str) -> NodePage:
@@ -58,7 +58,7 @@ def test_drained_device_offers_uncordon() -> None:
     shops = corner_shops.healthy_fleet(1)
     shops.join("store-1-spare", "store-1", scheduling="drained")
     shops.add_device_report("store-1-spare", shops.now)
-    result = page(snapshot.take_snapshot(shops.state, ExtraDashboardData(), NOW), "store-1-spare")
+    result = page(snapshot.take_snapshot(shops.state, DashboardExtras(), NOW), "store-1-spare")
     assert result.title == "store-1-spare is drained."
     assert result.steps[0].command == "edgectl node uncordon store-1-spare"
 

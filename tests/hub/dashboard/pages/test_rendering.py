@@ -1,12 +1,12 @@
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import rendering, router
 from tests.support.corner_shops import NOW, Shops
 
 
 def footer_with(text: str) -> rendering.RenderedPage:
     """Render the small "not found" page with this text as the hub's version."""
-    extras = ExtraDashboardData(version=text, url="https://hub:1")
+    extras = DashboardExtras(version=text, url="https://hub:1")
     return router.render_page(
         "/nodes/x", "", snapshot.take_snapshot(Shops().state, extras, NOW), NOW
     )

@@ -7,7 +7,7 @@ import pytest
 from edge.model import Run
 from edge.model.jobs import JobStatus
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.pages import RenderedPage, render_page
 from tests.support import builders, corner_shops, rollout_hub
 from tests.support.corner_shops import NOW
@@ -57,7 +57,7 @@ def taken() -> DashboardSnapshot:
     """The snapshot of a fleet with several problems."""
     shops = corner_shops.faulty_fleet()
     return snapshot.take_snapshot(
-        shops.state, ExtraDashboardData(url="https://hub.example:1"), shops.now
+        shops.state, DashboardExtras(url="https://hub.example:1"), shops.now
     )
 
 
@@ -86,9 +86,7 @@ def test_wall_shows_five_attention_items_and_summarises_the_rest(sites, more) ->
         shops.settle()
     for number in range(1, sites + 1):
         shops.silence(f"store-{number}-gate", NOW - number, "dead")
-    assert (
-        more in render(snapshot.take_snapshot(shops.state, ExtraDashboardData(), NOW), "/wall").page
-    )
+    assert more in render(snapshot.take_snapshot(shops.state, DashboardExtras(), NOW), "/wall").page
 
 
 def test_internal_links_resolve(taken) -> None:
@@ -126,7 +124,7 @@ def test_shows_the_next_and_last_run_of_jobs(path: str) -> None:
     job = JobStatus(next_at=hub.now + 86_400, outcome="done", ended_at=hub.now, took=4)
     hub.run(1, state="ready", job=job)
     result = render_page(
-        path, "", snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now), hub.now
+        path, "", snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now), hub.now
     )
     assert "16 Jan, 08:00<" in result.parts["jobs"]
     assert "done in 4 s" in result.parts["jobs"]

@@ -1,7 +1,7 @@
 import pytest
 
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.pages import site
 from hub.dashboard.pages.filters import PageFilters
 from hub.dashboard.pages.site import SitePage
@@ -11,7 +11,7 @@ from tests.support.corner_shops import Shops, at
 
 def page(shops: Shops, name: str) -> SitePage:
     """Build a site's page."""
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     result = site.build_page(taken, name, PageFilters())
     assert result is not None
     return result
@@ -73,6 +73,6 @@ def test_outlook_lists_the_online_voters() -> None:
 
 def test_unknown_site_has_no_page() -> None:
     taken = snapshot.take_snapshot(
-        corner_shops.healthy_fleet(1).state, ExtraDashboardData(), corner_shops.NOW
+        corner_shops.healthy_fleet(1).state, DashboardExtras(), corner_shops.NOW
     )
     assert site.build_page(taken, "store-77", PageFilters()) is None

@@ -4,7 +4,7 @@ import pytest
 
 from edge.api.alerts import AlertRow
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.parts import attention, headline
 from hub.dashboard.parts.attention import AttentionItem
 from tests.support import builders, corner_shops, rollout_hub
@@ -13,7 +13,7 @@ from tests.support.corner_shops import NOW, STORE, Shops, at
 
 def problems(shops: Shops) -> list[tuple[str, str, str]]:
     """Return the badge, title and text of each problem."""
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     return [(each.badge, each.title, each.text) for each in attention.find_problems(taken)]
 
 
@@ -67,7 +67,7 @@ def test_automatic_rollback_needs_no_attention() -> None:
     hub = rollout_hub.rolling()
     hub.fail(2, rollout_hub.N1)
     hub.decide()
-    taken = snapshot.take_snapshot(hub.state, ExtraDashboardData(), hub.now)
+    taken = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
     assert attention.find_problems(taken) == ()  # it rolls back automatically
 
 
@@ -92,7 +92,7 @@ def disk(device: str) -> AlertRow:
 def with_alerts(*alerts: AlertRow, shops: Shops | None = None) -> DashboardSnapshot:
     """Return a snapshot with these alerts; by default of a fleet with several problems."""
     taken = shops or corner_shops.faulty_fleet()
-    return snapshot.take_snapshot(taken.state, ExtraDashboardData(alerts=alerts), NOW)
+    return snapshot.take_snapshot(taken.state, DashboardExtras(alerts=alerts), NOW)
 
 
 def added(*alerts: AlertRow, shops: Shops | None = None) -> list[AttentionItem]:

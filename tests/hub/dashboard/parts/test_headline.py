@@ -1,14 +1,14 @@
 from math import inf
 
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import DashboardSnapshot, ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras, DashboardSnapshot
 from hub.dashboard.parts import headline
 from tests.support import corner_shops
 from tests.support.corner_shops import Shops
 
 
 def snapshot_of(shops: Shops) -> DashboardSnapshot:
-    return snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    return snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
 
 
 def title(shops: Shops) -> str:

@@ -1,5 +1,5 @@
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.parts import mesh
 from hub.dashboard.parts.mesh import MeshDiagram
 from tests.support import corner_shops
@@ -8,7 +8,7 @@ from tests.support import corner_shops
 def diagram(site: str) -> MeshDiagram | None:
     """Return a site's mesh diagram."""
     shops = corner_shops.faulty_fleet()
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     devices = [each for each in taken.devices.values() if each.site == site]
     return mesh.build_mesh_diagram(devices, taken.rollouts.fleet.statuses)
 
@@ -30,7 +30,7 @@ def test_table_ignores_the_stale_report_of_a_dead_device() -> None:
 
 def test_arrows_point_to_the_devices_that_took_over() -> None:
     shops = corner_shops.faulty_fleet()
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(events=shops.events), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(events=shops.events), shops.now)
     devices = [each for each in taken.devices.values() if each.site == "store-7"]
     (failure,) = taken.failures
     result = mesh.build_mesh_diagram(devices, taken.rollouts.fleet.statuses, failure)

@@ -6,7 +6,7 @@ from edge.documents import Plan
 from edge.documents.voices import Door
 from edge.model import Serve
 from hub.dashboard.model import snapshot
-from hub.dashboard.model.snapshot import ExtraDashboardData
+from hub.dashboard.model.snapshot import DashboardExtras
 from hub.dashboard.parts import services
 from tests.support import builders
 from tests.support.corner_shops import Shops
@@ -16,7 +16,7 @@ SERVES = (Serve(port=5432),)
 
 def services_at(shops: Shops, site: str) -> list[tuple[str, str, str, str]]:
     """Return the name, badge, state and allowed callers of each service at a site."""
-    taken = snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now)
+    taken = snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now)
     devices = [each for each in taken.devices.values() if each.site == site]
     result = services.site_services(taken, devices)
     return [(each.name, each.badge, each.state, each.callers) for each in result]
@@ -54,7 +54,7 @@ def test_tunnel_shows_its_gateways_and_whether_it_has_traffic() -> None:
     for active_ports, state in ((frozenset({8500}), "connected"), (frozenset(), "no traffic")):
         shops.state.active_relay_ports = active_ports
         (tunnel,) = services.list_site_tunnels(
-            snapshot.take_snapshot(shops.state, ExtraDashboardData(), shops.now), "kiosk"
+            snapshot.take_snapshot(shops.state, DashboardExtras(), shops.now), "kiosk"
         )
         assert (tunnel.site, tunnel.ends) == ("store", "kiosk-till-1 ↔ store-till-1")
         assert tunnel.state.startswith(state)

@@ -71,4 +71,4 @@ def test_response_must_be_a_regular_file(tmp_path):
     (tmp_path / "web/m2/web").mkdir(parents=True)
     (tmp_path / "web/m2/web/answer").symlink_to(__file__)
     for run in ("web/web@m1", "web/web@m2"):
-        assert not run_files.read_function_response(str(tmp_path), "web", run, "web")
+        assert not run_files.read_response(str(tmp_path), "web", run, "web")
