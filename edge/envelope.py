@@ -86,9 +86,8 @@ def sign(payload_type: str, payload: bytes, keys: Sequence[sealing.Signer]) -> b
     signatures = tuple(
         Signature(keyid=key.public, sig=sealing.to_text(key.sign(signed))) for key in keys
     )
-    return encode(
-        Envelope(payload_type=payload_type, payload=sealing.to_text(payload), signatures=signatures)
-    )
+    text = sealing.to_text(payload)
+    return encode(Envelope(payload_type=payload_type, payload=text, signatures=signatures))
 
 
 def encode(envelope: Envelope) -> bytes:
@@ -109,15 +108,15 @@ def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
 
 def _decode(data: bytes) -> tuple[Envelope, bytes]:
     if len(data) > ENVELOPE_MAX:
-        raise WireError(f"cannot read an envelope of {len(data)} bytes: too large")
+        raise WireError(f"cannot read a signed document of {len(data)} bytes: too large")
     try:
         envelope = msgspec.json.decode(data, type=Envelope)
         body = envelope.body
         is_canonical = encode(envelope) == data and len(body) <= PAYLOAD_MAX
     except (msgspec.MsgspecError, binascii.Error, RecursionError, ValueError) as error:
-        raise WireError(f"cannot read an envelope: {excerpt(error)}") from error
+        raise WireError(f"cannot read a signed document's envelope: {excerpt(error)}") from error
     if not is_canonical or len(envelope.signatures) > SIGNATURES_MAX:
-        raise WireError("cannot read an envelope: not canonically encoded")
+        raise WireError("cannot read a signed document: its envelope is not canonical JSON")
     return envelope, body
 
 
@@ -133,11 +132,8 @@ def signers(envelope: Envelope) -> frozenset[str]:
 
 def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
     signed = pre_authentication(envelope.payload_type, body)
-    return frozenset(
-        signature.keyid
-        for signature in envelope.signatures
-        if sealing.is_signed(signature.keyid, signed, signature.sig)
-    )
+    valid = (sig for sig in envelope.signatures if sealing.is_signed(sig.keyid, signed, sig.sig))
+    return frozenset(signature.keyid for signature in valid)
 
 
 class Bundle(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -155,7 +151,7 @@ def bundle(envelopes: Iterable[bytes]) -> bytes:
 def unbundle(data: bytes) -> tuple[bytes, ...]:
     """Split a batch message into its signed documents; raise `WireError` if over a limit."""
     if len(data) > BUNDLE_MAX:
-        raise WireError(f"cannot read a bundle of {len(data)} bytes: too large")
+        raise WireError(f"cannot read a document bundle of {len(data)} bytes: too large")
     try:
         documents = msgspec.json.decode(data, type=Bundle).documents
     except (msgspec.MsgspecError, RecursionError) as error:

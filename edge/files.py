@@ -116,7 +116,7 @@ def newer_state_format_error(
     path: Path | str, found: str, reads: object, program: str
 ) -> StoreError:
     """Return the error for stored state whose format is too new for this release."""
-    problem = f"cannot use {path}: it has format {found}, this {program} reads {reads}"
+    problem = f"cannot use {path}: it has format {found}, but this {program} supports only {reads}"
     advice = "install the newer release again, or restore a backup from before the upgrade"
     return StoreError(f"{problem}; {advice}")
 

@@ -7,7 +7,7 @@ only after a delay.
 from typing import NamedTuple
 
 DAY = 86_400.0
-KEY_EXPIRY_WARNING = 30 * DAY
+KEY_EXPIRY_WARNING_SECONDS = 30 * DAY
 """Seconds before an operator's key expires."""
 CLOCK_SKEW_MAX = 60.0
 """Seconds. Join tokens tolerate five minutes, but logs are compared across devices."""
@@ -23,7 +23,7 @@ class Diagnosis(NamedTuple):
 
 def check_operator_key_expiry(operator: str, seconds_left: float) -> Diagnosis | None:
     """Return a diagnosis if the operator's key has expired or expires soon."""
-    if seconds_left > KEY_EXPIRY_WARNING:
+    if seconds_left > KEY_EXPIRY_WARNING_SECONDS:
         return None
     return Diagnosis(
         f"the key of operator {operator} {format_expiry(seconds_left)}",

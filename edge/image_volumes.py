@@ -25,8 +25,5 @@ def unmounted_volume_paths(workload: Workload, declared: Iterable[str]) -> tuple
         return ()
     covered = {each.target for each in workload.volumes}
     covered |= {each.target for each in workload.tmpfs}
-    return tuple(
-        sorted(
-            {*map(normalize_volume_path, declared)} - {*map(normalize_volume_path, covered), "/"}
-        )
-    )
+    mounted = {*map(normalize_volume_path, covered), "/"}
+    return tuple(sorted(set(map(normalize_volume_path, declared)) - mounted))

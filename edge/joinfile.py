@@ -25,7 +25,7 @@ FLOORS_MAX = 64
 FIELDS = frozenset({"fleet", "root", "hubs", "seed", "voucher", "floors"})
 DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 STREAM = re.compile(r"[A-Za-z0-9_/:-]{1,256}")
-NEW_ONE = "create a new one with `edgectl token create`"
+NEW_ONE = "create a new join file with `edgectl token create`"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,9 +100,13 @@ def voucher(join: JoinFile) -> Voucher:
         sealed = envelope.decode(join.voucher)
         document = documents.parse(sealed.payload_type, sealed.body)
     except WireError as error:
-        raise _unusable(f"its voucher is damaged ({error})") from error
+        raise _unusable(
+            f"the file's voucher is damaged, so its join token is unreadable ({error})"
+        ) from error
     if not isinstance(document, Voucher):
-        raise _unusable(f"it carries no voucher, but a {sealed.payload_type[:60]!r}")
+        raise _unusable(
+            f"the file carries no voucher (join token) but {sealed.payload_type[:60]!r}"
+        )
     return document
 
 
@@ -110,13 +114,13 @@ def _check(join: JoinFile, terms: Voucher) -> None:
     if terms.fleet != join.fleet:
         raise _unusable(f"the file has a join token of fleet {terms.fleet!r}, not {join.fleet!r}")
     if terms.key != sealing.SigningKey(join.seed).public:
-        raise _unusable("its voucher belongs to another seed")
+        raise _unusable("the file's join token was issued for another seed (private key)")
 
 
 def _fleet(value: object) -> str:
     text = _text(value, "fleet")
     if not names.is_name(text):
-        raise _unusable(f"'fleet' has no name in valid form: {text[:80]!r} ({names.NAME_RULE})")
+        raise _unusable(f"'fleet' is {text[:80]!r}, which is no name: use {names.NAME_RULE}")
     return text
 
 
@@ -141,7 +145,7 @@ def _hub(value: object) -> str:
     except ValueError:
         is_hub = False
     if not is_hub or not re.fullmatch(r"[!#-&(-~]+", text):
-        raise _unusable(f"hub {text[:80]!r} has no https:// address in valid form")
+        raise _unusable(f"'hubs' entry {text[:80]!r} is invalid: it has no https:// address")
     return text.rstrip("/")
 
 
@@ -151,9 +155,7 @@ def _seed(value: object) -> bytes:
     except ValueError as error:
         raise _unusable("the join key's seed is damaged") from error
     if len(seed) != sealing.SEED_BYTES:
-        raise _unusable(
-            f"the join token's key seed has {len(seed)} bytes, not {sealing.SEED_BYTES}"
-        )
+        raise _unusable(f"'seed' has {len(seed)} bytes, but must have {sealing.SEED_BYTES}")
     return seed
 
 
@@ -162,11 +164,9 @@ def _floors(value: object) -> dict[str, int]:
         raise _unusable(f"'floors' contains no table of at most {FLOORS_MAX} minimum versions")
     for stream, low in value.items():
         if not STREAM.fullmatch(stream):
-            raise _unusable(f"'floors' entry {stream[:80]!r} names no stream (signed document)")
+            raise _unusable(f"'floors' key {stream[:80]!r} is no stream (signed document) name")
         if type(low) is not int or not 0 <= low <= names.COUNTER_MAX:
-            raise _unusable(
-                f"'floors' entry {stream!r} contains no counter (a version number from 0)"
-            )
+            raise _unusable(f"'floors' entry {stream!r} has no counter: expected a number from 0")
     return value
 
 

@@ -52,11 +52,8 @@ def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[Sectio
         return ()
     old = {each.name: each for each in before.workloads}
     new = {each.name: each for each in after.workloads}
-    parts = [
-        _part(name, old.get(name), new.get(name))
-        for name in sorted(old.keys() | new.keys())
-        if old.get(name) != new.get(name)
-    ]
+    changed = (name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
+    parts = [_part(name, old.get(name), new.get(name)) for name in sorted(changed)]
     if before.together != after.together:
         kind: DiffKind = "added" if after.together else "removed"
         parts.append(SectionDiff(name=COLOCATION_SECTION, kind=kind))

@@ -32,12 +32,10 @@ def decrypt_text(sealed: SealedText, public: str, opener: sealing.Opener) -> str
     Raises `TrustError` if the text was not sealed to this key, or is damaged.
     """
     if public not in sealed.keys:
-        raise TrustError(
-            "not-sealed-to-us", "cannot decrypt text that was encrypted for other operators"
-        )
+        raise TrustError("not-sealed-to-us", "cannot decrypt: the text is for other operators")
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))
         content = sealing.unlock(key, sealing.from_text(sealed.box))
     except ValueError as error:
-        raise TrustError("malformed", "cannot read a sealed text: invalid encoding") from error
+        raise TrustError("malformed", "cannot decrypt the text: invalid encoding") from error
     return content.decode("utf-8", "replace")

@@ -144,7 +144,7 @@ def exchange_of(public: str) -> str:
     try:
         return to_text(sodium.crypto_sign_ed25519_pk_to_curve25519(from_text(public)))
     except (CryptoError, TypeError, ValueError, RuntimeError) as error:
-        problem = f"cannot seal to {public[:64]!r}: it encodes no signing key (Ed25519)"
+        problem = f"cannot seal (encrypt) to {public[:64]!r}: it encodes no signing key (Ed25519)"
         raise TrustError("malformed", problem) from error
 
 
@@ -204,7 +204,7 @@ def seal(public: str, content: bytes) -> bytes:
     try:
         return sodium.crypto_box_seal(content, from_text(public))
     except (CryptoError, ValueError, TypeError) as error:
-        problem = f"cannot seal to {public[:64]!r}: invalid or weak key"
+        problem = f"cannot seal (encrypt) to public key {public[:64]!r}: it is invalid or weak"
         raise TrustError("malformed", problem) from error
 
 
@@ -212,5 +212,5 @@ def _open_sealed_box(box: bytes, public: bytes, private: bytes) -> bytes:
     try:
         return sodium.crypto_box_seal_open(box, public, private)
     except (CryptoError, TypeError, ValueError) as error:
-        problem = "cannot open a sealed box: it was not sealed to this key (wrong recipient)"
+        problem = "cannot open encrypted data: it was not encrypted for this key"
         raise TrustError("not-sealed-to-us", problem) from error

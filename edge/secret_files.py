@@ -19,11 +19,9 @@ CONTAINER_SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
 
 def world_readable_secret_paths(workload: Workload) -> frozenset[str]:
     """Return the secret files that every user in the container may read."""
-    return frozenset(
-        path
-        for name, path in workload.secrets.items()
-        if name.startswith(WORLD_READABLE_PREFIX) and path.startswith("/")
-    )
+    names = (name for name in workload.secrets if name.startswith(WORLD_READABLE_PREFIX))
+    targets = (workload.secrets[name] for name in names)
+    return frozenset(target for target in targets if target.startswith("/"))
 
 
 def singly_mounted_secret_paths(workload: Workload) -> tuple[str, ...]:

@@ -98,4 +98,4 @@ def _unknown_variable_message(prefix: str, suffix: str, known: list[str]) -> str
     problem = f"cannot use the variable {prefix}{suffix}: no such setting"
     if suggestion:
         return f"{problem}; did you mean {prefix}{suggestion}? If not, unset it"
-    return f"{problem}; unset it, or write {prefix} and one of {', '.join(known)}"
+    return f"{problem}; unset it, or use {prefix} followed by one of {', '.join(known)}"

@@ -53,7 +53,7 @@ class Validity(msgspec.Struct, frozen=True, kw_only=True):
 def ed25519_private_pem(seed: bytes) -> bytes:
     """Return the PKCS#8 PEM of the Ed25519 key with this 32-byte seed."""
     if len(seed) != SEED_BYTES:
-        raise ConfigError(f"cannot make a key of {len(seed)} bytes: a seed has 32")
+        raise ConfigError(f"cannot make a key from a seed of {len(seed)} bytes: expected 32")
     body = base64.encodebytes(ED25519_PKCS8 + seed)
     return b"-----BEGIN PRIVATE KEY-----\n%s-----END PRIVATE KEY-----\n" % body
 
@@ -111,7 +111,7 @@ def pinned_context(certificate: bytes, expected: str) -> ssl.SSLContext:
     wanted = expected.replace(":", "").strip().lower()
     if not hmac.compare_digest(actual.encode(), wanted.encode()):
         problem = f"cannot trust the hub: its fingerprint is {actual}, not {wanted}"
-        raise TrustError("fingerprint", f"{problem}; compare with what the hub shows")
+        raise TrustError("fingerprint", f"{problem}; check the fingerprint that the hub prints")
     context = unverified_context()
     context.verify_mode = ssl.CERT_REQUIRED
     # The certificate is its own anchor, although another key signed it.
@@ -226,7 +226,7 @@ def _parse_openssl_time(text: str) -> float:
 def _validity_error(side: str, verb: str, boundary: float, moment: float) -> TrustError:
     limit, clock = (datetime.fromtimestamp(at, UTC).isoformat() for at in (boundary, moment))
     problem = f"cannot trust the server: its certificate {verb} {limit}"
-    advice = f"the local time is {clock}; check this clock first"
+    advice = f"the local time is {clock}; check this machine's clock first"
     return TrustError(f"certificate-{side}", f"{problem}, and {advice}")
 
 

@@ -18,14 +18,14 @@ class AlertRow(Struct, frozen=True, kw_only=True):
     id: Annotated[str, doc("identifies the alert; stable for its lifetime")]
     kind: Annotated[str, doc("machine-readable alert type")]
     text: Annotated[str, doc("a one-sentence summary")]
-    advice: Annotated[str, doc("the remedy, often a command")] = ""
+    advice: Annotated[str, doc("how to fix the problem, often a command")] = ""
     began_at: Timestamp
-    ended_at: Annotated[Timestamp, doc("0 while the alert is active")] = 0.0
+    ended_at: Annotated[Timestamp, doc("when the alert was resolved; 0 while it is active")] = 0.0
     subjects: Annotated[
-        tuple[str, ...], doc(f"affected devices, deployments, …; the first {ALERT_SUBJECTS_MAX}")
+        tuple[str, ...], doc(f"up to {ALERT_SUBJECTS_MAX} affected devices, deployments etc.")
     ] = ()
     count: Annotated[Counter, doc("total number of affected devices, deployments, …")] = 0
-    sites: Annotated[tuple[str, ...], doc(f"affected sites; the first {ALERT_SUBJECTS_MAX}")] = ()
+    sites: Annotated[tuple[str, ...], doc(f"up to {ALERT_SUBJECTS_MAX} affected sites")] = ()
 
 
 class Alerts(Struct, frozen=True, kw_only=True):

@@ -25,9 +25,7 @@ class Inbound(Struct, frozen=True, kw_only=True):
     """Encrypted messages of a remote call (exec, logs…) received from a device."""
 
     frames: tuple[bytes, ...] = ()
-    last: Annotated[
-        Counter, doc("number of the last frame returned; pass it as `after` in the next request")
-    ] = 0
+    last: Annotated[Counter, doc("the last frame's number; pass it as `after` next time")] = 0
 
 
 class Passed(Struct, frozen=True, kw_only=True):

@@ -22,16 +22,12 @@ class CostRow(Struct, frozen=True, kw_only=True):
 
     node: str
     site: str
-    measured_for: Annotated[
-        float, doc("length of the measured period in seconds, at most a day")
-    ] = 0.0
+    measured_for: Annotated[float, doc("the measured period in seconds, at most a day")] = 0.0
     received: float = 0.0
     sent: float = 0.0
     written: Annotated[float, doc("bytes written to disk")] = 0.0
     workloads: tuple[WorkloadCost, ...] = ()
-    features: Annotated[
-        dict[str, float], doc("hub traffic in bytes by feature, since `counted_at`")
-    ] = {}
+    features: Annotated[dict[str, float], doc("feature → bytes of hub traffic it caused")] = {}
 
 
 class Costs(Struct, frozen=True, kw_only=True):

@@ -33,7 +33,7 @@ class DeploymentRow(Struct, frozen=True, kw_only=True):
     version: Counter
     workloads: tuple[str, ...] = ()
     expected: Annotated[Counter, doc("replicas assigned to a device")] = 0
-    healthy: Annotated[Counter, doc("replicas that are healthy at this revision")] = 0
+    healthy: Annotated[Counter, doc("number of replicas that are healthy at this revision")] = 0
     unplaced: Annotated[Counter, doc("unschedulable replicas")] = 0
 
 
@@ -56,9 +56,7 @@ class UnplacedRow(Struct, frozen=True, kw_only=True):
 
     slot: Annotated[str, doc("replica ID; empty if no device matches the workload")] = ""
     workload: str = ""
-    reasons: Annotated[
-        dict[str, str], doc("device name → why the replica cannot run on that device")
-    ] = {}
+    reasons: Annotated[dict[str, str], doc("device name → why the replica cannot run there")] = {}
     problem: Annotated[str, doc("one sentence on why the replica cannot be scheduled")] = ""
 
 
@@ -92,9 +90,7 @@ class Status(Struct, frozen=True, kw_only=True):
     expected: tuple[Expected, ...] = ()
     unplaced: tuple[UnplacedRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
-    failures: Annotated[
-        tuple[FailureRow, ...], doc("replicas that keep failing at the newest revision")
-    ] = ()
+    failures: Annotated[tuple[FailureRow, ...], doc("failing replicas of the newest revision")] = ()
 
 
 class Revision(Struct, frozen=True, kw_only=True):
@@ -118,15 +114,11 @@ class UnitRow(Struct, frozen=True, kw_only=True):
     wanted: Annotated[Counter, doc("its desired revision")] = 0
     state: str = ""
     healthy: bool = False
-    proved: Annotated[
-        bool, doc("whether the new revision stayed healthy for the required period")
-    ] = False
+    proved: Annotated[bool, doc("whether the new revision stayed healthy long enough")] = False
     bad: Annotated[bool, doc("whether the new revision failed")] = False
     online: bool = True
     reason: str = ""
-    log: Annotated[
-        SealedTextRow | None, doc("the last log lines of a failure, encrypted for operators")
-    ] = None
+    log: Annotated[SealedTextRow | None, doc("a failed replica's last log lines, encrypted")] = None
 
 
 class ControlRow(Struct, frozen=True, kw_only=True):
@@ -147,7 +139,7 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     phase: Annotated[
         str,
         Meta(
-            description="`waiting` for its window until `deadline`; `promotable` when "
+            description="`waiting` for the maintenance window until `deadline`; `promotable` when "
             "a blue-green rollout runs both revisions and awaits the operator; `idle` "
             "without rollout limits",
             extra_json_schema={"enum": ROLLOUT_PHASES},
@@ -157,9 +149,7 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
     waves: Annotated[Counter, doc("number of waves")] = 0
     reason: str = ""
     since: Annotated[Timestamp, doc("when the rollout's current phase and wave began")] = 0.0
-    deadline: Annotated[
-        float | None, doc("when this phase ends, epoch seconds; null for never")
-    ] = None
+    deadline: Annotated[float | None, doc("Unix time when the rollout phase ends, if ever")] = None
     unavailable: Annotated[Counter, doc("replicas that are down")] = 0
     allowed: Annotated[Counter, doc("how many replicas may be down at once during the rollout")] = 0
     control: ControlRow | None = None

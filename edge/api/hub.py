@@ -108,7 +108,7 @@ class Token(Struct, frozen=True, kw_only=True):
 class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An entry in the fleet's event log; empty fields are omitted."""
 
-    id: Annotated[Counter, doc("increases with each event")] = 0
+    id: Annotated[Counter, doc("the event's sequence number")] = 0
     at: Annotated[float, doc("when the hub received the event, in seconds since the epoch")]
     kind: Annotated[str, doc("the event type; see docs/observability.md")]
     subject: str
@@ -119,11 +119,11 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = 0.0
     site: str = ""
     node: Annotated[str, doc("the acting or affected device; empty for the hub")] = ""
-    peer: Annotated[str, doc("the other device: the failed one, or the replica's last host")] = ""
+    peer: Annotated[str, doc("the device that failed, or that the replica ran on before")] = ""
     deployment: str = ""
     slot: Annotated[str, doc("replica ID, such as web/web.2")] = ""
     version: Annotated[Counter, doc("the deployment's revision")] = 0
-    term: Annotated[Counter, doc("the replica's takeover counter")] = 0
+    term: Annotated[Counter, doc("a counter that increases with each failover of the replica")] = 0
     cause: Annotated[
         str,
         doc(
@@ -139,10 +139,8 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
             "until it was declared dead, by the clock of `node`"
         ),
     ] = 0.0
-    taken_after: Annotated[float, doc("seconds from the last heartbeat until the takeover")] = 0.0
-    served_after: Annotated[float, doc("seconds from the last heartbeat until service resumed")] = (
-        0.0
-    )
+    taken_after: Annotated[float, doc("seconds from the last heartbeat until the failover")] = 0.0
+    served_after: Annotated[float, doc("seconds from last heartbeat until service resumed")] = 0.0
     run: Annotated[str, doc("the name of a job run, the same for all attempts")] = ""
     outcome: Annotated[
         str,

@@ -53,14 +53,10 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     name: str
     id: str
     site: str
-    labels: Annotated[
-        dict[str, str], doc("operator labels, plus `fact.` labels derived from `facts`")
-    ]
+    labels: Annotated[dict[str, str], doc("labels set by operators, and detected `fact.*` labels")]
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
     address: str = ""
-    revisions: Annotated[
-        dict[str, Counter], doc("deployment → its newest revision on the device")
-    ] = {}
+    revisions: Annotated[dict[str, Counter], doc("deployment → newest revision on the device")] = {}
     last_seen: Timestamp = 0.0
     facts: FactsRow | None = None
     scheduling: Annotated[str, doc("active, cordoned or drained")] = "active"
@@ -69,24 +65,18 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     sealed: Annotated[tuple[str, ...], doc("names of the secrets the device can read")] = ()
     voucher: Annotated[str, doc("the join token the device enrolled with")] = ""
     member: Annotated[str, doc("digest of the device's enrolment record")] = ""
-    node_version: Annotated[
-        Counter, doc("version of the device's signed labels and approval, 0 for none")
-    ] = 0
-    held: Annotated[dict[str, Counter], doc("document name → version stored on the device")] = {}
+    node_version: Annotated[Counter, doc("version of the device's approval record, or 0")] = 0
+    held: Annotated[dict[str, Counter], doc("signed document → its version on the device")] = {}
     alarm: Annotated[str, doc("a problem with the device's identity, such as a cloned key")] = ""
     reason: Annotated[str, doc("why the device is in this state")] = ""
-    joined_at: Annotated[
-        Timestamp, doc("when the device joined, by its oldest certificate on record")
-    ] = 0.0
+    joined_at: Annotated[Timestamp, doc("join time, from the device's oldest certificate")] = 0.0
     schema: Annotated[Counter, doc("the schema version the device supports, 0 if unknown")] = 0
     version: Annotated[str, doc("the device's edge-node version, empty if not reported")] = ""
     # Not in `facts`, where the first release's `edgectl` rejects unknown fields.
     device_marks: Annotated[
         str, doc("short hashes of the device's other /dev file names, to keep the report small")
     ] = ""
-    unlimited: Annotated[
-        tuple[str, ...], doc("resources that the device's kernel cannot limit")
-    ] = ()
+    unlimited: Annotated[tuple[str, ...], doc("resources the device's kernel cannot limit")] = ()
     trouble: Annotated[str, doc("why the device cannot run containers; empty if it can")] = ""
     firewall: Annotated[str, doc("the firewall that blocks the device's containers, if any")] = ""
     volumes: Annotated[
@@ -96,9 +86,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     former_slots: Annotated[
         tuple[str, ...] | None, doc("replicas that last ran on the device and are now unassigned")
     ] = None
-    features: Annotated[
-        tuple[str, ...], doc("optional features that the device's edge-node supports")
-    ] = ()
+    features: Annotated[tuple[str, ...], doc("optional features that the device supports")] = ()
 
 
 class Nodes(Struct, frozen=True, kw_only=True):
@@ -115,10 +103,8 @@ class NeighbourRow(Struct, frozen=True, kw_only=True):
     peer: Annotated[str, doc("the observed device")]
     site: str
     state: Annotated[str, doc("unknown, alive, suspect, dead or leaving")]
-    path: Annotated[
-        str, doc("what relays traffic if there is no direct route: `peer` or `broker`")
-    ] = ""
-    has_hub: Annotated[bool, doc("whether `peer` reports a hub connection")] = False
+    path: Annotated[str, doc("the relay used if there is no direct route: `peer` or `broker`")] = ""
+    has_hub: Annotated[bool, doc("whether the neighbouring device is connected to the hub")] = False
     reason: str = ""
     at: Timestamp = 0.0
 
@@ -166,11 +152,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     address: str = ""
     since: Timestamp = 0.0
     slot: str = ""
-    term: Annotated[Counter, doc("increases each time the replica changes device")] = 0
+    term: Annotated[Counter, doc("a counter that increases when the replica changes device")] = 0
     restarts: Counter = 0
-    reason: Annotated[
-        str, doc("why the replica is in that state, and why it does not fail over")
-    ] = ""
+    reason: Annotated[str, doc("explains the replica's state, and why it does not fail over")] = ""
     device: Annotated[str, doc("id of the device")] = ""
     wanted: Annotated[Counter, doc("assigned revision, 0: none")] = 0
     scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""

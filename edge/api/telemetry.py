@@ -40,9 +40,7 @@ class FiguresRow(Struct, frozen=True, kw_only=True):
     state: Annotated[str, Meta(extra_json_schema={"enum": NODE_STATES})]
     at: Annotated[Timestamp, doc("time of the device's last metrics, 0 for never")]
     latest: dict[str, float] = {}
-    speeds: Annotated[
-        dict[str, float], doc("per-second rates of the device's network counters")
-    ] = {}
+    speeds: Annotated[dict[str, float], doc("the device's network traffic per second")] = {}
 
 
 class Figures(Struct, frozen=True, kw_only=True):

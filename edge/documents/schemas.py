@@ -23,9 +23,9 @@ DocumentPartT = TypeVar("DocumentPartT", bound=msgspec.Struct)
 
 FIRST_SCHEMA = 1
 """The schema version that every release supports."""
-RELEASE_CAPABILITY_PREFIX = "edge-node/"
-FEATURE_CAPABILITY_PREFIX = "feature/"
-PARSED_VERSION_CACHE_SIZE = 16
+RELEASE_PREFIX = "edge-node/"
+FEATURE_PREFIX = "feature/"
+CAPABILITY_CACHE_SIZE = 16
 """With more releases than this in a fleet, each device's report is parsed again."""
 StructTypes = frozenset[type[msgspec.Struct]]
 
@@ -108,9 +108,8 @@ def supported_schemas() -> range:
 def required_schema(part: msgspec.Struct) -> tuple[int, str]:
     """Return the lowest schema version that can encode a struct, and the field needing it."""
     used = _used((part,), _searches(tuple(SCHEMA_VERSION_BY_FEATURE)))
-    return max(
-        ((SCHEMA_VERSION_BY_FEATURE[each], each.name) for each in used), default=(FIRST_SCHEMA, "")
-    )
+    versions = ((SCHEMA_VERSION_BY_FEATURE[feature], feature.name) for feature in used)
+    return max(versions, default=(FIRST_SCHEMA, ""))
 
 
 def max_failover_plan_devices(numbers: Iterable[int]) -> int:
@@ -129,17 +128,13 @@ def encode_capabilities(
     evidence.
     """
     numbers = (str(number),) if number > FIRST_SCHEMA else ()
-    program = (f"{RELEASE_CAPABILITY_PREFIX}{release}",) if release else ()
-    return (*numbers, *program, *(FEATURE_CAPABILITY_PREFIX + each for each in features))
+    program = (f"{RELEASE_PREFIX}{release}",) if release else ()
+    return (*numbers, *program, *(FEATURE_PREFIX + each for each in features))
 
 
 def reported_features(entries: Iterable[str]) -> tuple[str, ...]:
     """Return the optional feature names that a device lists in `Report.schemas`."""
-    return tuple(
-        e.removeprefix(FEATURE_CAPABILITY_PREFIX)
-        for e in entries
-        if e.startswith(FEATURE_CAPABILITY_PREFIX)
-    )
+    return tuple(e.removeprefix(FEATURE_PREFIX) for e in entries if e.startswith(FEATURE_PREFIX))
 
 
 def reported_schema(entries: Iterable[str]) -> int:
@@ -147,7 +142,7 @@ def reported_schema(entries: Iterable[str]) -> int:
     return _parse_schema(tuple(entries))
 
 
-@lru_cache(maxsize=PARSED_VERSION_CACHE_SIZE)
+@lru_cache(maxsize=CAPABILITY_CACHE_SIZE)
 def _parse_schema(entries: tuple[str, ...]) -> int:
     return max((int(word) for word in entries if word.isdecimal()), default=FIRST_SCHEMA)
 
@@ -157,10 +152,10 @@ def reported_edge_node_version(entries: Iterable[str]) -> str:
     return _parse_release(tuple(entries))
 
 
-@lru_cache(maxsize=PARSED_VERSION_CACHE_SIZE)
+@lru_cache(maxsize=CAPABILITY_CACHE_SIZE)
 def _parse_release(entries: tuple[str, ...]) -> str:
-    releases = (entry for entry in entries if entry.startswith(RELEASE_CAPABILITY_PREFIX))
-    return next(releases, "").removeprefix(RELEASE_CAPABILITY_PREFIX)
+    releases = (entry for entry in entries if entry.startswith(RELEASE_PREFIX))
+    return next(releases, "").removeprefix(RELEASE_PREFIX)
 
 
 class Notice(msgspec.Struct, frozen=True, kw_only=True):

@@ -23,14 +23,14 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "access": EventKind(
         "hub", "MQTT certificates, metrics tokens or dashboard links were revoked."
     ),
-    "action": EventKind("device", "The device acted on a container or an image."),
+    "action": EventKind("device", "The device ran a container or image operation."),
     "alarm": EventKind(
         "hub", "Two machines use the same device key, or a device's disk was restored."
     ),
     "alert": EventKind("hub", "An alert fired or was resolved."),
-    "alive": EventKind("device", "A neighbour is reachable (again)."),
-    "assigned": EventKind("hub", "Devices received a new assignment."),
-    "bad": EventKind("device", "A new revision failed during its bake time."),
+    "alive": EventKind("device", "A neighbouring device became reachable."),
+    "assigned": EventKind("hub", "Devices were assigned a new set of replicas."),
+    "bad": EventKind("device", "A new revision failed during its trial period (bake time)."),
     "behind": EventKind("hub", "A device has signed documents that this hub lacks."),
     "brake": EventKind("device", "Failover is blocked: too few devices of the site are reachable."),
     "call": EventKind("hub", "An operator made an encrypted remote call to a device."),
@@ -42,7 +42,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "cut": EventKind("hub", "A device sent too many events; some were dropped."),
     "damaged": EventKind("both", "Data on disk was corrupt."),
     "data-left-behind": EventKind("hub", "A replica moved without its volumes."),
-    "dead": EventKind("device", "An unresponsive neighbour was declared dead."),
+    "dead": EventKind("device", "An unresponsive neighbouring device was declared dead."),
     "disconnected": EventKind("hub", "The hub lost the connection to its broker."),
     "doubted": EventKind(
         "hub", "A device did not upload signed documents that it reported having."
@@ -50,18 +50,18 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "failed": EventKind("both", "An operation failed and will be retried."),
     "failing": EventKind("device", "A revision keeps exiting (crash loop)."),
     "heard": EventKind("hub", "A device is reporting again."),
-    "homeless": EventKind("device", "No neighbour can run a failed device's replica."),
+    "homeless": EventKind("device", "No device at the site can run a failed device's replica."),
     "image": EventKind("device", "An image was removed."),
     "kept": EventKind(
         "device", "Two devices ran the same replica; this device's instance keeps running."
     ),
-    "leadership": EventKind("hub", "A hub became leader or follower, hung or is gone."),
+    "leadership": EventKind("hub", "A hub became leader or follower, or stopped responding."),
     "leaving": EventKind(
         "device", "A device is moving its replicas to other devices before it leaves."
     ),
     "left": EventKind("device", "The time to keep the previous revision for rollback has expired."),
     "link": EventKind("hub", "A dashboard link was created or revoked."),
-    "lost": EventKind("hub", "No device supplied the documents a restored hub lacks."),
+    "lost": EventKind("hub", "No device had the data that a hub lost in a restore."),
     "moved": EventKind("device", "A replica moved between two other devices of the site."),
     "orphan": EventKind("device", "A container that Podman lost track of was killed."),
     "paused": EventKind(
@@ -74,7 +74,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "planned": EventKind("hub", "Sites received a new failover plan."),
     "promoted": EventKind("device", "A new revision replaced the previous one."),
     "proved": EventKind("device", "A new revision stayed healthy for its bake time."),
-    "recovery": EventKind("device", "The device submitted documents the hub had lost."),
+    "recovery": EventKind("device", "The device uploaded signed documents that the hub had lost."),
     "refused": EventKind("both", "A document or message was rejected."),
     "remark": EventKind("device", "Podman printed a message during a successful action."),
     "renewed": EventKind("device", "The device's certificate was renewed."),
@@ -91,7 +91,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "silent": EventKind("hub", "A device stopped reporting."),
     "started": EventKind("device", "edge-node started."),
     "takeover": EventKind("both", "A replica failed over to another device."),
-    "trial": EventKind("device", "A new revision started its bake time."),
+    "trial": EventKind("device", "A new revision started its trial period (bake time)."),
     "unhealthy": EventKind("device", "A health check reached its failure threshold."),
     "unknown": EventKind("device", "A neighbouring device's liveness state was reset to unknown."),
     "unplaced": EventKind("hub", "A replica cannot be scheduled on any device."),

@@ -32,31 +32,26 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
     for target, value, place in table.read_entries("files", MAX_FILE_COUNT):
         convert_or_raise_at(target, converters.parse_path, place)
         _check_target(target, taken, folders, place)
-        drafts.append(
-            FileDraft(target, convert_or_raise_at(value, scalars.parse_text, place), place)
-        )
+        source = convert_or_raise_at(value, scalars.parse_text, place)
+        drafts.append(FileDraft(target, source, place))
     return tuple(drafts)
 
 
 def read_reload_signal(table: TomlTable) -> str:
     """Return the signal that makes the workload reload its files, or ""."""
     if "reload" in table and "files" not in table:
-        problem = "cannot reload anything: `reload` is for `files`, and this workload has no files"
+        problem = "cannot use `reload` without `files`: this workload has no files to reload"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")
 
 
 def _check_target(target: str, taken: Mapping[str, str], folders: set[str], place: Place) -> None:
     if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
-        problem = (
-            f"cannot put a file at the system path {target}: the container needs what is there"
-        )
-        raise place.error(problem)
+        raise place.error(f"cannot put a file at {target}: it is a system path of the container")
     if target in taken:
         raise place.error(f"cannot put a file at {target}: {taken[target]} is there already")
     if target.rpartition("/")[0] in folders:
-        problem = f"cannot put a file at {target}: the secrets mount hides that folder"
-        raise place.error(f"{problem}; use another one")
+        raise place.error(f"cannot put a file at {target}: secrets are mounted over that folder")
 
 
 def placeholder_labels(texts: Mapping[str, str], place: Place) -> tuple[str, ...]:
@@ -81,8 +76,8 @@ def _with_files(draft: Draft, read: FileReader) -> Draft:
     contents = {each.target: _read_text(each, read) for each in draft.files}
     place = draft.files[0].place
     if (size := sum(len(text.encode()) for text in contents.values())) > FILES_MAX:
-        problem = f"cannot sign {size} bytes of files for a workload"
-        raise place.error(f"{problem}: at most {FILES_MAX}; put the files into an image")
+        problem = f"cannot include {size} bytes of files in one workload"
+        raise place.error(f"{problem}: the limit is {FILES_MAX}; put the files into an image")
     label_keys = tuple(sorted({*draft.template.values, *placeholder_labels(contents, place)}))
     template = msgspec.structs.replace(draft.template, files=contents, values=label_keys)
     return replace(draft, template=template)
@@ -95,13 +90,13 @@ def _read_text(file: FileDraft, read: FileReader) -> str:
         why = error.strerror or error
         raise file.place.error(f"cannot read {file.source}: {why}") from error
     if len(content) > FILE_MAX:
-        problem = f"cannot sign {file.source}: it has more than {FILE_MAX} bytes"
+        problem = f"cannot include {file.source} in the deployment: it is over {FILE_MAX} bytes"
         raise file.place.error(f"{problem}; put the file into an image")
     try:
         text = content.decode()
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        problem = f"cannot sign {file.source}: the file has no text in UTF-8"
+        problem = f"cannot include {file.source} in the deployment: it is not UTF-8 text"
         raise file.place.error(f"{problem}; convert the file to UTF-8, or put it into an image")
     return text

@@ -95,7 +95,7 @@ def _range(first: str, last: str, value: object) -> range:
     if low > high:
         raise invalid_value_error(value, "a range must start with its lowest port")
     if high - low >= PORTS_MAX:
-        advice = f'at most {PORTS_MAX} ports; with network = "host" all are open'
+        advice = f'at most {PORTS_MAX} ports; network = "host" opens all ports'
         raise invalid_value_error(value, advice)
     return range(low, high + 1)
 
@@ -202,9 +202,7 @@ def parse_dns_alias(value: object) -> str:
     """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
-        raise invalid_value_error(
-            text, 'write a name that programs look up in DNS, such as "home_db"'
-        )
+        raise invalid_value_error(text, 'write a DNS name such as "home_db"')
     return text
 
 
@@ -215,7 +213,7 @@ def parse_path(value: object) -> str:
     is_absolute = len(steps) > 1 and not steps[0] and all(steps[1:])
     is_normalised = is_absolute and not _DOTS.intersection(steps)
     if not is_normalised or not text.isprintable():
-        raise invalid_value_error(text, 'write the whole path from /, without ".", ".." or "//"')
+        raise invalid_value_error(text, 'write an absolute path without ".", ".." or "//"')
     return text
 
 
@@ -290,7 +288,7 @@ def parse_device_file_path(value: object) -> str:
         if not re.fullmatch(_DEVICE, parse_path(device_path)):
             raise invalid_value_error(text, _DEVICE_ADVICE)
     if re.match(_BY_NUMBER, mapping.source):
-        raise invalid_value_error(text, "device numbers are not stable; use the device's name")
+        raise invalid_value_error(text, "numbers can change; write the device file's name")
     return device_files.format_mapping(mapping)
 
 

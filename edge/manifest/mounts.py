@@ -33,7 +33,7 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
         if target in targets[:index]:
             raise place.error(f"cannot mount two volumes at {target}")
         if _is_kernel_path(target):
-            raise place.error(f"cannot mount over {target}: it holds the kernel's own files")
+            raise place.error(f"cannot mount over {target}: it is a kernel file system")
     return mounts
 
 
@@ -44,12 +44,13 @@ def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
     for index, mount in enumerate(mounts):
         place = table.place.at("tmpfs", index)
         if mount.target == SHM_PATH:
-            raise place.error(f"cannot mount over {SHM_PATH}: write `shm_size`")
+            raise place.error(f"cannot mount over {SHM_PATH}: set its size with `shm_size`")
         if _is_kernel_path(mount.target):
-            problem = f"cannot mount over {mount.target}: it holds the kernel's own files"
-            raise place.error(problem)
+            raise place.error(f"cannot mount over {mount.target}: it is a kernel file system")
         if mount.target in taken:
-            raise place.error(f"cannot mount two things at {mount.target}")
+            raise place.error(
+                f"cannot mount a tmpfs at {mount.target}: the path is already mounted"
+            )
         taken.append(mount.target)
     return mounts
 
@@ -64,7 +65,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
         if isinstance(value, str) and value.startswith(SECRET_VARIABLE_PREFIX):
             by_name[name] = convert_or_raise_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
-                raise place.error(f"cannot store two secrets in {value}")
+                raise place.error(f"cannot store two secrets in the same variable, {value}")
             continue
         file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:
@@ -104,7 +105,7 @@ def _check_file(file: str, files: list[str], targets: list[str], place: Place) -
 def _check_folder(file: str, place: Place) -> None:
     folder = _folder(file)
     if not folder or folder in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(folder):
-        problem = f"cannot keep a secret in {folder or '/'}: that would hide it"
+        problem = f"cannot keep a secret in {folder or '/'}: the mount would hide a system folder"
         raise place.error(f"{problem}; write a path such as /run/secrets/token")
 
 
@@ -113,9 +114,7 @@ def _check_neighbours(file: str, files: list[str], targets: list[str], place: Pl
     folder = _folder(file)
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):
-            raise place.error(
-                f"cannot nest the secret folders {folder} and {other}: use one folder for both"
-            )
+            raise place.error(f"cannot nest secret folders {folder} and {other}: use one folder")
     for target in targets:
         if target == folder or _is_inside(target, folder):
             raise place.error(f"cannot mount secrets in {folder}: {target} is a volume")

@@ -47,7 +47,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     name = root.read("name", converters.parse_name, "")
     tables = sorted(root.read_entries("workload", WORKLOADS_MAX), key=lambda table: table[0])
     if not tables:
-        raise place.error("cannot deploy with no workload at all: write [workload.NAME]")
+        raise place.error("cannot deploy a manifest with no workload: add [workload.NAME]")
     drafts = [
         workloads.read_workload(
             fields.convert_or_raise_at(key, converters.parse_name, at),
@@ -89,13 +89,11 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
     for draft in written.workloads:
         at, template = place.at("workload", draft.name), draft.template
         if template.every:
-            problem = (
-                f"cannot pin the workload to {node}: it is {slot_kinds.describe_replicas(template)}"
-            )
-            raise at.at("every").error(problem)
+            replicas = slot_kinds.describe_replicas(template)
+            raise at.at("every").error(f"cannot pin the workload to {node}: it runs {replicas}")
         if template.require.get(NODE_LABEL, node) != node:
             required = f"{NODE_LABEL}={template.require[NODE_LABEL]}"
-            problem = f"cannot pin the workload to {node}: it asks for {required}"
+            problem = f"cannot pin the workload to {node}: it already requires {required}"
             raise at.at("require").error(problem)
         require = {**template.require, NODE_LABEL: node}
         template = msgspec.structs.replace(template, require=require)
@@ -133,7 +131,7 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
     if any(draft.name == host for draft in drafts):
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
     advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
-    return f"{problem}: {function.name} may call no such workload; {advice}"
+    return f"{problem}: {function.name} has no access to a workload of that name; {advice}"
 
 
 def _check_colocation(drafts: list[Draft], top: Place) -> None:
@@ -142,8 +140,8 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
     active = [(each, at) for each, at in active if each.every or each.replicas]
     for index, (workload, place) in enumerate(active):
         if workload.failover == "strict":
-            problem = 'cannot use "strict" with `together`: leases are per workload'
-            advice = 'write "available" or "none", or remove `together`'
+            problem = 'cannot use failover = "strict" with `together`: leases are per workload'
+            advice = 'write failover = "available" or "none", or remove `together`'
             raise place.at("failover").error(f"{problem}; {advice}")
         if workload.scale:
             problem = "cannot autoscale while all replicas share one device"
@@ -151,11 +149,11 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
             raise place.at("replicas").error(f"{problem}: {advice}")
         if workload.replicas > 1 and workload.ports:
             problem = f"cannot publish a port {workload.replicas} times on one device"
-            raise place.at("ports").error(f"{problem}, and `together` is true")
+            raise place.at("ports").error(f"{problem}; remove `together` or use one replica")
         for other, _ in active[:index]:
             if conflict := _colocation_conflict(other, workload):
                 key, problem = conflict
-                raise place.at(key).error(f"{problem}, and `together` is true")
+                raise place.at(key).error(f"{problem}, because `together` puts both on one device")
 
 
 def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:
@@ -164,16 +162,16 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
         first_value, other_value = getattr(first, key), getattr(other, key)
         if first_value != other_value:
             has, wants = (scalars.quote_value(first_value), scalars.quote_value(other_value))
-            return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
+            return key, f"cannot have {key} = {wants} while workload {first.name} has {has}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
-        return "sites", f"cannot run at other sites than {first.name}"
+        return "sites", f"cannot run at different sites from workload {first.name}"
     for key, value in other.require.items():
         if first.require.get(key, value) != value:
-            labels = f"{key}={value}, where {first.name} asks for {first.require[key]}"
+            labels = f"{key}={value} while workload {first.name} requires {first.require[key]}"
             return "require", f"cannot require {labels}"
     for port in other.ports:
         if any(ports.ports_conflict(port, each) for each in first.ports):
-            return ("ports", f"cannot publish port {ports.format_port(port)} as {first.name} does")
+            return "ports", f"cannot share port {ports.format_port(port)} with {first.name}"
     return None
 
 
@@ -185,11 +183,8 @@ def _resolve_needs(drafts: list[Draft], root: TomlTable, *, is_together: bool) -
     from edge.runs import dependencies  # noqa: PLC0415 - few manifests have any
 
     written = fields.expect_table(root.content["workload"], root.place)
-    unplaced = [
-        name
-        for name, each in written.items()
-        if isinstance(each, dict) and not each.keys() & set(dependencies.PLACEMENT_FIELDS)
-    ]
+    keys = set(dependencies.PLACEMENT_FIELDS)
+    unplaced = [name for name, e in written.items() if isinstance(e, dict) and keys.isdisjoint(e)]
     workloads = dependencies.inherit_job_placement({d.name: d.template for d in drafts}, unplaced)
     if fault := dependencies.find_invalid_dependency(workloads, is_together=is_together):
         at = root.place.at("workload", fault.workload, "needs", fault.position)
@@ -204,7 +199,7 @@ def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable
         size = len(text.encode())
         if size > MAX_MANIFEST_BYTES:
             raise place.error(
-                f"cannot read a manifest of {size} bytes: at most {MAX_MANIFEST_BYTES}"
+                f"cannot read a manifest over {MAX_MANIFEST_BYTES} bytes (has {size})"
             )
         root = TomlTable(content=tomli.loads(text), place=place)
     except tomli.TOMLDecodeError as error:
@@ -219,6 +214,6 @@ def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError
     """Convert a tomli error to a `ManifestError`; duplicate keys get their own text."""
     problem = f"cannot read this as TOML: {error.msg}, column {error.colno}"
     if _DUPLICATE.search(error.msg):
-        problem = f"cannot use one name twice: {error.msg}, column {error.colno}"
+        problem = f"cannot define a TOML key twice: {error.msg}, column {error.colno}"
     problem += text_utils.lookalike_character_hint(source.text, error.lineno, error.colno)
     return ManifestError(problem, file=source.file, line=error.lineno)

@@ -51,12 +51,9 @@ def reference(value: object) -> Reference:
     if match is None:
         raise invalid_value_error(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""
-    return Reference(
-        registry=match["registry"],
-        repository=match["repository"],
-        tag=tag if tag or digest else DEFAULT_TAG,
-        digest=digest,
-    )
+    registry, repository = match["registry"], match["repository"]
+    tag = tag if tag or digest else DEFAULT_TAG
+    return Reference(registry=registry, repository=repository, tag=tag, digest=digest)
 
 
 def _docker_hub_hint(text: str) -> str:

@@ -48,8 +48,8 @@ MAINTENANCE_WINDOW_KEYS = {
 STRATEGIES: tuple[StrategyName, ...] = get_args(StrategyName)
 ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
-OLD_REPLICA_RETENTION_RANGE = (0.0, 7 * DAY)
-DEFAULT_OLD_REPLICA_RETENTION = 600.0
+KEEP_FOR_RANGE = (0.0, 7 * DAY)
+DEFAULT_KEEP_FOR = 600.0
 """Seconds for which the old (blue) replicas are kept by default."""
 
 DEFAULT_ROLLOUT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
@@ -90,25 +90,20 @@ def read_rollout(root: TomlTable, workloads: Sequence[Workload]) -> RolloutDraft
 
 def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
-        return table.read_seconds(
-            "keep_for", OLD_REPLICA_RETENTION_RANGE, DEFAULT_OLD_REPLICA_RETENTION
-        )
+        return table.read_seconds("keep_for", KEEP_FOR_RANGE, DEFAULT_KEEP_FOR)
     if "keep_for" in table:
-        problem = "cannot keep an old set of replicas: only a blue-green rollout has one"
-        raise table.error("keep_for", f"{problem}; remove it")
+        raise table.error("keep_for", 'cannot use `keep_for` without strategy = "blue-green"')
     return DEFAULT_ROLLOUT.keep_for
 
 
 def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
         return table.read("max_unavailable", parse_max_unavailable, DEFAULT_ROLLOUT.max_unavailable)
-    subject = "an all-at-once rollout"
-    if strategy.has_two_sets:
-        subject = "a blue-green rollout, where the old set serves until the promote"
+    kind = "a blue-green" if strategy.has_two_sets else "an all-at-once"
     for key in ("max_unavailable", "group_by"):
         if key in table:
-            problem = f"cannot limit {subject}: remove it, or write"
-            raise table.error(key, f'{problem} strategy = "rolling"')
+            advice = 'remove it, or write strategy = "rolling"'
+            raise table.error(key, f"cannot use `{key}` in {kind} rollout: {advice}")
     return Limit(share=WHOLE)
 
 
@@ -133,21 +128,18 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
     if len(waves) > 1 and not strategy.is_limited:
         raise table.error("waves", _waves_unsupported(strategy))
     if len(waves) == 1 < len(strategy.waves):
-        problem = "cannot try it on a canary: there is no wave before the whole fleet"
+        problem = "cannot run a canary rollout with a single wave for the whole fleet"
         raise table.error("waves", f'{problem}; write waves = ["1", "100%"]')
     _check_waves_grow(table, waves)
-    return tuple(
-        replace(each, line=table.place.at("waves", index).line) for index, each in enumerate(waves)
-    )
+    place = table.place.at("waves")
+    return tuple(replace(wave, line=place.at(index).line) for index, wave in enumerate(waves))
 
 
 def _waves_unsupported(strategy: Strategy) -> str:
     if strategy.has_two_sets:
-        problem = "cannot use waves with blue-green: it starts a complete new set of replicas"
-        why = "one promote switches to all of it"
-        return f'{problem}, and {why}; remove them, or write strategy = "canary"'
-    problem = "cannot use waves with all-at-once: remove them"
-    return f'{problem}, or write strategy = "rolling"'
+        problem = "cannot use waves with blue-green, which switches all replicas at once"
+        return f'{problem}; remove `waves`, or write strategy = "canary"'
+    return 'cannot use waves with all-at-once: remove `waves`, or write strategy = "rolling"'
 
 
 def parse_wave(value: object) -> WaveDraft:
@@ -167,7 +159,7 @@ def parse_wave(value: object) -> WaveDraft:
 def _share(match: re.Match[str]) -> int:
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise invalid_value_error(match[0], "a share is from 0.01% to 100%")
+        raise invalid_value_error(match[0], "a percentage must be from 0.01% to 100%")
     return share
 
 
@@ -177,11 +169,9 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
     for index, step in enumerate(waves):
         place = table.place.at("waves", index)
         if (step.count and step.count <= count) or (step.share and step.share <= share):
-            problem = "cannot shrink a wave: each wave includes the earlier ones"
-            raise place.error(f"{problem}, so write a larger one")
+            raise place.error("cannot use this wave: it must be larger than the waves before it")
         if step.count and share:
-            problem = "cannot use a count after a percentage: either wave could be"
-            raise place.error(f"{problem} larger; write counts first")
+            raise place.error("cannot use a count after a percentage in `waves`: list counts first")
         count, share = step.count or count, step.share or share
 
 
@@ -191,8 +181,7 @@ def _window(table: TomlTable) -> Window | None:
     inner = table.subtable("window", MAINTENANCE_WINDOW_KEYS)
     for key, example in (("opens", '"0 2 * * *"'), ("lasts", '"2h"')):
         if key not in inner:
-            problem = f"cannot use a window without `{key}`"
-            raise inner.place.error(f"{problem}: write {key} = {example}")
+            raise inner.place.error(f"cannot use a window without `{key}`: write {key} = {example}")
     window = Window(
         opens=inner.read("opens", _opens, ""),
         lasts=inner.read_seconds("lasts", WINDOW_DURATION_RANGE),
@@ -208,7 +197,7 @@ def _opens(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
     text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
     if crontab.read(text).is_never:
-        raise invalid_value_error(text, "the window never opens, no year has such a day")
+        raise invalid_value_error(text, "the window never opens: that date does not exist")
     return text
 
 
@@ -226,11 +215,11 @@ def parse_time_zone(value: object) -> str:
 def _check_consistency(table: TomlTable, template: Rollout) -> None:
     if template.healthy_for >= template.progress_deadline:
         key = "healthy_for" if "healthy_for" in table else "progress_deadline"
-        problem = f"cannot be healthy for {template.healthy_for:g} s within"
+        times = f"{template.healthy_for:g} s within {template.progress_deadline:g} s"
         advice = "write a longer progress_deadline or a shorter healthy_for"
-        raise table.error(key, f"{problem} {template.progress_deadline:g} s: {advice}")
+        raise table.error(key, f"cannot be healthy for {times}: {advice}")
     if template.order == "stop-first" and template.max_unavailable == Limit():
-        problem = "cannot stop the old copy first with max_unavailable = 0"
+        problem = "cannot stop the old replica first with max_unavailable = 0"
         advice = 'write order = "start-first", or a max_unavailable of 1'
         raise table.error("max_unavailable", f"{problem}: {advice}")
 
@@ -240,13 +229,13 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
     is_blue_green = strategies.get_strategy(template.strategy).has_two_sets
     for workload in workloads:
         if workload.reload and is_blue_green:
-            problem = f"cannot reload files of {workload.name} in two sets (blue-green): the old"
-            advice = 'replicas would get the new files too; remove `reload`, or write "canary"'
-            raise table.error("strategy", f"{problem} {advice}")
+            problem = f"cannot reload files of {workload.name} in a blue-green rollout"
+            advice = 'old replicas would get the new files too; remove `reload`, or write "canary"'
+            raise table.error("strategy", f"{problem}: {advice}")
         if workload.disk and workload.volumes and template.order == "start-first":
             problem = f"cannot start a new VM of {workload.name} beside the old one"
-            why = f"that has disk {workload.volumes[0].source} attached"
-            raise table.error("order", f'{problem} {why}; write order = "auto"')
+            why = f"the old VM has disk {workload.volumes[0].source} attached"
+            raise table.error("order", f'{problem}: {why}; write order = "auto"')
         why = order.clash(workload, template)
         if why and is_blue_green:
             raise table.error(*_blue_green_error(workload, template, why))
@@ -254,16 +243,16 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             problem = f"cannot start a new replica of {workload.name} beside the old one"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         if why and template.max_unavailable == Limit():
-            problem = f"cannot replace {workload.name} when none may be unavailable"
-            advice = "so the old replica stops first; write max_unavailable = 1"
-            raise table.error("max_unavailable", f"{problem}: {why}, {advice}")
+            problem = f"cannot update {workload.name} with max_unavailable = 0"
+            advice = "the old replica must stop first; write max_unavailable = 1"
+            raise table.error("max_unavailable", f"{problem}: {why}, so {advice}")
 
 
 def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:
     """Return the key and message for a workload that cannot run blue-green."""
-    problem = f"cannot run two sets of {workload.name}: {why}"
+    problem = f"cannot run old and new replicas of {workload.name} side by side: {why}"
     if template.order == "stop-first":
-        advice = 'blue-green needs both at once: remove "stop-first", or write strategy = "rolling"'
+        advice = 'remove order = "stop-first", or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"
     advice = 'write strategy = "canary" or "rolling" instead of "blue-green"'
     if workload.failover != "strict" and not (workload.disk and workload.volumes):

@@ -101,9 +101,8 @@ def choice_parser(options: Sequence[L]) -> Callable[[object], L]:
                 return option
         near = closest_match(word, options)
         hint = f"did you mean {quote_value(near)}?" if near else ""
-        raise invalid_value_error(
-            value, hint or f"write one of {', '.join(map(quote_value, options))}"
-        )
+        choices = ", ".join(map(quote_value, options))
+        raise invalid_value_error(value, hint or f"write one of {choices}")
 
     return convert
 

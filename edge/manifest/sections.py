@@ -43,7 +43,7 @@ JOB_KEY_HINTS = {
     "attempts": "write `retries`, the number of restarts after a failure",
     "backoffLimit": "write `retries`",
     "cron": "write `at`",
-    "http_private": "`ports` opens a function to the LAN; remove this key",
+    "http_private": "remove this key; to expose a function to the LAN, use `ports`",
     "schedule": "write `at`",
     "startingDeadlineSeconds": "write `late`",
     "timezone": "write `zone`",
@@ -58,7 +58,7 @@ ALIASES_MAX = 16  # `edge.model.Workload.aliases`
 MAX_HOSTS_ENTRIES = 64  # `edge.model.Workload.hosts`
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The value in `serves` that stands for all ports that the image exposes."""
-ADDRESS_LIKE_NAME = re.compile(r"localhost|\d+|0x[0-9a-f]*")
+IP_LIKE_NAME_PATTERN = re.compile(r"localhost|\d+|0x[0-9a-f]*")
 """Names that programs treat as an address and never look up in DNS."""
 
 
@@ -114,8 +114,7 @@ def read_health_check(table: TomlTable) -> Health | None:
     inner = table.subtable("health", toml_keys_of_struct(Health) | HEALTH_KEY_HINTS)
     probes = [probe for probe in PROBE_KINDS if probe in inner]
     if len(probes) != 1 or inner.content[probes[0]] in ("", []):
-        problem = "cannot use this health check: write exactly one of http, tcp, command"
-        raise inner.place.error(problem)
+        raise inner.place.error("cannot use this health check: set one of http, tcp or command")
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
         raise inner.error(probes[0], f"{problem}: write health = {{ command = [ … ] }}")
@@ -139,13 +138,11 @@ def read_job_settings(table: TomlTable) -> Run | None:
     inner = table.subtable("run", toml_keys_of_struct(Run) | JOB_KEY_HINTS)
     for key in ("zone", "spread", "late"):
         if key in inner and "at" not in inner:
-            problem = f"cannot have `{key}` without a schedule"
-            raise inner.error(key, f'{problem}: write at = "0 2 * * *" as well')
+            raise inner.error(key, f'cannot use `{key}` without a schedule: add at = "0 2 * * *"')
     triggers = [each for each in JOB_TRIGGER_KEYS if inner.content.get(each)]
     if len(triggers) > 1:
-        problem = "cannot have two triggers for one job"
         advice = f"write `{triggers[0]}` or `{triggers[1]}`"
-        raise inner.error(triggers[1], f"{problem}; {advice}")
+        raise inner.error(triggers[1], f"cannot have two triggers for one job; {advice}")
     job = Run(
         at=inner.read("at", _parse_cron, ""),
         zone=inner.read("zone", rollout.parse_time_zone, default.zone),
@@ -166,8 +163,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
             raise inner.error(key, f"cannot use this schedule: {reason}")
     for key, why in KEYS_INVALID_FOR_JOBS.items():
         if key in table:
-            problem = f"cannot have `{key}` with `run`: {why}"
-            raise table.error(key, f"{problem}; remove it")
+            raise table.error(key, f"cannot have `{key}` with `run`: {why}; remove it")
     return job
 
 
@@ -178,16 +174,14 @@ def read_operating_hours(table: TomlTable) -> Hours | None:
     inner = table.subtable("hours", toml_keys_of_struct(Hours) | {"closes": "write `lasts`"})
     for key, example in (("opens", '"0 8 * * 1-6"'), ("lasts", '"12h"')):
         if key not in inner:
-            problem = f"cannot use `hours` without `{key}`: write {key} = {example}"
-            raise inner.place.error(problem)
+            raise inner.place.error(f"cannot use `hours` without `{key}`: write {key} = {example}")
     opening_hours = Hours(
         opens=inner.read("opens", _parse_cron, ""),
         lasts=inner.read_seconds("lasts", rollout.WINDOW_DURATION_RANGE),
         zone=inner.read("zone", rollout.parse_time_zone, "UTC"),
     )
     if "run" in table:
-        problem = "cannot have `hours` with `run`: a job has its own schedule"
-        raise table.error("hours", f"{problem}; remove it")
+        raise table.error("hours", "cannot have `hours` with `run`: a job has its own schedule")
     return opening_hours
 
 
@@ -204,9 +198,7 @@ def _need(value: object) -> str:
     text = scalars.parse_text(value)
     name, colon, outcome = text.partition(":")
     if not is_name(name) or (colon and outcome != "failed"):
-        raise scalars.invalid_value_error(
-            text, 'write a workload\'s name, "store" or "store:failed"'
-        )
+        raise scalars.invalid_value_error(text, 'write a workload name: "store" or "store:failed"')
     return text
 
 
@@ -222,9 +214,7 @@ def _parse_cron(value: object) -> str:
     """Return a cron expression with normalised whitespace."""
     text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
     if crontab.read(text).is_never:
-        raise scalars.invalid_value_error(
-            text, "this schedule is never due, no year has such a day"
-        )
+        raise scalars.invalid_value_error(text, "the schedule names a date that does not exist")
     return text
 
 
@@ -236,8 +226,7 @@ def read_log_settings(table: TomlTable) -> Log | None:
     size = inner.read("size", scalars.size_parser(MIN_LOG_BYTES), default.size)
     limit = MAX_IN_MEMORY_LOG_BYTES if keep == "memory" else MAX_LOG_BYTES
     if size > limit:
-        problem = f"cannot keep a log of {size} bytes"
-        raise inner.error("size", f"{problem}: the limit for {keep} is {limit}")
+        raise inner.error("size", f"cannot keep a log of {size} bytes: the {keep} limit is {limit}")
     settings = Log(keep=keep, size=size)
     return settings if settings != default else None
 
@@ -252,13 +241,13 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     if len(served) > converters.PORTS_MAX:
         problem = f"cannot serve {len(served)} ports: at most {converters.PORTS_MAX}"
         raise table.error("serves", problem)
-    if listed and ADDRESS_LIKE_NAME.fullmatch(name):
-        problem = f"cannot serve under the name {name}: it looks like an address"
+    if listed and IP_LIKE_NAME_PATTERN.fullmatch(name):
+        problem = f"cannot use {name} as a service name: it looks like an IP address"
         raise table.error("serves", f"{problem}; rename the workload")
     network = table.content.get("network", "bridge")
     if listed and network != "bridge":
-        why = "it has no address of its own" if network == "host" else "there is none"
-        problem = f"cannot serve with network = {scalars.quote_value(network)}: {why}"
+        why = f"the container has no {'address of its own' if network == 'host' else 'network'}"
+        problem = f"cannot use `serves` with network = {scalars.quote_value(network)}: {why}"
         raise table.error("serves", f"{problem}; remove one of the two settings")
     return served
 
@@ -271,8 +260,7 @@ def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     """Return the additional DNS names of a service."""
     names = table.read_list("aliases", converters.parse_dns_alias)
     if names and not _has_port(table):
-        problem = "cannot have aliases without a port"
-        raise table.error("aliases", f"{problem}: write serves = [ … ] as well")
+        raise table.error("aliases", "cannot have aliases without a port: add serves = [ … ]")
     if len(names) > ALIASES_MAX:
         raise table.error("aliases", f"cannot have more than {ALIASES_MAX} aliases")
     if name in names:
@@ -282,17 +270,15 @@ def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
 
 def read_extra_hosts(table: TomlTable) -> dict[str, str]:
     """Return extra /etc/hosts entries for a container, as name → address."""
-    return table.read_map(
-        "hosts", converters.parse_dns_alias, converters.parse_ip_address, MAX_HOSTS_ENTRIES
-    )
+    parse_name, parse_address = converters.parse_dns_alias, converters.parse_ip_address
+    return table.read_map("hosts", parse_name, parse_address, MAX_HOSTS_ENTRIES)
 
 
 def read_allowed_egress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that this workload may connect to."""
     callees = _workload_refs(table, "calls", deployment)
     if callees and table.content.get("network") == "none":
-        problem = 'cannot call other workloads with network = "none"'
-        raise table.error("calls", f"{problem}: remove one of the two settings")
+        raise table.error("calls", 'cannot use `calls` with network = "none": remove one of them')
     return callees
 
 
@@ -300,8 +286,7 @@ def read_allowed_ingress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that may connect to this workload."""
     callers = _workload_refs(table, "accepts", deployment)
     if callers and not _has_port(table):
-        problem = "cannot accept connections without a port"
-        raise table.error("accepts", f"{problem}: write serves = [ … ] as well")
+        raise table.error("accepts", "cannot accept connections without a port: add serves = [ … ]")
     return callers
 
 
@@ -311,13 +296,11 @@ def read_port_publish_mode(table: TomlTable) -> Publish:
     if scope == "node":
         return scope
     if not table.content.get("ports"):
-        problem = "cannot publish on the whole site without a port"
-        raise table.error("publish", f'{problem}: write ports = ["8080:80"] as well')
+        raise table.error("publish", 'cannot use `publish` without a port: add ports = ["8080:80"]')
     for index, port_range in enumerate(table.read_list("ports", converters.parse_port_range)):
         if any(each.address not in ports.WILDCARD_ADDRESSES for each in port_range):
-            problem = "cannot publish on the whole site with one device's address"
-            advice = "write the port without an address"
-            raise table.place.at("ports", index).error(f"{problem}: {advice}")
+            problem = "cannot publish a port site-wide on one IP address: remove the address"
+            raise table.place.at("ports", index).error(problem)
     return scope
 
 
@@ -325,8 +308,7 @@ def read_service_visibility(table: TomlTable) -> Reach:
     """Return from where other workloads may connect to this one: its site or the whole fleet."""
     scope = table.read("reach", scalars.choice_parser(REACH_CHOICES), REACH_CHOICES[0])
     if scope != "site" and not _has_port(table):
-        problem = "cannot accept connections from other sites without a port"
-        raise table.error("reach", f"{problem}: write serves = [ … ] as well")
+        raise table.error("reach", "cannot use `reach` without a service port: add serves = [ … ]")
     return scope
 
 
@@ -344,7 +326,6 @@ def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ..
     refs = table.read_list(key, converters.parse_workload_ref)
     for index, ref in enumerate(refs):
         if deployment_of(ref) == deployment:
-            problem = f"cannot list {ref} here: all workloads of this deployment"
-            advice = "can always call each other; remove this entry"
-            raise table.place.at(key, index).error(f"{problem} {advice}")
+            why = "workloads of one deployment can always call each other; remove this entry"
+            raise table.place.at(key, index).error(f"cannot list {ref} here: {why}")
     return refs

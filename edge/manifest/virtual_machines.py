@@ -15,7 +15,7 @@ from edge.units import MIB
 from edge.virtual_machines import DATA_DISKS_FOLDER, QEMU_IMAGE
 
 MIN_VM_MEMORY_BYTES = 16 * MIB  # anything less is a unit mistake
-MAX_DISK_SERIAL_CHARS = 20  # characters; virtio's limit for a disk's serial number
+MAX_DISK_NAME_CHARS = 20  # characters; virtio's limit for a disk's serial number
 MAX_VM_DISKS = 16  # each takes one of the 32 slots of the guest's PCI bus
 _SET_BY_GUEST = "the VM's operating system controls this setting; remove this key"
 _NO_ENV = "environment variables cannot be passed to a VM"
@@ -27,7 +27,7 @@ UNSUPPORTED_KEYS = {
     "devices": "hardware cannot be passed through to a VM; remove this key",
     "env": f"{_NO_ENV}; write `files`",
     "reload": "a VM reboots when its files change; remove this key",
-    "run": "a VM has no exit code; write `hours`, or use a container",
+    "run": "a VM cannot be a job; schedule it with `hours`, or use a container",
     "stop_signal": "a VM is stopped with its virtual power button; remove this key",
     "telemetry": "a VM cannot reach the telemetry socket; remove this key",
 }
@@ -66,10 +66,9 @@ def _parse_disk(value: object) -> Volume:
         raise scalars.invalid_value_error(value, 'a VM needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
         raise scalars.invalid_value_error(value, f"a disk's name is {names.NAME_RULE}")
-    if len(name) > MAX_DISK_SERIAL_CHARS:
-        raise scalars.invalid_value_error(
-            value, f"a disk's name has at most {MAX_DISK_SERIAL_CHARS} characters"
-        )
+    if len(name) > MAX_DISK_NAME_CHARS:
+        advice = f"a disk's name has at most {MAX_DISK_NAME_CHARS} characters"
+        raise scalars.invalid_value_error(value, advice)
     rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
     return Volume(source=name, target=f"{DATA_DISKS_FOLDER}/{name}", size=rounded)
 
@@ -82,11 +81,10 @@ def check_vm_settings(table: TomlTable, workload: Workload) -> None:
         advice = 'write resources = { memory = "512MiB" }'
         raise at("resources", "memory").error(f"{problem}: {advice}")
     if workload.network == "host":
-        problem = "cannot use the host network for a VM"
-        raise at("network").error(f"{problem}: remove it and write `ports`")
+        raise at("network").error("cannot use the host network for a VM: publish `ports` instead")
     if workload.health and not workload.health.http:
         key = next(each for each in sections.PROBE_KINDS if getattr(workload.health, each))
-        problem = f"cannot probe a VM by {key}: that would only check QEMU"
+        problem = f"cannot use a {key} health check for a VM: it would only check QEMU"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
         if not target.startswith("/"):
@@ -104,7 +102,7 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
     for index, (guest, place) in enumerate(with_disks):
         count = guest.scale.max if guest.scale else guest.replicas
         if count > 1 and (is_together or NODE_LABEL in guest.require):
-            problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
+            problem = f"cannot give disk {guest.volumes[0].source} to {count} VMs"
             advice = "give each VM its own workload and disk"
             raise place.at("replicas").error(f"{problem} on one device: {advice}")
         for other, _ in with_disks[:index]:

@@ -38,7 +38,7 @@ WORKLOAD_KEYS = {
     **toml_keys_of_struct(Workload),
     "qemu": "",
     "name": "the workload's name is in its header, [workload.NAME]",
-    "values": "write @{label} in `env` or in a file; labels give the value",
+    "values": "write @{label} in `env` or a file to insert a device label's value",
     "args": "write `command`",
     "build": "build and push the image first, then put its name in `image`",
     "cap_add": "write security = { capabilities = [ … ] }",
@@ -46,7 +46,7 @@ WORKLOAD_KEYS = {
     "configs": "write `files`",
     "count": "write `replicas`",
     "depends_on": "write `needs`",
-    "env_file": "write its lines into `env`, and passwords into `secrets`",
+    "env_file": "put the file's variables in `env`, and passwords in `secrets`",
     "environment": "write `env`",
     "expose": "write `serves`",
     "extra_hosts": "write `hosts`",
@@ -150,8 +150,7 @@ def _images(table: TomlTable) -> tuple[str, str]:
 
         return virtual_machines.images(table)
     if "qemu" in table:
-        problem = "cannot use `qemu` without `disk`: it is only for virtual machines"
-        raise table.error("qemu", f'{problem}; remove it, or write disk = "…"')
+        raise table.error("qemu", "cannot use `qemu` without `disk`: it is for virtual machines")
     if "image" not in table:
         raise table.place.error('cannot run a workload without an image: write image = "…"')
     table.read("image", references.reference, None)
@@ -193,8 +192,7 @@ def _replicas(table: TomlTable) -> int:
     if "every" not in table:
         return table.read("replicas", scalars.int_parser(0, REPLICAS_MAX), 1)
     if "replicas" in table:
-        problem = "cannot have both `every` and `replicas`: choose one replica per"
-        raise table.error("every", f"{problem} device or site, or a total number")
+        raise table.error("every", "cannot have both `every` and `replicas`: remove one of them")
     return 0
 
 
@@ -208,14 +206,12 @@ def _scale(table: TomlTable) -> Scale | None:
     maximum = inner.read("max", scalars.int_parser(1, REPLICAS_MAX), minimum)
     if minimum > maximum:
         raise inner.error("min", f"cannot set `min` above `max`: write {maximum} or less")
-    problem = "cannot autoscale"
     if "run" in table:
-        raise inner.place.error(f"{problem} for a job: write a number")
+        raise inner.place.error("cannot autoscale a job: write a fixed replica count")
     if _failover(table) == "strict":
-        raise inner.place.error(f'{problem} with failover = "strict": write a number')
+        raise inner.place.error('cannot autoscale with failover = "strict": write a fixed count')
     if not sections.read_resources(table).cpus:
-        advice = "write resources = { cpus = 0.5 }"
-        raise inner.place.error(f"{problem} without a CPU limit: {advice}")
+        raise inner.place.error("cannot autoscale without a CPU limit: set `resources.cpus`")
     return Scale(max=maximum, cpu=inner.read("cpu", _percent, DEFAULT_CPU_TARGET))
 
 
@@ -227,10 +223,8 @@ def _percent(value: object) -> int:
 
 
 def _failover(table: TomlTable) -> Failover:
-    if table.read("every", converters.parse_every_setting, "") in {
-        "",
-        slot_kinds.ONE_REPLICA_PER_SITE,
-    }:
+    every = table.read("every", converters.parse_every_setting, "")
+    if every in {"", slot_kinds.ONE_REPLICA_PER_SITE}:
         return table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "available")
     if table.read("failover", scalars.choice_parser(FAILOVER_CHOICES), "none") != "none":
         problem = "cannot fail over a workload that runs on `every` matching device"
@@ -248,8 +242,7 @@ def _rejoin(table: TomlTable) -> Rejoin:
 
 def _lease(table: TomlTable) -> float:
     if "lease" in table and _failover(table) != "strict":
-        problem = 'cannot hold a lease unless failover = "strict"'
-        raise table.error("lease", f"{problem}: remove `lease`, or set that mode")
+        raise table.error("lease", 'cannot use `lease` unless failover = "strict"')
     return table.read_seconds("lease", LEASE_DURATION_RANGE, DEFAULT_WORKLOAD.lease)
 
 
@@ -261,7 +254,7 @@ def _require(table: TomlTable) -> dict[str, str]:
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = f"cannot ask for {key}={labels[key]} where every = {quote_value(every)}"
+        problem = f"cannot require label {key}={labels[key]} with every = {quote_value(every)}"
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
@@ -279,7 +272,7 @@ def _labels(table: TomlTable, key: str) -> dict[str, str]:
 
 def _label(name: str, value: object, place: Place) -> tuple[str, str]:
     if isinstance(value, dict):
-        raise place.error('cannot read dots in a label\'s key: quote it, "fact.arch"')
+        raise place.error('cannot read a label key with unquoted dots: write "fact.arch"')
     text = f"{name}={convert_or_raise_at(value, scalars.parse_text, place)}"
     return convert_or_raise_at(text, converters.parse_label, place)
 
@@ -315,8 +308,8 @@ def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
 
 def _sysctls(table: TomlTable) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
-        problem = "cannot set sysctls: they would change the kernel's network for the whole device"
-        raise table.error("sysctls", f'{problem}: remove network = "host"')
+        problem = 'cannot set sysctls with network = "host": they would affect the whole device'
+        raise table.error("sysctls", problem)
     return table.read_map("sysctls", kernel.parse_sysctl_name, kernel.parse_sysctl_value, 32)
 
 
@@ -325,19 +318,13 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     published = tuple(port for each in items for port in each)
     if len(published) > converters.PORTS_MAX:
         problem = f"cannot publish {len(published)} ports: at most {converters.PORTS_MAX}"
-        raise table.error("ports", f'{problem}; with network = "host" all are open')
+        raise table.error("ports", f'{problem}; network = "host" opens all ports')
     network = table.content.get("network", "bridge")
     http = sections.read_http_port(table) if published else 0
-    if network != "bridge" and not all(
-        ports.is_http_trigger_port(each, http) for each in published
-    ):
-        why = (
-            "all ports are already open on the host network"
-            if network == "host"
-            else "there is none"
-        )
-        advice = f"cannot publish ports with network = {scalars.quote_value(network)}: {why}"
-        raise table.error("ports", f"{advice}; leave `ports` out")
+    if network != "bridge" and not all(ports.is_http_trigger_port(e, http) for e in published):
+        why = "all ports are already open" if network == "host" else "the container has no network"
+        problem = f"cannot publish ports with network = {quote_value(network)}: {why}"
+        raise table.error("ports", f"{problem}; remove `ports`")
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
@@ -345,7 +332,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
                 problem = f"cannot publish port {ports.format_port(port)} of the device twice"
                 raise table.place.at("ports", index).error(problem)
             if ports.is_http_trigger_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
-                problem = f"cannot open port {port.host} of a device for a function"
+                problem = f"cannot use privileged port {port.host} for a function's HTTP trigger"
                 usual = f'"{ports.SUGGESTED_PORT}:{http}"'
                 advice = f"use {ports.FUNCTION_PORT_MIN} or higher, such as {usual}"
                 raise table.place.at("ports", index).error(f"{problem}: {advice}")
@@ -360,9 +347,9 @@ def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
     for key, labels in (("every", [workload.every]), ("require", workload.require)):
         for label in labels:
             if label.startswith(FACT_PREFIX):
-                problem = "cannot select a device for a secret by a `fact.*` label: the device"
-                advice = "reports its facts itself; use a label you gave it"
-                raise table.error(key, f"{problem} {advice}")
+                problem = "cannot select devices by a `fact.*` label for a workload with secrets"
+                advice = "a device could forge that label; use a label set by an operator"
+                raise table.error(key, f"{problem}: {advice}")
 
 
 def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
@@ -370,9 +357,9 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     for name, target in workload.secrets.items():
         variable = target.removeprefix(mounts.SECRET_VARIABLE_PREFIX)
         if variable != target and variable in RESERVED_ENV | workload.env.keys():
-            problem = f"cannot keep a secret in {variable}: it has another value already"
+            problem = f"cannot keep a secret in variable {variable}: it is already set"
             place = table.place.at("secrets", name)
-            raise place.error(f"{problem}; take it out of `env`, or rename it")
+            raise place.error(f"{problem}; remove the variable from `env`, or rename it")
 
 
 def _round_trip(table: TomlTable, template: Workload) -> Workload:

@@ -178,9 +178,8 @@ class MqttClient:
                 pause = self._settings.retry_first
             await self._sleep(pause * self._rng.uniform(0.5, 1.0))
             settings = self._settings
-            pause = min(
-                pause * 2, settings.retry_refused if end.is_refusal else settings.retry_last
-            )
+            pause_max = settings.retry_refused if end.is_refusal else settings.retry_last
+            pause = min(pause * 2, pause_max)
 
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""

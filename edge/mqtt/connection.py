@@ -148,12 +148,9 @@ class MqttConnection:
         properties.ReceiveMaximum = settings.queue_max
         properties.MaximumPacketSize = settings.packet_max
         debug("mqtt", "CONNECT %s:%s as %s", settings.host, settings.port, settings.client_id)
+        host, port, keepalive = settings.host, settings.port, settings.keepalive
         self._client.connect(
-            settings.host,
-            settings.port,
-            settings.keepalive,
-            clean_start=settings.clean_start,
-            properties=properties,
+            host, port, keepalive, clean_start=settings.clean_start, properties=properties
         )
         return await self._wait(self._connack)
 
@@ -210,9 +207,8 @@ class MqttConnection:
         debug("mqtt", "disconnected: %s", reason)
         is_refusal = code in ACCESS_DENIED_CODES or TLS_ALERT_ERROR_MARKER in reason
         is_takeover = code == SESSION_TAKEN_OVER
-        self.ended.set_result(
-            Disconnected(reason=reason, is_refusal=is_refusal, is_takeover=is_takeover)
-        )
+        event = Disconnected(reason=reason, is_refusal=is_refusal, is_takeover=is_takeover)
+        self.ended.set_result(event)
         self._loop.remove_reader(self._descriptor)
         self._loop.remove_writer(self._descriptor)
         if self._timer is not None:
@@ -319,7 +315,7 @@ class MqttConnection:
         self, _: mqtt.Client, __: object, flags: mqtt.DisconnectFlags, code: ReasonCode, ___: object
     ) -> None:
         if flags.is_disconnect_packet_from_server:
-            reason = f"closed by the broker, which reports {str(code).lower()}"
+            reason = f"the broker closed the connection: {str(code).lower()}"
         elif not code.value:
             reason = "closed by this client"
         else:
@@ -333,9 +329,7 @@ class MqttConnection:
         content = MqttMessage(topic=message.topic, payload=payload, retain=retain)
         received = ReceivedPacket(message=content, packet=message.mid, qos=message.qos)
         if not self._connack.done() or not self._receive(self, received):
-            self.close_and_wake_waiters(
-                "cannot use the broker: it sends more messages than allowed"
-            )
+            self.close_and_wake_waiters("cannot use the broker: it sends too many messages at once")
 
     def _on_publish(
         self, _: mqtt.Client, __: object, packet: int, code: ReasonCode, ___: object

@@ -56,7 +56,7 @@ class ReadSizeLimitedSocket:
     def recv(self, size: int, /) -> bytes:
         """Receive up to ``size`` bytes; raise `ConnectionError` if that is too many."""
         if size > self._read_max:
-            self.failure = f"a packet of {size} bytes, {self._read_max} are allowed"
+            self.failure = f"a packet of {size} bytes exceeds the limit of {self._read_max}"
             raise ConnectionError(self.failure)
         try:
             content = self._inner.recv(size)

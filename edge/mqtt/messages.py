@@ -20,17 +20,9 @@ class Question(Struct, frozen=True, omit_defaults=True):
         tuple[str, ...],
         Meta(description="names of the documents that a restored hub lost, at most 256"),
     ]
-    behind: Annotated[
-        int,
-        Meta(description="for a restored device: the boot count its reports must exceed"),
-    ] = 0
-    schema: Annotated[
-        int,
-        Meta(description="schema version for status reports; also on topic fleet/reads"),
-    ] = 0
-    hub: Annotated[
-        int, Meta(description="the hub's schema version; also published on topic fleet/reads")
-    ] = 0
+    behind: Annotated[int, Meta(description="boot count that a restored device must exceed")] = 0
+    schema: Annotated[int, Meta(description="schema version that status reports must use")] = 0
+    hub: Annotated[int, Meta(description="highest schema version that the hub supports")] = 0
 
 
 class Versions(Struct, frozen=True):

@@ -199,10 +199,9 @@ def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
     deployment, workload = ask.deployment, ask.workload
     match slot_kinds.replica_id_separator(workload):
         case "@":
+            names = [name for name, node in nodes.items() if not _ineligibility(ask, node)]
             return {
-                node_slot(deployment, workload.name, name): {name: node}
-                for name, node in nodes.items()
-                if not _ineligibility(ask, node)
+                node_slot(deployment, workload.name, name): {name: nodes[name]} for name in names
             }
         case "~":
             return {

@@ -26,12 +26,12 @@ ALWAYS_PRESENT_DEVICE_PATTERN = re.compile(
     r"|std(in|out|err))"
 )
 """Names that every Linux machine has, and that are therefore not reported."""
-DEVICE_NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
+NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
 DEVICE_NAME_HASHES_MAX = 1024
 """The most hashes in a report; only large machines have more device files."""
-HASH_OVERFLOW_MARKER = "*"
+TOO_MANY_HASHES = "*"
 """Reported instead of hashes by a machine with more than `DEVICE_NAME_HASHES_MAX` names."""
-FULL_DEVICE_PERMISSIONS = "rwm"
+FULL_ACCESS = "rwm"
 _ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
 
@@ -50,24 +50,22 @@ def parse_mapping(entry: str) -> DeviceMapping:
     """Parse one entry of a workload's ``devices``."""
     match = _ENTRY.fullmatch(entry)
     if match is None:
-        return DeviceMapping(entry, entry, FULL_DEVICE_PERMISSIONS)
+        return DeviceMapping(entry, entry, FULL_ACCESS)
     source = match["source"]
-    return DeviceMapping(
-        source, match["inside"] or source, match["access"] or FULL_DEVICE_PERMISSIONS
-    )
+    return DeviceMapping(source, match["inside"] or source, match["access"] or FULL_ACCESS)
 
 
 def format_mapping(device: DeviceMapping) -> str:
     """Return the shortest ``devices`` entry for a mapping."""
     inside = f":{device.inside}" if device.inside != device.source else ""
-    access = f":{device.access}" if set(device.access) != set(FULL_DEVICE_PERMISSIONS) else ""
+    access = f":{device.access}" if set(device.access) != set(FULL_ACCESS) else ""
     return f"{device.source}{inside}{access}"
 
 
 def hash_device_file_names(names: Iterable[str]) -> str:
     """Return short hashes of /dev file names, concatenated for a device's status report."""
     hashes = sorted({_hash(each) for each in names})
-    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else HASH_OVERFLOW_MARKER
+    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else TOO_MANY_HASHES
 
 
 def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
@@ -76,18 +74,11 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
     ``listed`` are the names that it reports in full, ``hashes`` those of all others.
     """
     name = parse_mapping(entry).source
-    if (
-        name in listed
-        or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name)
-        or hashes == HASH_OVERFLOW_MARKER
-    ):
+    if name in listed or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
         return None
     if not hashes and not COMMON_DEVICE_PATTERN.fullmatch(name):
-        return f"does not report whether it has {name}: upgrade its edge-node"
-    reported = (
-        hashes[i : i + DEVICE_NAME_HASH_LENGTH]
-        for i in range(0, len(hashes), DEVICE_NAME_HASH_LENGTH)
-    )
+        return f"does not report whether it has {name}: upgrade edge-node on this device"
+    reported = (hashes[i : i + NAME_HASH_LENGTH] for i in range(0, len(hashes), NAME_HASH_LENGTH))
     return None if _hash(name) in reported else f"has no {name}"
 
 
@@ -101,4 +92,4 @@ def available_device_paths(
 
 def _hash(name: str) -> str:
     digest = hashlib.sha256(name.encode()).digest()
-    return base64.urlsafe_b64encode(digest)[:DEVICE_NAME_HASH_LENGTH].decode()
+    return base64.urlsafe_b64encode(digest)[:NAME_HASH_LENGTH].decode()

@@ -70,7 +70,7 @@ def eligible(workload: Workload, *, site: str, labels: Mapping[str, str]) -> str
             has = f", has {key}={labels[key]}" if key in labels else ""
             return f"needs label {key}={value}{has}"
     if missing := substitution.missing_label(workload, labels):
-        return f"has no label {missing}, whose value {workload.name} needs"
+        return f"has no label {missing}, which workload {workload.name} uses"
     return None
 
 
@@ -104,11 +104,8 @@ def _reason_for_all(ask: Ask, node: NodeView, load: Load) -> str | None:
 
 
 def _required_labels(workload: Workload) -> Iterable[tuple[str, str]]:
-    if workload.every not in {
-        "",
-        slot_kinds.ONE_REPLICA_PER_DEVICE,
-        slot_kinds.ONE_REPLICA_PER_SITE,
-    }:
+    selects_all = {"", slot_kinds.ONE_REPLICA_PER_DEVICE, slot_kinds.ONE_REPLICA_PER_SITE}
+    if workload.every not in selects_all:
         key, _, value = workload.every.partition("=")
         yield key, value
     if workload.require:
@@ -165,12 +162,10 @@ def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
     platform = platforms.select_platform(image.platforms, node.architecture)
     if platform is None:
         return f"{label} has no {node.architecture}" if node.is_known else None
-    if (
-        platforms.lacks_image_id(platform)
-        and 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA
-    ):
-        before = f"images signed before the fleet had {node.architecture}"
-        return f"its edge-node is too old for {before}: upgrade it"
+    needs_image_id = 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA
+    if needs_image_id and platforms.lacks_image_id(platform):
+        images = f"images that were deployed before the fleet had {node.architecture} devices"
+        return f"edge-node on this device is too old for {images}: upgrade it"
     is_old = 0 < node.schema < platforms.CPU_VARIANT_FALLBACK_SCHEMA
     if platform.architecture == node.architecture or not is_old:
         return None
@@ -207,7 +202,7 @@ def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
 def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
     for name in sorted(ask.workload.secrets):
         if f"{ask.deployment}/{name}" not in node.sealed:
-            return f"secret {ask.deployment}/{name} is not sealed to it"
+            return f"secret {ask.deployment}/{name} is not encrypted for this device"
     return None
 
 
@@ -226,7 +221,7 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
         is_busy = any(ports.ports_conflict(port, busy) for busy in node.ports)
         is_own = port in own or any(ports.ports_conflict(port, each) for each in function_ports)
         if is_busy and not is_own:
-            return f"port {ports.format_port(port)} is taken by a program of the device"
+            return f"port {ports.format_port(port)} is taken by another program on the device"
     return None
 
 

@@ -27,7 +27,9 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     @property
     def summary(self) -> str:
         """Return a sentence about the left-behind volume, for alerts and `edgectl doctor`."""
-        return f"{self.slot} runs on {self.runs_on} without the data in {self.name}"
+        return (
+            f"{self.slot} runs on {self.runs_on} without its data, which is in volume {self.name}"
+        )
 
     @property
     def command(self) -> str:
@@ -57,9 +59,8 @@ def find_left_behind_volumes(
             continue
         if not volume.from_image:
             name = deployment.name
-            owners = [
-                e.name for e in volumes.workloads_owning_volume(deployment.workloads, volume.volume)
-            ]
+            owning = volumes.workloads_owning_volume(deployment.workloads, volume.volume)
+            owners = [workload.name for workload in owning]
             if any((name, owner, node.name) in present for owner in owners):
                 continue
             if workload_of(slot) not in owners:

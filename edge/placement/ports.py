@@ -35,18 +35,14 @@ def http_trigger_host_ports(workload: Workload) -> tuple[Port, ...]:
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
-    return tuple(
-        e for e in workload.ports if is_http_trigger_port(e, http_trigger_service_port(workload))
-    )
+    trigger = http_trigger_service_port(workload)
+    return tuple(port for port in workload.ports if is_http_trigger_port(port, trigger))
 
 
 def container_ports(workload: Workload) -> tuple[Port, ...]:
     """Return the host ports that are forwarded to a workload's containers."""
-    return tuple(
-        e
-        for e in workload.ports
-        if not is_http_trigger_port(e, http_trigger_service_port(workload))
-    )
+    trigger = http_trigger_service_port(workload)
+    return tuple(port for port in workload.ports if not is_http_trigger_port(port, trigger))
 
 
 def is_http_trigger_port(port: Port, http: int) -> bool:

@@ -63,9 +63,6 @@ def spread_replicas(
 
 def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeSortKey:
     """Return a device's sort key; the smallest is the best."""
-    preferred = sum(
-        node.labels.get(key) == value
-        for each in (ask, *ask.beside)
-        for key, value in each.workload.prefer.items()
-    )
+    wanted = (label for each in (ask, *ask.beside) for label in each.workload.prefer.items())
+    preferred = sum(node.labels.get(key) == value for key, value in wanted)
     return count, load.replicas, -preferred, -free_memory(node, load), node.name

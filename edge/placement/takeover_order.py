@@ -27,11 +27,8 @@ def sort_failover_candidates(
     that ``device_ids`` maps to ids.
     """
     workload = slot.rpartition(".")[0]  # empty for a slot that exists once per site
-    replicas = Counter(
-        owner
-        for other, owner in owners.items()
-        if workload and other != slot and other.rpartition(".")[0] == workload
-    )
+    siblings = (other for other in owners if other != slot and other.rpartition(".")[0] == workload)
+    replicas = Counter(owners[other] for other in siblings if workload)
 
     def sort_key(device: str) -> tuple[int, bytes, str]:
         device_id = device if device_ids is None else device_ids.get(NodeName(device), "")

@@ -44,11 +44,8 @@ def volume_init_jobs(workloads: Iterable[Workload], volume: str = "") -> frozens
     steps of a workflow count, because a step only runs after the ones before it.
     """
     jobs = {each.name: each for each in workloads if each.run is not None}
-    writers = [
-        name
-        for name, job in jobs.items()
-        if any(volume in {"", source} for source in writable_mount_sources(job))
-    ]
+    written = {name: writable_mount_sources(job) for name, job in jobs.items()}
+    writers = [name for name in jobs if any(volume in {"", source} for source in written[name])]
     roots = {dependencies.first_job_of_workflow(name, jobs) for name in writers}
     once = {name for name in roots if (run := jobs[name].run) and run.is_once}
     return frozenset(

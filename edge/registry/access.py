@@ -129,7 +129,7 @@ def decode_registry_access(content: bytes) -> RegistryAccess:
         return msgspec.json.decode(content, type=RegistryAccess)
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         # Without the cause: it may quote the password.
-        raise WireError("cannot read a registry's login: it is damaged") from None
+        raise WireError("cannot read the stored registry credentials: they are damaged") from None
 
 
 def api_host(registry: str) -> str:

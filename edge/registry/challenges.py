@@ -41,7 +41,7 @@ def parse_auth_challenges(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
     return tuple(AuthChallenge(scheme=name, parameters=values) for name, values in challenges)
 
 
-def choose_auth_challenge(
+def choose_challenge(
     challenges: Iterable[AuthChallenge], *, has_login: bool
 ) -> AuthChallenge | None:
     """Choose a bearer token, which may be anonymous, or else basic authentication."""

@@ -49,10 +49,8 @@ from edge.web import proxies
 
 HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_UNAUTHORISED, HTTP_BAD_RANGE = 200, 206, 401, 416
 HTTP_CREATED, HTTP_ACCEPTED = 201, 202
-READ_STATUSES, WRITE_STATUSES = (
-    (HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_BAD_RANGE),
-    (HTTP_CREATED, HTTP_ACCEPTED),
-)
+READ_STATUSES = (HTTP_OK, HTTP_PARTIAL_CONTENT, HTTP_BAD_RANGE)
+WRITE_STATUSES = (HTTP_CREATED, HTTP_ACCEPTED)
 WRITE_METHODS = ("POST", "PUT")
 REDIRECT_STATUSES = frozenset({301, 302, 303, 307, 308})
 ATTEMPTS_MAX = 6  # requests per operation: a login and a few redirects
@@ -166,9 +164,8 @@ class RegistryClient:
 
     def fetch_small_blob(self, repository: str, digest: str) -> bytes:
         """Fetch a small blob, such as an image's configuration, into memory."""
-        with self._request(
-            "GET", _api_path(repository, "blobs", digest), repository, {}
-        ) as response:
+        path = _api_path(repository, "blobs", digest)
+        with self._request("GET", path, repository, {}) as response:
             return response.read_body()
 
     @contextmanager
@@ -282,7 +279,7 @@ class RegistryClient:
     def _log_in(self, headers: tuple[str, ...], repository: str) -> None:
         """Store the Authorization header that the challenge requires."""
         has_login = self._access.has_login
-        challenge = challenges.choose_auth_challenge(
+        challenge = challenges.choose_challenge(
             challenges.parse_auth_challenges(headers), has_login=has_login
         )
         self._logins.pop(repository, None)
@@ -348,7 +345,7 @@ def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
     if response.status == HTTP_PARTIAL_CONTENT:
         byte_range, _, total = response.header("Content-Range").partition("/")
         if byte_range.split("-")[0].strip() != f"bytes {offset}":
-            raise WireError("cannot read a blob: the registry sent the wrong range")
+            raise WireError("cannot download an image blob: the registry sent the wrong byte range")
         return BlobReader(response, offset, int(total) if total.isdecimal() else None)
     blob = BlobReader(response, 0, int(length) if length.isdecimal() else None)
     while blob.at < offset and blob.read(min(BLOB_SKIP_CHUNK_BYTES, offset - blob.at)):

@@ -8,13 +8,8 @@ from edge import text_utils
 from edge.errors import EdgeError, RequestError, TemporaryError
 from edge.units import format_duration
 
-HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND, TOO_MANY_REQUESTS, HTTP_SERVER_ERROR = (
-    401,
-    403,
-    404,
-    429,
-    500,
-)
+HTTP_UNAUTHORISED, HTTP_FORBIDDEN, HTTP_NOT_FOUND = 401, 403, 404
+TOO_MANY_REQUESTS, HTTP_SERVER_ERROR = 429, 500
 DEFAULT_RETRY_AFTER = 60.0  # seconds
 RETRY_AFTER_TIMESTAMP_MIN = 1e9  # Docker Hub sends a timestamp where RFC 9110 specifies seconds
 TLS_REQUIRED_MARKER, MARKER_SEARCH_BYTES = (b"HTTPS", 1000)  # in Go's and nginx's error pages

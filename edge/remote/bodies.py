@@ -185,7 +185,7 @@ def decode_request_body(body: str | bytes, shape: type[RequestT]) -> RequestT:
     try:
         return msgspec.json.decode(body, type=shape)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-        problem = f"cannot read the request: {error}"
+        problem = f"cannot read the remote call's request: {error}"
         raise WireError(f"{problem}; this device's edge-node may be older than edgectl") from error
 
 

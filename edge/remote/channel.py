@@ -56,7 +56,7 @@ def split_chunks(content: bytes) -> Iterator[bytes]:
         yield content[offset : offset + CHUNK_BYTES_MAX]
 
 
-def chunk_flow_credit_cost(chunk: bytes) -> int:
+def flow_credit_cost(chunk: bytes) -> int:
     """Return how much flow control credit a chunk uses."""
     return len(chunk) + CHUNK_OVERHEAD
 
@@ -80,16 +80,16 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
 
     def can_send(self, chunk: bytes) -> bool:
         """Return whether flow control allows sending this chunk now."""
-        return self.send_credit >= chunk_flow_credit_cost(chunk)
+        return self.send_credit >= flow_credit_cost(chunk)
 
     def encode_chunk(self, content: bytes) -> bytes:
         """Encrypt a chunk of the stream; check `can_send` first."""
-        self.send_credit -= chunk_flow_credit_cost(content)
+        self.send_credit -= flow_credit_cost(content)
         return self.seal(DATA_RECORD + content)
 
     def mark_chunk_read(self, chunk: bytes) -> bytes:
         """Record that a chunk was read; return a flow control message if one is due, else b""."""
-        self._consumed += chunk_flow_credit_cost(chunk)
+        self._consumed += flow_credit_cost(chunk)
         if self._consumed < FLOW_WINDOW_BYTES // 4:
             return b""
         return self.encode_flow_credit()
@@ -126,9 +126,7 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
         nonce = _nonce(number.rjust(SEQUENCE_NUMBER_BYTES), is_device=not self.is_device)
         content = self.key.open(nonce, box)
         if content is None:
-            raise WireError(
-                "cannot decrypt remote call data: it is not from the peer of this session"
-            )
+            raise WireError("cannot decrypt remote call data: wrong key or damaged data")
         if count > self._received:
             raise WireError("cannot continue the remote call: some data was lost")
         self._received += 1
@@ -144,14 +142,13 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
             return None
         kind, rest = content[:1], content[1:]
         if kind == DATA_RECORD:
-            self._granted -= chunk_flow_credit_cost(rest)
+            self._granted -= flow_credit_cost(rest)
             if self._granted < 0:
                 raise WireError("cannot accept remote call data: flow control limit exceeded")
             return DataChunk(rest)
         if kind == CREDIT_RECORD:
-            self.send_credit = min(
-                self.send_credit + int.from_bytes(rest, "big"), FLOW_WINDOW_BYTES
-            )
+            granted = int.from_bytes(rest, "big")
+            self.send_credit = min(self.send_credit + granted, FLOW_WINDOW_BYTES)
             return FlowCreditGranted()
         return EndOfStream() if kind == FINISH_RECORD else _end(kind, rest)
 

@@ -38,10 +38,9 @@ def encode(frame: RemoteCallFrame) -> bytes:
 def decode(data: bytes) -> RemoteCallFrame:
     """Decode a frame; raise `WireError` if it is invalid."""
     if not CALL_ID_BYTES < len(data) <= FRAME_BYTES_MAX or data[CALL_ID_BYTES] not in FRAME_KINDS:
-        raise WireError(f"cannot read a frame of {len(data)} bytes: it is invalid")
-    return RemoteCallFrame(
-        call=data[:CALL_ID_BYTES], kind=data[CALL_ID_BYTES], content=data[CALL_ID_BYTES + 1 :]
-    )
+        raise WireError(f"cannot read a remote call frame of {len(data)} bytes: it is invalid")
+    call, kind, content = data[:CALL_ID_BYTES], data[CALL_ID_BYTES], data[CALL_ID_BYTES + 1 :]
+    return RemoteCallFrame(call=call, kind=kind, content=content)
 
 
 def pack_frames(frames: Iterable[bytes]) -> bytes:
@@ -56,6 +55,6 @@ def unpack_frames(body: bytes) -> tuple[bytes, ...]:
         begin = offset + LENGTH_PREFIX_BYTES
         offset = begin + int.from_bytes(body[offset:begin], "big")
         if offset > len(body) or begin > len(body):
-            raise WireError("cannot read frames: the last one is truncated")
+            raise WireError("cannot read remote call data: the last frame is truncated")
         frames.append(body[begin:offset])
     return tuple(frames)

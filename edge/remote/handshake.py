@@ -46,9 +46,7 @@ def decode_operator_hello(content: bytes) -> str:
     """Return the operator's ephemeral key; raise `TrustError` if it is invalid."""
     public = sealing.to_text(content)
     if len(content) != KEY_BYTES or not sealing.can_seal(public):
-        raise TrustError(
-            "malformed", "cannot accept the remote call: its handshake has no valid key"
-        )
+        raise TrustError("malformed", "remote call rejected: its handshake has no valid key")
     return public
 
 
@@ -65,7 +63,9 @@ def verify_device_hello(call: bytes, own_key: EphemeralKey, content: bytes, devi
     is_complete = len(content) == KEY_BYTES + SIGNATURE_BYTES
     signed = _transcript(call, own_key.public, peer_key)
     if not is_complete or not sealing.is_signed(device, signed, signature):
-        raise TrustError("wrong-device", "cannot call the device: the response is not signed by it")
+        raise TrustError(
+            "wrong-device", "cannot call the device: the response is not signed by its key"
+        )
     return peer_key
 
 

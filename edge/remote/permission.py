@@ -15,7 +15,7 @@ from edge.errors import TrustError, WireError
 from edge.model import Workload
 from edge.text_utils import join_truncated
 from edge.trust import Ledger, Refused, authority, host_access
-from edge.trust.authority import OperatorScopeCheck
+from edge.trust.authority import ScopeCheck
 from edge.trust.rule_input import VerificationInput
 
 
@@ -59,16 +59,14 @@ def verify_signed_command(
     context = VerificationInput(
         document=document, digest=sealed.digest, signers=signers, ledger=ledger, now=now
     )
-    signed = authority.verified_signing_operators(ledger, signers, context.key_expiry_check_time)
+    signed = authority.verified_signing_operators(ledger, signers, context.expiry_check_at)
     if isinstance(signed, Refused):
         raise TrustError(signed.reason, f"call rejected: {signed.problem}")
     if not isinstance(document, Command):
         raise TrustError("wrong-kind", "call rejected: the signed document is not a command")
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
-        raise TrustError(
-            "wrong-recipient", "call rejected: the command was signed for another session"
-        )
+        raise TrustError("wrong-recipient", "remote call rejected: it was signed for another call")
     names = join_truncated(each.name for each in signed)
     return VerifiedCommand(command=document, operators=names, context=context)
 
@@ -77,13 +75,13 @@ def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | 
     """Raise `TrustError` unless enough signers may access the target workload or device."""
     ledger = permission.context.ledger
     if subject is None:
-        covers: OperatorScopeCheck = authority.is_fleet_wide_scope
+        covers: ScopeCheck = authority.is_fleet_wide_scope
         problem = "only an operator with fleet-wide permissions may do this"
     else:
         covers = _scope_check(ledger, subject)
         suffix = f"/{subject.workload.name}" if subject.workload else ""
-        problem = f"{subject.deployment}{suffix} is beyond the scope"
-        problem += ", or has host access" if subject.needs_host_access else ""
+        problem = f"{subject.deployment}{suffix} is beyond the scope of the operator's permissions"
+        problem += ", or needs host access" if subject.needs_host_access else ""
     refused = authority.authorise_document(permission.context, covers, problem)
     if refused is not None:
         raise TrustError(refused.reason, f"call rejected: {refused.problem}")
@@ -95,7 +93,7 @@ def is_authorised(permission: VerifiedCommand, subject: RemoteCallTarget) -> boo
     return authority.authorise_document(permission.context, covers, "") is None
 
 
-def _scope_check(ledger: Ledger, subject: RemoteCallTarget) -> OperatorScopeCheck:
+def _scope_check(ledger: Ledger, subject: RemoteCallTarget) -> ScopeCheck:
     owner = ledger.owner(f"deployment/{subject.deployment}")
     source = ledger.word_on(ledger.me)
     site, labels = (source.site, source.labels) if source else ("", {})

@@ -62,12 +62,11 @@ def read(text: str) -> Crontab:
     words = text.split()
     if len(words) != len(FIELDS):
         names = " ".join(name for name, _, _ in FIELDS)
-        problem = f"cannot read {text!r}: it has {len(words)} fields"
+        problem = f"cannot read cron expression {text!r}: it has {len(words)} fields"
         raise ValueError(f"{problem}, write five: {names}")
     pairs = zip(words, FIELDS, strict=True)
-    minutes, hours, days, months, weekdays = (
-        frozenset(_numbers(word, *field)) for word, field in pairs
-    )
+    numbers = (frozenset(_numbers(word, *field)) for word, field in pairs)
+    minutes, hours, days, months, weekdays = numbers
     return Crontab(
         times=tuple(
             hour * MINUTES_OF_HOUR + minute for hour in sorted(hours) for minute in sorted(minutes)
@@ -88,14 +87,11 @@ def _numbers(word: str, name: str, low: int, high: int) -> Iterator[int]:
             raise ValueError(f"cannot read the {name} {part!r}: {advice}")
         first, last = _range(match, low, high)
         if not low <= first <= last <= high:
-            problem = (
-                f"must rise from {low} to {high}; write a range within "
-                "these limits, lowest number first"
-            )
+            problem = f"numbers must be from {low} to {high}, with the lowest first in a range"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         step = int(match["step"] or 1)
         if not step or (match["step"] and first == last):
-            problem = "a step needs a range, and is at least 1"
+            problem = "a step must follow a range or *, and must be at least 1"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         yield from range(first, last + 1, step)
 

@@ -21,9 +21,9 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 def never_beside(workload: Workload, order: Order = "auto") -> str:
     """Return why old and new containers cannot run side by side, or ""; ignores port clashes."""
     if workload.failover == "strict":
-        return "strict work never runs twice"
+        return "an at-most-once (`strict`) replica never runs twice"
     if order == "stop-first":
-        return "the manifest says so"
+        return 'the manifest sets order = "stop-first"'
     return "" if order == "start-first" else _shared_resource(workload)
 
 
@@ -35,16 +35,16 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """
     holds_ports = workload.network == "bridge" and workload.ports
     if holds_ports and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is held by the one that runs"
+        return f"host port {workload.ports[0].host} is in use by the old replica"
     return never_beside(workload, order)
 
 
 def _shared_resource(workload: Workload) -> str:
     if workload.network == "host":
-        return "both would listen on the host's network"
+        return "both replicas would listen on the host's network"
     written = [each.source for each in workload.volumes if not each.read_only]
     if written:
-        return f"both would write to volume {written[0]}"
+        return f"both replicas would write to volume {written[0]}"
     if workload.devices:
-        return f"both would use {workload.devices[0]}"
+        return f"both replicas would use {workload.devices[0]}"
     return ""

@@ -21,9 +21,8 @@ def can_keep_container(old: Workload, new: Workload) -> bool:
 
     The new image may support additional architectures.
     """
-    return container_spec(old) == container_spec(new) and all(
-        map(_is_covered_by, old.images, new.images)
-    )
+    has_same_spec = container_spec(old) == container_spec(new)
+    return has_same_spec and all(map(_is_covered_by, old.images, new.images))
 
 
 def _is_covered_by(old: Image, new: Image) -> bool:

@@ -25,11 +25,8 @@ def wave_of(deployment: str, rollout: Rollout, node: str) -> int:
     includes every device.
     """
     bucket = lot(deployment, node)
-    matching = (
-        index
-        for index, wave in enumerate(rollout.waves)
-        if node in wave.nodes or bucket < wave.share
-    )
+    waves = enumerate(rollout.waves)
+    matching = (index for index, wave in waves if node in wave.nodes or bucket < wave.share)
     return next(matching, len(rollout.waves) - 1)
 
 
@@ -70,15 +67,12 @@ def problem(rollout: Rollout) -> str:
 
 def _wave_problem(waves: tuple[Wave, ...]) -> str:
     if waves[-1].share != WHOLE:
-        return "the last wave is not the whole fleet (a share of 10,000)"
+        return "the last wave is not the whole fleet; it must cover 100% of the devices"
     for number, (before, wave) in enumerate(pairwise(waves), start=2):
         if before.share == WHOLE:
-            return f"wave {number - 1} is the whole fleet, nothing is left for {number}"
+            return f"wave {number - 1} is the whole fleet, so wave {number} would be empty"
         if wave.share < before.share:
-            return (
-                f"the share falls from {before.share} in wave {number - 1} "
-                f"to {wave.share} in wave {number}"
-            )
+            return f"wave {number} covers a smaller share of the fleet than wave {number - 1}"
     return _empty_wave(waves)
 
 
@@ -94,7 +88,7 @@ def _empty_wave(waves: tuple[Wave, ...]) -> str:
 def _limit_problem(rollout: Rollout) -> str:
     limit = rollout.max_unavailable
     if limit.count and limit.share:
-        return "max_unavailable is a count and a share at once"
+        return "max_unavailable cannot be both a count and a percentage"
     if rollout.order == "stop-first" and not (limit.count or limit.share):
         return "max_unavailable is 0, but stop-first makes each replica unavailable"
     return ""

@@ -54,9 +54,8 @@ def began_at(window: Window, at: float) -> float | None:
 
 def opens_next(window: Window, after: float) -> float | None:
     """Return when the maintenance window next opens after ``after``, None for never."""
-    return next_occurrence(
-        after, window.zone, lambda day: _openings(window.opens, window.zone, day)
-    )
+    zone = window.zone
+    return next_occurrence(after, zone, lambda day: _openings(window.opens, zone, day))
 
 
 def next_occurrence(
@@ -88,8 +87,7 @@ def problem(window: Window) -> str:
     if reason := malformed(window):
         return reason
     if not is_zone(window.zone):
-        advice = "write an IANA time zone such as Europe/Berlin"
-        return f"nobody here knows the zone {window.zone!r}; {advice}"
+        return f"unknown time zone {window.zone!r}; write an IANA time zone such as Europe/Berlin"
     return ""
 
 
@@ -100,14 +98,11 @@ def malformed(window: Window) -> str:
     except ValueError as error:
         return str(error)
     if schedule.is_never:
-        return f"{window.opens!r} never opens: no year has such a day"
+        return f"the window {window.opens!r} never opens: that date does not exist"
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
-        return f"a window lasts from 60 s to 31 days, not {window.lasts:g} s"
-    if window.spread >= window.lasts:
-        return (
-            f"spread ({window.spread:g} s) must be shorter than what the window lasts "
-            f"({window.lasts:g} s), or some devices never start"
-        )
+        return f"a maintenance window must last from 60 s to 31 days, not {window.lasts:g} s"
+    if window.spread >= window.lasts:  # some devices would never start
+        return f"spread ({window.spread:g} s) must be shorter than the window ({window.lasts:g} s)"
     return ""
 
 
@@ -118,12 +113,8 @@ def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
     if known is None or not schedule.holds(day):
         return ()
     times = (divmod(minutes, 60) for minutes in schedule.times)
-    return tuple(
-        sorted(
-            datetime(day.year, day.month, day.day, *time, tzinfo=known).timestamp()
-            for time in times
-        )
-    )
+    openings = (datetime(day.year, day.month, day.day, *time, tzinfo=known) for time in times)
+    return tuple(sorted(opening.timestamp() for opening in openings))
 
 
 def load_zone(name: str) -> tzinfo | None:

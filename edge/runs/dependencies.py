@@ -14,7 +14,7 @@ from edge.model import Workload
 from edge.text_utils import closest_match
 
 JobOutcome = Literal["done", "failed"]
-ON_FAILURE_DEPENDENCY_SUFFIX = ":failed"
+ON_FAILURE_SUFFIX = ":failed"
 PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
 
@@ -28,7 +28,7 @@ class Dependency(NamedTuple):
 
 def parse_dependency(entry: str) -> Dependency:
     """Parse one entry of ``needs``."""
-    name = entry.removesuffix(ON_FAILURE_DEPENDENCY_SUFFIX)
+    name = entry.removesuffix(ON_FAILURE_SUFFIX)
     return Dependency(name, "failed" if name != entry else "done")
 
 
@@ -106,12 +106,13 @@ def find_invalid_dependency(
                 return DependencyProblem(name, position, problem)
         if is_workflow_step(workload, job_names) and workload.run and not workload.run.is_once:
             key = "at" if workload.run.at else "called"
-            problem = "cannot have both `needs` and its own trigger"
+            problem = "cannot give a job both `needs` and its own trigger"
             return DependencyProblem(name, 0, f"{problem}: remove `{key}`")
     cycle = find_cycle({n: [parse_dependency(e)[0] for e in w.needs] for n, w in workloads.items()})
     if cycle:
         steps = ", which needs ".join(cycle[1:])
-        return DependencyProblem(cycle[0], 0, f"cannot ever start: {cycle[0]} needs {steps}")
+        problem = f"cannot ever start because of a dependency cycle: {cycle[0]} needs {steps}"
+        return DependencyProblem(cycle[0], 0, problem)
     split_run = _find_split_run(workloads, job_names)
     return split_run or (None if is_together else _find_not_colocated(workloads))
 
@@ -127,9 +128,7 @@ def _find_split_run(
         if len(roots) > 1 and not all(run and run.is_once for run in runs):
             both = " and ".join(sorted(roots))
             problem = f"cannot wait for two independent job runs at once: {both} start separately"
-            return DependencyProblem(
-                name, 0, f"{problem}; make one of them need the other in `needs`"
-            )
+            return DependencyProblem(name, 0, f"{problem}; list one in the other's `needs`")
     return None
 
 
@@ -184,10 +183,10 @@ def _dependency_problem(workload: Workload, need: Dependency, known: Mapping[str
         return f"cannot wait for {need.workload}, which is not defined: {hint}"
     if need.outcome == "failed" and other.run is None:
         problem = f"cannot wait for {need.workload} to fail: it is not a job"
-        return f"{problem}; write run = {{}} there"
+        return f"{problem}; add run = {{}} to make it one"
     if workload.run is None and need.outcome == "failed":
         return "cannot make a service wait for a failure: write run = {} to make it a job"
     if workload.run is None and other.run is not None and not other.run.is_once:
-        problem = f"cannot make a service wait for {need.workload}, which has a trigger"
+        problem = f"cannot make a service wait for {need.workload}, a job with a trigger"
         return f"{problem}: it can only wait for a job with run = {{}}"
     return ""

@@ -48,10 +48,10 @@ def parse_trigger_url(text: str) -> MqttTriggerSource:
 def _filter_problem(topic: str) -> str:
     """Return why an MQTT topic filter is invalid, or ""."""
     if not topic or len(topic.encode()) > TOPIC_BYTES_MAX or "\0" in topic:
-        return f"it must have 1 to {TOPIC_BYTES_MAX} bytes"
+        return f"the topic must have 1 to {TOPIC_BYTES_MAX} bytes"
     levels = topic.split("/")
     if "#" in topic.removesuffix("#") or ("#" in topic and levels[-1] != "#"):
         return "the wildcard # must be the whole last level of the topic"
     if any("+" in each and each != "+" for each in levels):
-        return "+ must be a whole level"
+        return "the wildcard + must be a whole level of the topic"
     return ""

@@ -77,13 +77,12 @@ def schedule_validation_error(run: Run) -> str:
     except ValueError as error:
         return str(error)
     if schedule.is_never:
-        return f"{run.at!r} is never due: no year has such a day"
+        return f"the schedule {run.at!r} is never due: that date does not exist"
     if not windows.is_zone(run.zone):
         return f"unknown time zone {run.zone!r}; write one such as Europe/Berlin"
     interval = _shortest_interval(schedule)
     if run.spread >= interval:
-        problem = f"the start delay spread ({run.spread:g} s) must be shorter than the time between"
-        return f"{problem} two runs ({interval:g} s)"
+        return f"spread ({run.spread:g} s) must be shorter than the run interval ({interval:g} s)"
     return ""
 
 

@@ -58,8 +58,8 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
         else:
             problem = "the device's own addresses are beyond the operator's scope"
             remedy = (
-                "omit the host from the health check, name a broker by its workload, or have "
-                "root run `edgectl operator add NAME … --host`"
+                "omit the host from the health check, use the broker's workload name, or allow "
+                "host access with `edgectl operator add NAME … --host` (needs the root key)"
             )
         denied = f"may not connect to port {port} of {address}: {problem}"
         raise TrustError("out-of-scope", f"{denied}; {remedy}")

@@ -21,7 +21,7 @@ def explain_denied_connection(
     if isinstance(called, str):
         return f"{problem}: {called}"
     if calling.network == "none":
-        return f"{problem}: it has no network"
+        return f"{problem}: the caller has no network"
     lines = " and ".join(_missing(caller, calling, service, called))
     return f"{problem}: add {lines}" if lines else ""
 
@@ -30,7 +30,7 @@ def explain_allowed_connection(caller: str, service: str) -> str:
     """Return the manifest lines that allow ``reports/daily`` to call ``shop/db``."""
     deployment = deployment_of(service)
     if deployment_of(caller) == deployment:
-        return f"all of {deployment} may call what {_section(service)} serves"
+        return f"every workload of {deployment} may call the ports that {_section(service)} serves"
     calls = f'calls = ["{service}"] in {_section(caller)}'
     return f'{calls}, accepts = ["{caller}"] in {_section(service)}'
 

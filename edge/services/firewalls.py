@@ -9,7 +9,7 @@ import re
 CONTAINER_NETWORK = "240.0.0.0/7"
 """Container and service addresses. A table that mentions them has a rule for them."""
 FIREWALLD = "firewalld"
-FIREWALL_IDENTIFYING_CHAINS = {
+CHAIN_BY_FIREWALL = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
@@ -27,8 +27,8 @@ ALLOW_CONTAINERS_COMMANDS = {
     ),
 }
 """Firewall → the commands that allow container traffic."""
-TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
-CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+NFT_TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
+NFT_CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 DROP_POLICY_PATTERN = re.compile(r"type filter hook forward [^;]*; policy drop;")
 NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
 """The name of an unrecognised firewall: family, table and chain."""
@@ -44,11 +44,11 @@ def blocking_firewall(ruleset: str) -> str:
     ``ruleset`` is the output of ``nft list ruleset``. An unrecognised firewall is named
     by its chain, as in ``inet filter forward``.
     """
-    for family, name, rules in TABLE_PATTERN.findall(ruleset):
-        chains = dict(CHAIN_PATTERN.findall(rules))
+    for family, name, rules in NFT_TABLE_PATTERN.findall(ruleset):
+        chains = dict(NFT_CHAIN_PATTERN.findall(rules))
         if CONTAINER_NETWORK in rules:
             continue
-        known = [each for each, chain in FIREWALL_IDENTIFYING_CHAINS.items() if chain in chains]
+        known = [each for each, chain in CHAIN_BY_FIREWALL.items() if chain in chains]
         drops = [each for each, body in chains.items() if DROP_POLICY_PATTERN.search(body)]
         if known == [FIREWALLD]:
             if _firewalld_blocks(chains):

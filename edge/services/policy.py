@@ -72,7 +72,7 @@ def fleet_wide_services(deployments: Mapping[str, Deployment]) -> frozenset[tupl
     return frozenset((name, each.name) for name, each in workloads if each.reach == "fleet")
 
 
-def may_connect_to_service(
+def may_connect(
     caller_deployment: str, caller: Workload, service_deployment: str, service: Workload
 ) -> bool:
     """Return whether the network policy lets one workload call another.
@@ -104,7 +104,7 @@ def reachable_services(
     records = [
         ServiceRecord(name=name, address=service.address, service=service)
         for full, target in candidates.items()
-        if target and may_connect_to_service(deployment, caller, deployment_of(full), target)
+        if target and may_connect(deployment, caller, deployment_of(full), target)
         for service in [_service(deployment_of(full), target)]
         for name in _names(service, short)
     ]
@@ -129,7 +129,7 @@ def allowed_callers(
     return tuple(
         (name, caller.name)
         for name, caller in _workloads(deployments)
-        if may_connect_to_service(name, caller, deployment, service)
+        if may_connect(name, caller, deployment, service)
     )
 
 

@@ -57,9 +57,7 @@ def merge_windows(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
 
 def without_unbuffered_metrics(window: MetricsWindow) -> MetricsWindow:
     """Remove the series that are not buffered while the hub is unreachable."""
-    series = {
-        k: summary for k, summary in window.series.items() if keys.aggregation_of(k) != "drop"
-    }
+    series = {k: each for k, each in window.series.items() if keys.aggregation_of(k) != "drop"}
     return replace(window, series=series)
 
 

@@ -90,7 +90,7 @@ METRICS = (
     MetricDefinition(
         "net_rx_bytes",
         "bytes",
-        "bytes received from the network since the start",
+        "total bytes received from the network",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -98,7 +98,7 @@ METRICS = (
     MetricDefinition(
         "net_tx_bytes",
         "bytes",
-        "bytes sent to the network since the start",
+        "total bytes sent to the network",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -106,7 +106,7 @@ METRICS = (
     MetricDefinition(
         "disk_written_bytes",
         "bytes",
-        "bytes written to disks since the start; writes wear out flash",
+        "total bytes written to disks; writes wear out flash storage",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,

@@ -21,11 +21,9 @@ from edge.telemetry import keys
 from edge.telemetry.aggregation import MetricsWindow, SeriesSummary
 from edge.telemetry.keys import MAX_SUFFIX, MIN_SUFFIX
 
-SYSTEM_TOPIC_SUFFIX, BUFFERED_TOPIC_SUFFIX, WORKLOAD_TOPIC_SUFFIX = (
-    "telemetry/system",
-    "telemetry/past",
-    "telemetry/workload",
-)
+SYSTEM_TOPIC_SUFFIX = "telemetry/system"
+BUFFERED_TOPIC_SUFFIX = "telemetry/past"
+WORKLOAD_TOPIC_SUFFIX = "telemetry/workload"
 TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
 """Bytes per message; enough for `SERIES_PER_MESSAGE_MAX` series with their extremes."""
@@ -82,11 +80,7 @@ def decode(leaf: str, payload: bytes, now: float) -> MetricsMessage | None:
     workload, is_past = _workload(leaf, fields), leaf == BUFFERED_TOPIC_SUFFIX
     if workload is None:
         return None
-    numbers = {
-        key: float(value)
-        for key, value in fields.items()
-        if is_number(value, at_most=METRIC_VALUE_MAX)
-    }
+    numbers = {k: float(v) for k, v in fields.items() if is_number(v, at_most=METRIC_VALUE_MAX)}
     at = numbers.get(TIME_KEY, now) if is_past else now
     lasts = numbers.get(DURATION_KEY, 0.0) if is_past else 0.0
     window = MetricsWindow(at=at, lasts=lasts, series=dict(_series(numbers)))
@@ -102,15 +96,11 @@ def is_number(value: object, *, at_most: float) -> TypeGuard[float]:
 
 def _workload(leaf: str, fields: Mapping[str, object]) -> str | None:
     """Return the message's workload, "" for the device itself, or None if invalid."""
-    if leaf == SYSTEM_TOPIC_SUFFIX or (
-        leaf == BUFFERED_TOPIC_SUFFIX and WORKLOAD_KEY not in fields
-    ):
+    is_buffered = leaf == BUFFERED_TOPIC_SUFFIX
+    if leaf == SYSTEM_TOPIC_SUFFIX or (is_buffered and WORKLOAD_KEY not in fields):
         return ""
-    name = (
-        str(fields[WORKLOAD_KEY])
-        if leaf == BUFFERED_TOPIC_SUFFIX
-        else leaf.removeprefix(f"{WORKLOAD_TOPIC_SUFFIX}/")
-    )
+    prefix = f"{WORKLOAD_TOPIC_SUFFIX}/"
+    name = str(fields[WORKLOAD_KEY]) if is_buffered else leaf.removeprefix(prefix)
     deployment, _, workload = name.partition("/")
     is_known = name != leaf and is_name(deployment) and is_name(workload)
     return name if is_known else None

@@ -15,10 +15,10 @@ from edge.documents import KeySet, Operator, Scope, Trust
 from edge.model import Workload
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused, unauthorised_rejection
+from edge.trust.verdict import Refused, unauthorised
 
 TRUST_DOCUMENT_NAME = "trust"
-OperatorScopeCheck = Callable[[Scope], bool]
+ScopeCheck = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 TIMESTAMP_MAX = 1e11
 """The latest time in a document (`edge.names.Seconds`); a clock may exceed it."""
@@ -51,23 +51,18 @@ def verified_signing_operators(
     With ``now`` None, for documents accepted earlier, former operators count too.
     """
     if ledger.trust is None:
-        return unauthorised_rejection(
-            "no trust document (list of authorised keys) has been received yet"
-        )
+        return unauthorised("no trusted keys of the fleet have been received yet")
     known = ledger.operators if now is None else _operators_by_key(ledger.trust)
     signed = tuple(known[key] for key in sorted(signers & known.keys()))
     if not signed:
+        problem = "the signing key belongs to no operator of this fleet"
         if signers & ledger.operators.keys():
-            problem = "root removed the operator who signed"
-        else:
-            problem = "the signing key belongs to no operator of this fleet"
-        return unauthorised_rejection(problem)
+            problem = "the fleet's root removed the operator who signed this document"
+        return unauthorised(problem)
     if now is None:
         return signed
     if ledger.is_hidden(TRUST_DOCUMENT_NAME):
-        return unauthorised_rejection(
-            "the newest list of authorised keys (trust document) is missing; send it first"
-        )
+        return unauthorised("the fleet's newest list of authorised keys is missing; send it first")
     time = max(now, ledger.floor)
     valid = tuple(each for each in signed if each.expires_at > time)
     if len(valid) >= ledger.trust.operator_threshold:
@@ -87,16 +82,14 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
 
 
 def authorise_document(
-    context: VerificationInput, covers: OperatorScopeCheck, problem: str
+    context: VerificationInput, covers: ScopeCheck, problem: str
 ) -> Refused | None:
     """Return None if enough signers have permission for a document, else the rejection.
 
     ``covers`` tests a signer's permission scope. ``problem`` is the message to use if operators
     signed but lack permission.
     """
-    signed = verified_signing_operators(
-        context.ledger, context.signers, context.key_expiry_check_time
-    )
+    signed = verified_signing_operators(context.ledger, context.signers, context.expiry_check_at)
     if isinstance(signed, Refused):
         return signed
     if context.was_accepted or context.ledger.trust is None:
@@ -108,7 +101,7 @@ def authorise_document(
 
 
 def signers_still_authorised(
-    ledger: Ledger, scope: str, signers: Iterable[str], covers: OperatorScopeCheck
+    ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck
 ) -> bool:
     """Return whether the signers of an accepted document are still authorised.
 
@@ -168,7 +161,7 @@ def _too_few(
         problem = f"operator key {expired.name!r} expired on {expiry}; today is {today}"
         advice = "renew the key with the fleet's root key, unless this clock is wrong"
         return Refused(reason="expired", problem=f"{problem}: {advice}")
-    return unauthorised_rejection(f"{trust.operator_threshold} operators must sign")
+    return unauthorised(f"{trust.operator_threshold} operators must sign")
 
 
 def _format_date(at: float) -> str:

@@ -23,7 +23,7 @@ from edge.text_utils import pluralise
 from edge.trust import authority
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
-from edge.trust.verdict import Refused, unauthorised_rejection
+from edge.trust.verdict import Refused, unauthorised
 
 READ_ONLY_CLIENT_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""
@@ -74,13 +74,13 @@ def _check_member_limit(context: VerificationInput) -> Refused | None:
 def _check_any_member(context: VerificationInput, document: Member) -> Refused | None:
     """Apply the checks that both new and known enrolment records must pass."""
     ledger = context.ledger
-    if ledger.is_revoked(document.device) and not context.is_reloaded_from_storage:
+    if ledger.is_revoked(document.device) and not context.is_from_storage:
         return Refused(reason="revoked", problem=f"{document.name} was revoked")
     if refused := _check_name_is_free(context, document):
         return refused
     if document.keys.sign not in context.signers:
-        return unauthorised_rejection("the enrolment record is not signed by the device")
-    if document.voucher not in ledger.vouchers and not context.is_reloaded_from_storage:
+        return unauthorised("the enrolment record is not signed by the device")
+    if document.voucher not in ledger.vouchers and not context.is_from_storage:
         problem = f"no operator of this fleet signed join token {document.voucher}"
         return Refused(reason="unknown-voucher", problem=problem)
     return None
@@ -97,16 +97,11 @@ def _check_name_is_free(context: VerificationInput, document: Member) -> Refused
     is_successor = voucher is not None and voucher.replaces == name
     if holder == document.device or (is_successor and ledger.is_revoked(holder)):
         return None
-    if (
-        context.is_reloaded_from_storage
-        and ledger.revocation
-        and _is_listed(ledger.revocation, document)
-    ):
+    if context.is_from_storage and ledger.revocation and _is_listed(ledger.revocation, document):
         return None  # it had the name before
-    problem = f"the name {name!r} belongs to {holder}"
-    advice = f"create its token with `edgectl token create --replaces {name}`"
-    message = f"{problem}; if this device replaces that one, {advice}"
-    return Refused(reason="name-taken", problem=message)
+    problem = f"the name {name!r} belongs to device {holder}"
+    advice = f"to replace it, join with a token from `edgectl token create --replaces {name}`"
+    return Refused(reason="name-taken", problem=f"{problem}; {advice}")
 
 
 def _is_listed(revocation: Revocation, document: Member) -> bool:
@@ -125,22 +120,22 @@ def _check_member_update(context: VerificationInput, before: Enrolled) -> Refuse
         problem = "a device cannot change its name or its join token"
         return Refused(reason="wrong-member", problem=problem)
     if before.member.keys.sign not in context.signers:
-        return unauthorised_rejection("the key change is not signed by the device's previous key")
+        return unauthorised("the key change is not signed by the device's previous key")
     return None
 
 
 def _check_new_member(context: VerificationInput, voucher: Voucher | None) -> Refused | None:
     """Verify a new enrolment; when reloading from disk, its join token may be damaged."""
     document = cast("Member", context.document)
-    if context.is_reloaded_from_storage and document.version > 1:
+    if context.is_from_storage and document.version > 1:
         return None  # the earlier versions, which had the chain, were not stored
     if document.device != device_id(document.keys.sign):
         return Refused(reason="wrong-device", problem="the device id does not match its key")
     if voucher is None:
         return None
     if voucher.key not in context.signers:
-        return unauthorised_rejection("the enrolment record is not signed by the join token's key")
-    if context.is_reloaded_from_storage:
+        return unauthorised("the enrolment record is not signed by the join token's key")
+    if context.is_from_storage:
         return None
     return _voucher_refusal(context, voucher) or _check_reserved_name(context, document)
 
@@ -149,7 +144,7 @@ def _check_reserved_name(context: VerificationInput, document: Member) -> Refuse
     """Reject a reserved name, unless the device has it from an earlier release."""
     if document.name not in NO_DEVICE or not context.ledger.counts_uses or context.is_held:
         return None
-    problem = f"no device may be called {document.name!r}: brokers take it for the hub"
+    problem = f"no device may be called {document.name!r}: brokers confuse it with the hub"
     message = f"{problem}; choose another device name with `edge-node run --name`"
     return Refused(reason="name-taken", problem=message)
 
@@ -162,7 +157,7 @@ def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | 
     """
     ledger = context.ledger
     if ledger.revocation and voucher.id in ledger.revocation.vouchers:
-        return Refused(reason="revoked", problem=f"voucher {voucher.id} was revoked")
+        return Refused(reason="revoked", problem=f"join token {voucher.id} was revoked")
     if not ledger.counts_uses or context.is_held:
         return None
     if not voucher.opens_at <= context.time < voucher.closes_at:
@@ -173,7 +168,9 @@ def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | 
         problem = "the join token's signer is no longer authorised: create a new one"
         return Refused(reason="voucher-closed", problem=problem)
     if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:
-        problem = f"the join token was limited to {pluralise(voucher.uses, 'device')}"
+        problem = (
+            f"the join token is used up: it was limited to {pluralise(voucher.uses, 'device')}"
+        )
         return Refused(reason="voucher-used-up", problem=problem)
     return None
 
@@ -232,9 +229,7 @@ def verify_failover_plan(context: VerificationInput) -> Refused | None:
     devices = [each.device for each in document.members]
     slots = [each.slot for each in document.slots]
     if len(set(devices)) < len(devices) or len(set(slots)) < len(slots):
-        return Refused(
-            reason="malformed", problem="the failover plan lists a device or replica twice"
-        )
+        return Refused(reason="malformed", problem="the failover plan has duplicate entries")
     return _from_hub(context, document.generation)
 
 
@@ -245,12 +240,12 @@ def verify_hub_heartbeat(context: VerificationInput) -> Refused | None:
 
 def _from_hub(context: VerificationInput, generation: int) -> Refused | None:
     if not authority.is_signed_by_hub(context):
-        return unauthorised_rejection("the document is not signed by a hub of this fleet")
+        return unauthorised("the document is not signed by a hub of this fleet")
     trusted = context.ledger.trust
     if context.was_accepted or (trusted and generation == trusted.generation):
         return None
     expected = trusted.generation if trusted else 0
-    problem = f"the document's hub generation is {generation}, expected {expected}"
+    problem = f"the document is from hub generation {generation}, not the current {expected}"
     return Refused(reason="wrong-generation", problem=problem)
 
 
@@ -261,7 +256,7 @@ def _from_device(context: VerificationInput, device: str, name: str) -> Refused 
     if context.ledger.is_revoked(device):
         return Refused(reason="revoked", problem=f"{name} was revoked")
     if enrolled.member.keys.sign not in context.signers:
-        return unauthorised_rejection(f"the document is not signed by {name}")
+        return unauthorised(f"the document is not signed by {name}")
     return None
 
 

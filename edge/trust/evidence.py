@@ -29,10 +29,7 @@ def seen(report: Report, deployment: str, version: int) -> Seen | None:
 
     A revision that failed for any of the device's replicas has not passed there.
     """
-    bad = any(
-        failure.deployment == deployment and failure.version == version
-        for failure in report.failures
-    )
+    bad = any(e.deployment == deployment and e.version == version for e in report.failures)
     proved = any(
         status.proved and status.deployment == deployment and status.version == version
         for status in report.replicas

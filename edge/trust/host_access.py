@@ -82,10 +82,7 @@ def has_host_access(scope: Scope) -> bool:
 def host_access_problem(workload: Workload) -> str:
     """Return the error for a workload that needs host access, else ""."""
     request = next(_host_requests(workload), "")
-    return (
-        request
-        and f"{request}, which needs host access, beyond the scope of the operator; {_ADVICE}"
-    )
+    return request and f"{request}, but this operator is not allowed host access; {_ADVICE}"
 
 
 def check_protected_mounts(
@@ -102,7 +99,7 @@ def check_protected_mounts(
 
 
 def _explain(workload: str, source: str, folder: str) -> str:
-    location = "leads into other processes" if folder == PROC_FOLDER else f"is in {folder}"
+    location = "exposes other processes" if folder == PROC_FOLDER else f"is in {folder}"
     subject = f"workload.{workload}.volumes asks for {_short(source)}, which {location}"
     return f"{subject}: no container may mount Tutti's or Podman's own folders; remove this volume"
 

@@ -89,5 +89,5 @@ def _split(content: bytes) -> HubKeys:
 
 
 def _unusable() -> TrustError:
-    problem = "cannot use the hub's keys: they are damaged, or sealed to another root key"
+    problem = "cannot use the hub's keys: the backup is damaged or sealed to another root key"
     return TrustError("not-sealed-to-us", problem)

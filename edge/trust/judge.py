@@ -62,9 +62,7 @@ def _refusal(context: VerificationInput) -> Refused | None:
         return Refused(reason="wrong-fleet", problem=problem)
     rule = RULES.get(type(document))
     if rule is None:
-        return Refused(
-            reason="wrong-kind", problem="this kind of document cannot be submitted on its own"
-        )
+        return Refused(reason="wrong-kind", problem="this document type cannot be submitted alone")
     if refused := rule(context) or _future_dated(context):
         return refused
     head = ledger.head(document.stream)

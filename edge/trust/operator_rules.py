@@ -25,7 +25,7 @@ from edge.model import Workload
 from edge.names import is_label
 from edge.rollout import waves, windows
 from edge.trust import authority, host_access
-from edge.trust.authority import OperatorScopeCheck
+from edge.trust.authority import ScopeCheck
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused
@@ -160,7 +160,7 @@ def verify_monitoring_integration(context: VerificationInput) -> Refused | None:
 
 
 def _host_problem(
-    context: VerificationInput, reach: OperatorScopeCheck, workload: Workload
+    context: VerificationInput, reach: ScopeCheck, workload: Workload
 ) -> Refused | None:
     """Reject a workload that needs host access which its signers do not have."""
     problem = "" if context.is_held else host_access.host_access_problem(workload)
@@ -187,9 +187,8 @@ def _check_voters_site(context: VerificationInput, document: Voters) -> Refused 
     ledger = context.ledger
     if not ledger.me or document.site == ledger.site_of(ledger.me):
         return None
-    return Refused(
-        reason="wrong-recipient", problem=f"the document is for site {document.site}, not this one"
-    )
+    problem = f"the signed document is for another site, {document.site}"
+    return Refused(reason="wrong-recipient", problem=problem)
 
 
 def _check_voter_changes(context: VerificationInput, document: Voters) -> Refused | None:
@@ -209,7 +208,7 @@ def _check_voter_changes(context: VerificationInput, document: Voters) -> Refuse
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _node_scope_check(context: VerificationInput, document: Node) -> OperatorScopeCheck:
+def _node_scope_check(context: VerificationInput, document: Node) -> ScopeCheck:
     after = (document.site, document.labels)
     if context.ledger.me not in {"", document.device}:
         return _devices_check(document.scope, after)
@@ -224,9 +223,8 @@ def _wrong_member(context: VerificationInput, document: Node) -> Refused | None:
     if enrolled is None:
         return Refused(reason="unknown-device", problem=f"no member {document.device}")
     if enrolled.member.name != document.name or not _approves_member(context, document, enrolled):
-        return Refused(
-            reason="wrong-member", problem="the approval is for a different enrolment of the device"
-        )
+        problem = "the approval is for a different enrolment of the device"
+        return Refused(reason="wrong-member", problem=problem)
     return None
 
 
@@ -240,7 +238,7 @@ def _approves_member(context: VerificationInput, document: Node, enrolled: Enrol
     return enrolled.digest == document.member or is_later
 
 
-def _devices_check(name: str, *devices: SiteAndLabels) -> OperatorScopeCheck:
+def _devices_check(name: str, *devices: SiteAndLabels) -> ScopeCheck:
     """Return the check that a scope may sign as ``name`` and covers all these devices."""
     may_sign = partial(authority.may_sign_for_scope, owner=None, name=name)
     return _both(
@@ -248,11 +246,11 @@ def _devices_check(name: str, *devices: SiteAndLabels) -> OperatorScopeCheck:
     )
 
 
-def _owns(context: VerificationInput, stream: str, name: str) -> OperatorScopeCheck:
+def _owns(context: VerificationInput, stream: str, name: str) -> ScopeCheck:
     return partial(authority.may_sign_for_scope, owner=context.ledger.owner(stream), name=name)
 
 
-def _both(first: OperatorScopeCheck, second: OperatorScopeCheck) -> OperatorScopeCheck:
+def _both(first: ScopeCheck, second: ScopeCheck) -> ScopeCheck:
     return lambda scope: first(scope) and second(scope)
 
 
@@ -269,7 +267,7 @@ def _device_scope_problem(site: str) -> str:
 
 
 def _ownership_problem(stream: str) -> str:
-    return f"{stream} belongs to another scope"
+    return f"{stream} belongs to operators with another scope"
 
 
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(

@@ -13,7 +13,7 @@ from edge.names import is_label
 from edge.trust import authority
 from edge.trust.ledger import Ledger, root_fingerprint
 from edge.trust.rule_input import VerificationInput
-from edge.trust.verdict import Refused, unauthorised_rejection
+from edge.trust.verdict import Refused, unauthorised
 from edge.trust.versions import VERSION_JUMP_MAX
 
 
@@ -25,36 +25,29 @@ def verify_trust_document(context: VerificationInput) -> Refused | None:
     document = cast("Trust", context.document)
     current = context.ledger.trust
     if not authority.meets_signature_threshold(document.root, context.signers):
-        return unauthorised_rejection(
-            "the fleet's key list is not signed by the root keys that it names"
-        )
+        return unauthorised("the fleet's key list is not signed by the root keys that it names")
     if current is None:
         return _check_anchor(document, context.ledger) or _check_plausible(document, 0)
     if not authority.meets_signature_threshold(current.root, context.signers):
-        return unauthorised_rejection("the fleet's key list is not signed by the current root keys")
+        return unauthorised("the fleet's key list is not signed by the current root keys")
     if document.generation < current.generation:
-        return Refused(
-            reason="rolled-back", problem="the fleet's key list goes back to an earlier hub"
-        )
+        problem = "the fleet's key list would return to an earlier hub generation"
+        return Refused(reason="rolled-back", problem=problem)
     return _check_plausible(document, current.generation)
 
 
 def _check_anchor(document: Trust, ledger: Ledger) -> Refused | None:
-    if root_fingerprint(document.root) == ledger.anchor:
+    fingerprint = root_fingerprint(document.root)
+    if fingerprint == ledger.anchor:
         return None
-    problem = (
-        f"the root key fingerprint is {root_fingerprint(document.root)}, expected {ledger.anchor}"
-    )
-    return unauthorised_rejection(problem)
+    return unauthorised(f"the root key fingerprint is {fingerprint}, expected {ledger.anchor}")
 
 
 def _check_plausible(document: Trust, generation: int) -> Refused | None:
     """Reject a key list that the root key's owner can only have signed by mistake."""
     if document.generation - generation > VERSION_JUMP_MAX:
-        return Refused(
-            reason="counter-jump",
-            problem="the hub generation number increases too much in one trust document update",
-        )
+        problem = "the fleet's key list raises the hub generation number too far in one update"
+        return Refused(reason="counter-jump", problem=problem)
     operators = document.operators
     if operators and all(each.expires_at <= document.issued_at for each in operators):
         problem = "all operator keys had expired when the key list was signed; check the clock"
@@ -65,12 +58,9 @@ def _check_plausible(document: Trust, generation: int) -> Refused | None:
 
 def _duplicate_key_problem(document: Trust) -> str:
     """Reject a key with two roles, which could make a hub an operator."""
-    keys = [
-        *document.root.keys,
-        *(each.key for each in document.operators),
-        *(each.key for each in document.hubs),
-    ]
-    return "" if len(set(keys)) == len(keys) else "a key is listed twice"
+    keys = [*document.root.keys, *(each.key for each in document.operators)]
+    keys += [hub.key for hub in document.hubs]
+    return "" if len(set(keys)) == len(keys) else "the fleet's key list contains a key twice"
 
 
 def _scope_problem(scopes: list[Scope]) -> str:
@@ -83,8 +73,8 @@ def _scope_problem(scopes: list[Scope]) -> str:
         comparable = msgspec.structs.replace(scope, host=False) if scope.name else scope
         if limits.setdefault(scope.name, comparable) != comparable:
             if scope.name:
-                return f"two scopes are called {scope.name!r}"
+                return f"two different operator scopes are called {scope.name!r}"
             return "an operator scope with site or label limits needs a name"
         if not all(is_label(key, value) for key, value in scope.labels.items()):
-            return f"scope {scope.name!r} has an invalid label"
+            return f"operator scope {scope.name!r} has an invalid label"
     return ""

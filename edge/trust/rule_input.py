@@ -21,7 +21,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it was accepted elsewhere before, when its host access was checked."""
 
     @property
-    def is_reloaded_from_storage(self) -> bool:
+    def is_from_storage(self) -> bool:
         """Return whether this document was accepted before and is read from storage."""
         return self.now is None
 
@@ -34,7 +34,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def was_accepted(self) -> bool:
         """Return whether this same document was accepted before."""
-        return self.is_reloaded_from_storage or self.matches_newest_accepted
+        return self.is_from_storage or self.matches_newest_accepted
 
     @property
     def time(self) -> float:
@@ -50,7 +50,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
         return float(getattr(self.document, "issued_at", 0.0))
 
     @property
-    def key_expiry_check_time(self) -> float | None:
+    def expiry_check_at(self) -> float | None:
         """Return the time at which to check key expiry, or None if already checked.
 
         A key cannot have signed after it expired, whatever the local clock shows. That

@@ -40,11 +40,8 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
     enrolled, approval = ledger.members.get(device), ledger.approvals.get(device)
     if enrolled is None or approval is None or approval.member != enrolled.digest:
         return frozenset()
-    return frozenset(
-        word.scope
-        for word in approval.words
-        if authority.are_current_operators(ledger, word.signers)
-    )
+    current = (e for e in approval.words if authority.are_current_operators(ledger, e.signers))
+    return frozenset(each.scope for each in current)
 
 
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
@@ -58,12 +55,10 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
         return refused
     node, scopes = ledger.members[device].member.name, approvers(ledger, device)
     if not scopes:
-        problem = f"no current operator approved {node} with these keys"
+        problem = f"no current operator has approved the keys of device {node}"
         return Refused(reason="wrong-member", problem=problem)
     if not scopes & {"", ledger.owner(_deployment_stream(name))}:
-        problem = (
-            f"{node} was approved by scope {min(scopes)!r} alone, which does not own the secret"
-        )
+        problem = f"{node} is approved only for operator scope {min(scopes)!r}, not the secret's"
         return Refused(reason="out-of-scope", problem=problem)
     return None
 
@@ -72,20 +67,14 @@ def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
     """Decrypt and verify a secret; raise `TrustError` unless it is meant for us."""
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
-        raise _unusable(
-            secret,
-            "out-of-scope",
-            "the secret and its deployment belong to different operator scopes",
-        )
+        raise _unusable(secret, "out-of-scope", "its deployment belongs to another operator scope")
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
         if not envelope.signers(sealed) & ledger.operators.keys():
             raise _unusable(secret, "not-authorised", "no operator signed the secret's value")
         value = documents.parse(sealed.payload_type, sealed.body)
         if not isinstance(value, SecretValue) or _addressing(value) != _addressing(secret):
-            raise _unusable(
-                secret, "re-wrapped", "the encrypted value is for another secret or recipient"
-            )
+            raise _unusable(secret, "re-wrapped", "the value is for another secret or recipient")
         return sealing.from_text(value.value)
     except (WireError, ValueError) as error:
         raise _unusable(secret, "malformed", "the secret's value is damaged") from error
@@ -102,9 +91,7 @@ def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
     one scope's key cannot decrypt the whole fleet's secrets. ``now`` is in epoch
     seconds.
     """
-    return tuple(
-        each for each in trust.operators if each.scope.name in {"", scope} and each.expires_at > now
-    )
+    return tuple(e for e in trust.operators if e.scope.name in {"", scope} and e.expires_at > now)
 
 
 def _deployment_stream(name: str) -> str:

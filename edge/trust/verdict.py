@@ -68,6 +68,6 @@ class Refused(msgspec.Struct, frozen=True, kw_only=True):
 Verdict = Accepted | Known | Refused
 
 
-def unauthorised_rejection(problem: str) -> Refused:
+def unauthorised(problem: str) -> Refused:
     """Return the rejection of a document that lacks a required signature."""
     return Refused(reason="not-authorised", problem=problem)

@@ -67,9 +67,8 @@ def _is_direct(host: str, port: int, exceptions: str) -> bool:
     if address is not None and address.is_private:  # loopback is private, too
         return True
     name = host.lower().rstrip(".")
-    return any(
-        _matches(name, port, address, each.strip().lower()) for each in exceptions.split(",")
-    )
+    entries = (entry.strip().lower() for entry in exceptions.split(","))
+    return any(_matches(name, port, address, entry) for entry in entries)
 
 
 def _matches(host: str, port: int, address: IpAddress | None, exception: str) -> bool:

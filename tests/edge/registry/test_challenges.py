@@ -10,7 +10,7 @@ BASIC = 'Basic realm="Registry"'
 
 def chosen(*headers, has_login=True):
     """Return the chosen scheme, "" for none."""
-    challenge = challenges.choose_auth_challenge(
+    challenge = challenges.choose_challenge(
         challenges.parse_auth_challenges(headers), has_login=has_login
     )
     return challenge.scheme if challenge else ""

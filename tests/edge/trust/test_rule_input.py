@@ -28,20 +28,20 @@ def test_known_and_replayed_documents_were_accepted():
     ledger = a.ledger_of([a.signed(a.trusted()), a.signed(a.deployment())])
     assert unsigned(a.deployment(), ledger).was_accepted
     assert unsigned(a.deployment("db"), now=None).was_accepted
-    assert unsigned(a.deployment("db"), now=None).is_reloaded_from_storage
+    assert unsigned(a.deployment("db"), now=None).is_from_storage
     assert not unsigned(a.deployment("db")).was_accepted
 
 
 def test_validity_time_is_the_latest_of_clock_floor_and_signing_time():
     ledger = a.ledger_of([a.signed(a.trusted())])
-    assert unsigned(a.deployment(), ledger, now=0.0).key_expiry_check_time == a.NOW
-    assert unsigned(a.deployment(), ledger, now=a.NOW + 5).key_expiry_check_time == a.NOW + 5
+    assert unsigned(a.deployment(), ledger, now=0.0).expiry_check_at == a.NOW
+    assert unsigned(a.deployment(), ledger, now=a.NOW + 5).expiry_check_at == a.NOW + 5
     late = msgspec.structs.replace(a.deployment(), issued_at=a.NOW + 9)
-    assert unsigned(late, ledger).key_expiry_check_time == a.NOW + 9
+    assert unsigned(late, ledger).expiry_check_at == a.NOW + 9
 
 
 def test_a_replayed_document_has_no_validity_time():
-    assert unsigned(a.deployment(), now=None).key_expiry_check_time is None
+    assert unsigned(a.deployment(), now=None).expiry_check_at is None
 
 
 def test_time_never_falls_below_the_floor():
