@@ -28,10 +28,9 @@ SIGNATURES_MAX = 8  # bounds the work a forger can cause per envelope
 BUNDLE_MAX = 1024 * 1024  # one MQTT message or one request
 BUNDLE_COUNT_MAX = 512
 BUNDLE_SIGNATURES_MAX = 1024
-"""Two per document, as in a member document.
+"""The most signatures in one batch of documents: an average of two per document.
 
-A small board verifies that many in a second; eight per document would take four
-seconds.
+A small device verifies that many in a second; eight per document would take four seconds.
 """
 TYPE_PREFIX = "application/vnd.tutti."
 EXCERPT_MAX = 200  # characters of a peer's error that fit in a log line
@@ -64,7 +63,7 @@ class Envelope(
 
     @property
     def digest(self) -> str:
-        """Return the document's digest, which covers type and payload only."""
+        """Return the document's digest, which covers type and payload but not the signatures."""
         return digest(self.payload_type, self.body)
 
 
@@ -101,7 +100,7 @@ def decode(data: bytes) -> Envelope:
 
 
 def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
-    """Decode and verify an envelope; return its type, payload and `signers`."""
+    """Decode a signed envelope; return its payload type, payload and valid signers' keys."""
     envelope, body = _decode(data)
     return envelope.payload_type, body, _signers(envelope, body)
 
@@ -121,7 +120,7 @@ def _decode(data: bytes) -> tuple[Envelope, bytes]:
 
 
 def excerpt(error: Exception) -> str:
-    """Return an error's text, shortened and sanitised: a peer may have chosen it."""
+    """Return an error's text, shortened and sanitised because it may quote untrusted input."""
     return text_utils.replace_unprintable(str(error)[:EXCERPT_MAX])
 
 

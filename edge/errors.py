@@ -62,7 +62,7 @@ class StoreError(ConfigError):
 
 
 class Damaged(StoreError):  # noqa: N818 - reads as the state it names
-    """A device's identity files are readable but corrupt."""
+    """A device's identity files (its keys) can be read, but their content is corrupt."""
 
 
 class StoreAway(StoreError):  # noqa: N818 - reads as the state it names

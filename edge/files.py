@@ -20,7 +20,10 @@ READ_CHUNK_BYTES = 16 * 1024  # most files in /proc and /sys fit in one read
 TEMPORARY_SUFFIX = ".part"
 """The suffix of temporary files; no other file may use it."""
 FORMAT_FILE, FORMAT_MAX = "format", 16
-"""The file with a folder's storage format number; the format is 1 without it."""
+"""The name and size limit of the file that holds a state folder's format version.
+
+A folder without that file has version 1.
+"""
 
 
 def write(path: Path, content: bytes, *, mode: int = PRIVATE_MODE) -> None:
@@ -54,7 +57,7 @@ def write_without_fsync(path: str, content: bytes) -> None:
 
 
 def create(path: Path, content: bytes) -> None:
-    """Create a private file durably; raise `StoreError` if it already exists."""
+    """Create a file that only its owner can read, with fsync; raise `StoreError` if it exists."""
     try:
         _replace(path, content, PRIVATE_MODE, rename_no_replace)
     except FileExistsError as error:

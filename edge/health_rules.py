@@ -8,9 +8,12 @@ from typing import NamedTuple
 
 DAY = 86_400.0
 KEY_EXPIRY_WARNING_SECONDS = 30 * DAY
-"""Seconds before an operator's key expires."""
+"""How long before an operator's key expires the warning starts."""
 CLOCK_SKEW_MAX = 60.0
-"""Seconds. Join tokens tolerate five minutes, but logs are compared across devices."""
+"""Seconds by which a device's clock may be wrong before a warning.
+
+Join tokens tolerate five minutes, but comparing logs across devices needs more accuracy.
+"""
 CLOCK_SYNC_COMMAND = "timedatectl set-ntp true"
 
 

@@ -1,4 +1,4 @@
-"""Which of an image's `VOLUME` paths get a volume of their own.
+"""Decides for which of an image's `VOLUME` paths a device creates a volume.
 
 Devices and `edgectl` apply the same rule, so a deploy preview matches what a device does.
 """

@@ -30,19 +30,22 @@ NEW_ONE = "create a new join file with `edgectl token create`"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JoinFile:
-    """The file that `edgectl token create` writes and `edge-node run --join` reads."""
+    """The file with which a new device joins a fleet.
+
+    `edgectl token create` writes it, and `edge-node run --join` reads it.
+    """
 
     fleet: str
     root: str
-    """Fingerprint of the root key set the first trust document must carry."""
+    """The fingerprint of the fleet's root keys, with which a new device verifies the fleet."""
     hubs: tuple[str, ...]
-    """``https://host:port``, tried in order; empty means mDNS alone."""
+    """Hub URLs (``https://host:port``), tried in order; if empty, only mDNS is used."""
     seed: bytes = field(repr=False)
-    """32 bytes: the private half of the join key."""
+    """The join token's private key, as a 32-byte seed."""
     voucher: bytes
-    """The encoded envelope an operator signed."""
+    """The join token, as an encoded document signed by an operator."""
     floors: Mapping[str, int] = field(default_factory=dict)
-    """Stream → the lowest version counter that a device without documents accepts."""
+    """Name of a signed document → the lowest version of it that a new device accepts."""
 
 
 def parse(text: str) -> JoinFile:

@@ -22,7 +22,10 @@ Slot = NewType("Slot", str)
 # The same rules as type annotations, for the strict document decoder.
 Name = Annotated[str, Meta(pattern=r"\A[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
 KEY_SPELLING = r"[A-Za-z0-9_-]{42}[AEIMQUYcgkosw048]"
-"""32 bytes in unpadded base64url; 43 digits hold two bits more, which must be zero."""
+"""The pattern of a 32-byte key in unpadded base64url.
+
+Its 43 characters hold two spare bits, which must be zero.
+"""
 KeyText = Annotated[str, Meta(pattern=rf"\A{KEY_SPELLING}\Z")]
 Digest = Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
 # ``.`` precedes a replica number, ``@`` a device name and ``~`` a site name.
@@ -57,7 +60,7 @@ SLOT = re.compile(
 
 
 NO_DEVICE = frozenset({HUB_IDENTITY.lower()})
-"""Reserved device names: some brokers treat ``hub`` and ``Hub`` as the same client."""
+"""Names that no device may have, because some brokers confuse them with the hub's ``Hub``."""
 
 
 def is_name(text: str) -> bool:
@@ -66,7 +69,7 @@ def is_name(text: str) -> bool:
 
 
 def is_label(key: str, value: str) -> bool:
-    """Return whether a label is valid; ``fact.`` keys are reserved for the device."""
+    """Return whether an operator may set this label; ``fact.*`` keys are reserved."""
     if key.startswith(FACT_PREFIX):
         return False
     return bool(LABEL_KEY.fullmatch(key) and LABEL_VALUE.fullmatch(value))

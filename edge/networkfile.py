@@ -17,7 +17,7 @@ from edge.errors import ConfigError
 from edge.text_utils import explain_toml_error
 
 FILE_BYTES_MAX = 16 * 1024
-"""Bytes; a file with every field set has less than two thousand."""
+"""The size limit of ``network.toml``; a file with every field set is under 2,000 bytes."""
 LIST_ITEMS_MAX = 16
 HOST_PATTERN = re.compile(r"(?=.{1,253}$)[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
 REGISTRY_PATTERN = re.compile(
@@ -29,10 +29,10 @@ INTERFACE_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,14}")
 CIDR_PATTERN = re.compile(r"[^/]+/[0-9]{1,3}")
 """An address with a prefix length; networkd does not accept netmasks."""
 IPV6_ZONE_SEPARATOR = "%"
-"""Precedes the interface in an address such as ``fe80::1%eth0``.
+"""The character before the interface name in an IPv6 address such as ``fe80::1%eth0``.
 
-Python accepts anything after it, even line breaks, and these values are written into
-other files.
+Python accepts any text after it, even line breaks, which would be unsafe in generated configuration
+files.
 """
 SSID_MAX = 32
 """Maximum length of a Wi-Fi network name, in bytes (IEEE 802.11)."""
@@ -63,7 +63,7 @@ class Wifi:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NetworkFile:
-    """The parsed ``network.toml``; the defaults equal having no file."""
+    """The parsed ``network.toml``; the defaults apply if there is no such file."""
 
     hostname: str = ""
     ntp: tuple[str, ...] = ()

@@ -16,7 +16,7 @@ class RateLimit:
 
 @dataclass(slots=True)
 class TokenBucket:
-    """The tokens that one sender has left; it starts full."""
+    """A token bucket that limits one sender's rate; it starts full."""
 
     rate: RateLimit
     tokens: float = field(init=False)
@@ -37,5 +37,5 @@ class TokenBucket:
         return True
 
     def refund_token(self) -> None:
-        """Return one token to the bucket, for a request that should not count to the limit."""
+        """Put one token back, for a request that should not count towards the limit."""
         self.tokens = min(self.rate.burst, self.tokens + 1.0)

@@ -36,7 +36,7 @@ class FieldDiff(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SectionDiff(msgspec.Struct, frozen=True, kw_only=True):
-    """A section that differs between two revisions: a workload, rollout or co-location setting."""
+    """The changes to one section of a deployment, such as a workload or the rollout settings."""
 
     name: str
     kind: DiffKind
@@ -201,12 +201,12 @@ def _file(text: str) -> str:
 
 
 def _unless_zero(formatter: Callable[[Any], str]) -> Callable[[Any], str]:
-    """Wrap the formatter of a limit for which 0 means unlimited."""
+    """Wrap a formatter so that a limit of 0 (unlimited) is shown as not set."""
     return lambda value: formatter(value) if value else ""
 
 
 KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets"})
-"""Tables in which an empty string is a real value, not an unset one."""
+"""The manifest tables in which "" is a real value and does not mean "not set"."""
 FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Image: format_image,
     Port: format_port,

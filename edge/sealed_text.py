@@ -1,7 +1,7 @@
-"""Text encrypted for operators: encrypted once, with the key sealed to each reader.
+"""Encrypts text, such as a failed workload's logs, so that only operators can read it.
 
-The output of a failing workload may contain anything. The device encrypts it to the
-operators' sealing keys, so the hub, the broker and backups cannot read it.
+The text is encrypted once with a random key, and that key is encrypted for each operator. The hub,
+the broker and backups cannot read it.
 """
 
 from collections.abc import Iterable
@@ -27,9 +27,9 @@ def encrypt_text(text: str, readers: Iterable[str]) -> SealedText | None:
 
 
 def decrypt_text(sealed: SealedText, public: str, opener: sealing.Opener) -> str:
-    """Decrypt text that `seal` encrypted; ``public`` is the reader's public encryption key.
+    """Decrypt the output of `encrypt_text`; ``public`` is the reader's public encryption key.
 
-    Raises `TrustError` if the text was not sealed to this key, or is damaged.
+    Raises `TrustError` if the text was not encrypted for this key, or is damaged.
     """
     if public not in sealed.keys:
         raise TrustError("not-sealed-to-us", "cannot decrypt: the text is for other operators")

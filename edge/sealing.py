@@ -44,7 +44,7 @@ def _base64url(data: bytes) -> bytes:
 
 
 class Signer(Protocol):
-    """Signs with an Ed25519 key: the key itself, or an agent that holds it."""
+    """An interface for making Ed25519 signatures, with a local key or through an agent."""
 
     @property
     def public(self) -> str:
@@ -58,7 +58,7 @@ class Opener(Protocol):
     """Decrypts libsodium sealed boxes (data encrypted to an X25519 public key)."""
 
     def open(self, box: bytes) -> bytes:
-        """Decrypt a sealed box; raise `TrustError` if it is for another key."""
+        """Decrypt data encrypted for this key; raise `TrustError` if it is for another key."""
 
 
 class SigningKey:
@@ -79,7 +79,7 @@ class SigningKey:
         return sodium.crypto_sign(message, self._secret)[: sodium.crypto_sign_BYTES]
 
     def open(self, box: bytes) -> bytes:
-        """Decrypt data encrypted to this key's X25519 form; raise `TrustError` on failure."""
+        """Decrypt data encrypted for this signing key; raise `TrustError` on failure."""
         private = sodium.crypto_sign_ed25519_sk_to_curve25519(self._secret)
         return _open_sealed_box(box, sodium.crypto_scalarmult_base(private), private)
 
@@ -99,7 +99,7 @@ class OpeningKey:
         return f"OpeningKey({self.public})"
 
     def open(self, box: bytes) -> bytes:
-        """Decrypt a sealed box; raise `TrustError` if it is for another key."""
+        """Decrypt data encrypted for this key; raise `TrustError` if it is for another key."""
         return _open_sealed_box(box, self._public, self._secret)
 
 
@@ -115,7 +115,7 @@ class PairKey:
             raise TrustError("malformed", problem) from error
 
     def seal(self, nonce: bytes, content: bytes) -> bytes:
-        """Encrypt, adding 16 bytes; never use a 24-byte nonce twice."""
+        """Encrypt a message, which adds 16 bytes. The 24-byte nonce must never be reused."""
         return sodium.crypto_box_easy_afternm(content, nonce, self._key)
 
     def open(self, nonce: bytes, box: bytes) -> bytes | None:
@@ -200,7 +200,7 @@ def new_key() -> bytes:
 
 
 def seal(public: str, content: bytes) -> bytes:
-    """Encrypt ``content`` to an X25519 public key; raise `TrustError` if invalid."""
+    """Encrypt ``content`` to an X25519 public key; raise `TrustError` if the key is invalid."""
     try:
         return sodium.crypto_box_seal(content, from_text(public))
     except (CryptoError, ValueError, TypeError) as error:

@@ -3,12 +3,16 @@
 from edge.model import Workload
 
 SECRET_FILES_FEATURE = "secret-files"  # noqa: S105 - a feature name
-"""Reported by devices that mount secret files one by one, honour `WORLD_READABLE_PREFIX`, and
-set secret variables in images without a shell."""
+"""The feature flag of devices that mount each secret file separately.
+
+Those devices also honour `WORLD_READABLE_PREFIX`, and can set secret variables in images without a
+shell.
+"""
 WORLD_READABLE_PREFIX = "readable-"
-"""A secret with such a name is mounted like a ``files`` entry: every user in the
-container can read it. It is part of the name so that no new field is needed, which
-older devices would refuse."""
+"""The name prefix of secrets that every user in the container may read.
+
+A prefix is used instead of a new field, because older devices reject unknown fields.
+"""
 _SYSTEM_FOLDERS = """
 /bin /boot /dev /etc /home /lib /lib64 /media /mnt /opt /proc /root /run /sbin /srv
 /sys /tmp /usr /usr/bin /usr/lib /usr/local /usr/sbin /var /var/lib
@@ -41,7 +45,7 @@ def singly_mounted_secret_paths(workload: Workload) -> tuple[str, ...]:
 
 
 def _hides(path: str, mounts: list[str]) -> bool:
-    """Return whether the folder of ``path`` is a system folder or holds a mount."""
+    """Return whether mounting the folder of ``path`` would hide system files or another mount."""
     folder = path.rpartition("/")[0]
     is_shared = any(f"{each}/".startswith(f"{folder}/") for each in mounts)
     return is_shared or not folder or folder in CONTAINER_SYSTEM_FOLDERS

@@ -49,7 +49,7 @@ class SettingsReader:
     def read_overrides(
         self, environment: Mapping[str, str], flags: Mapping[str, object]
     ) -> dict[str, Any]:
-        """Return the settings from variables and flags; a None flag is unset."""
+        """Return the settings from environment variables and flags; None flags are skipped."""
         settings: dict[str, Any] = {}
         for name in self.names:
             value = environment.get(self.prefix + name.upper())

@@ -13,7 +13,10 @@ from collections.abc import Iterable
 LIST_ITEMS_SHOWN = 3
 REPLACEMENT_CHARACTER = "�"
 LINE_LENGTH_MAX = 400
-"""Characters; Tutti's longest reason needs half, and sixteen hub addresses fit."""
+"""The default length limit of a sanitised line, in characters.
+
+It is twice the length of Tutti's longest message, and fits sixteen hub addresses.
+"""
 ELLIPSIS = "…"
 ERROR_POSITION_PATTERN = re.compile(r"line (\d+), column (\d+)")
 ESCAPE_SEQUENCE = re.compile(
@@ -27,7 +30,7 @@ An unterminated sequence does not match, so it cannot hide the rest of a line.
 """
 TAB_WIDTH = 8
 UTF_16_BOMS = (b"\xff\xfe", b"\xfe\xff")
-"""Byte order marks of UTF-16, which ``>`` in Windows PowerShell writes."""
+"""The byte order marks of UTF-16 files, such as those written by Windows PowerShell."""
 
 
 def decode_text(content: bytes) -> str:

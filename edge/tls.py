@@ -181,7 +181,7 @@ def der(certificate: bytes) -> bytes:
 
 
 class _Element(NamedTuple):
-    """One DER tag-length-value element, and the bytes after it."""
+    """One DER tag-length-value element, and the remaining bytes that follow it."""
 
     tag: int
     value: bytes

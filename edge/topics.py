@@ -33,7 +33,7 @@ def beacon(fleet: FleetName) -> str:
 
 
 def reads(fleet: FleetName) -> str:
-    """Return the topic on which the hub announces the schema version it supports."""
+    """Return the topic on which the hub announces the document schema version that it supports."""
     return f"{root(fleet)}/fleet/reads"
 
 
@@ -78,7 +78,7 @@ def report(fleet: FleetName, node: NodeName) -> str:
 
 
 def status(fleet: FleetName, node: NodeName) -> str:
-    """Return the topic of a node's MQTT last will, an offline hint for dashboards."""
+    """Return the topic of a node's online status, which its MQTT last will sets to offline."""
     return f"{root(fleet)}/nodes/{node}/status"
 
 

@@ -1,7 +1,7 @@
 """Units of size and time, and formatters for them, exact or rounded.
 
-`exact_size` and `exact_duration` are lossless: their result parses to the same value in
-a manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
+The output of `format_exact_size` and `format_exact_duration` parses to the same value in a
+manifest. `format_mib`, `format_size` and `format_duration` round, for display only.
 """
 
 from edge.text_utils import pluralise

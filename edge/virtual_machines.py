@@ -8,7 +8,7 @@ KVM_DEVICE = "/dev/kvm"
 DATA_DISKS_FOLDER = "/disks"
 """Where the QEMU container mounts the volumes, each holding one data disk."""
 QEMU_IMAGE = "tutti-qemu:1"
-"""The name of the QEMU image. Its tag is raised when devices start it differently."""
+"""The name of the QEMU container image. Its tag changes whenever devices start it in a new way."""
 CONSOLE_PROGRAM = "/tutti/console"
 """The program in the QEMU image that opens the guest's console."""
 STOP_TIMEOUT = 60.0  # seconds; a whole system shuts down

@@ -1,4 +1,4 @@
-"""Credentials with which other programs read the fleet: certificates and tokens."""
+"""API types for the certificates and tokens that give other programs read access."""
 
 from typing import Annotated
 
@@ -22,7 +22,10 @@ class CertificateRow(Struct, frozen=True, kw_only=True):
 
 
 class Certificates(Struct, frozen=True, kw_only=True):
-    """Read-only MQTT certificates, by name; a renewed name has several."""
+    """Read-only MQTT certificates, sorted by name.
+
+    A name appears more than once if its certificate was renewed.
+    """
 
     certificates: tuple[CertificateRow, ...] = ()
 

@@ -9,11 +9,11 @@ from edge.api.nodes import Timestamp
 from edge.names import Counter
 
 ALERT_SUBJECTS_MAX = 100
-"""The most names listed in one alert; `count` has the total."""
+"""The most affected devices, deployments or sites that one alert lists by name."""
 
 
 class AlertRow(Struct, frozen=True, kw_only=True):
-    """An active or resolved alert; it fires once and is resolved once."""
+    """An active or resolved alert, as the hub's API returns it."""
 
     id: Annotated[str, doc("identifies the alert; stable for its lifetime")]
     kind: Annotated[str, doc("machine-readable alert type")]

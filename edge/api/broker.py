@@ -7,7 +7,7 @@ from msgspec import Struct
 from edge.api import doc
 
 BROKER_CHECKS_TIMEOUT = 240.0
-"""Seconds after which the hub skips the remaining checks."""
+"""Seconds after which the hub skips its remaining checks of the MQTT broker."""
 
 
 class BrokerCheck(Struct, frozen=True, kw_only=True):

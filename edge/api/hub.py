@@ -10,7 +10,7 @@ from edge.names import Counter
 
 
 class HubWord(Struct, frozen=True, kw_only=True):
-    """A hub's unauthenticated self-description, read before it is trusted."""
+    """Unauthenticated information about a hub, which a client reads before it trusts the hub."""
 
     fleet: str = ""
     key: str
@@ -161,6 +161,9 @@ class Events(Struct, frozen=True, kw_only=True):
 
 
 class Counters(Struct, frozen=True, kw_only=True):
-    """Counts of rejections since the hub started, keyed by `<kind>: <reason>`."""
+    """The number of rejected documents and messages since the hub started.
+
+    The keys have the form `<kind>: <reason>`.
+    """
 
     counters: dict[str, Counter] = {}

@@ -9,7 +9,7 @@ from edge.api.nodes import Timestamp
 from edge.names import Name
 
 LinkScope = Literal["wall", "all"]
-"""The pages that a link opens: only the wall display, or all."""
+"""What a dashboard share link opens: only the wall display page, or all pages."""
 
 
 LINK_LIFETIME_MAX = 10 * 365 * 24 * 3600.0

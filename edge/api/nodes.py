@@ -26,7 +26,7 @@ NODE_STATES = (
     "not ready",
     "ready",
 )
-"""Device states; docs/protocol.md defines each."""
+"""The states that a device can be in; docs/protocol.md defines each."""
 Timestamp = Annotated[float, doc("seconds since the epoch, 0 for never")]
 
 
@@ -116,7 +116,7 @@ class Neighbours(Struct, frozen=True, kw_only=True):
 
 
 class JobRow(Struct, frozen=True, kw_only=True, gc=False):
-    """A job's next run and last finished run; 0 or empty for none."""
+    """A job's next run and last finished run; fields are 0 or empty if there is no such run."""
 
     next_at: Timestamp = 0.0
     run: str = ""

@@ -11,7 +11,7 @@ JsonObject = dict[str, Any]
 
 
 def expand_schemas(description: JsonObject) -> tuple[JsonObject, JsonObject]:
-    """Replace the types in a description with schemas; also return the named ones.
+    """Replace Python types in an API description with JSON schemas; also return the components.
 
     Schema names are part of the released API: `NodeRow` is Node in generated clients.
     """

@@ -17,7 +17,11 @@ Parent = Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")]
 Box = Annotated[str, Meta(max_length=160 * 1024)]  # a 64 KiB secret, base64-encoded three times
 Ids = Annotated[tuple[Id, ...], Meta(max_length=10_000)]
 Threshold = Annotated[int, Meta(ge=1, le=envelope.SIGNATURES_MAX // 2)]
-"""Half of an envelope's signatures: in a rotation, old and new root keys both sign."""
+"""The number of signatures required from a set of keys.
+
+It is at most half of the signatures that a document can carry, because both the old and the new
+root keys sign a key rotation.
+"""
 Subject = Annotated[str, Meta(pattern=r"\A(view\.)?[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\Z")]
 
 struct_fields = cache(structs.fields)

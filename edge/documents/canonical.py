@@ -17,7 +17,7 @@ DocumentPartT = TypeVar("DocumentPartT")
 
 
 def canonicalise(part: DocumentPartT) -> DocumentPartT:
-    """Replace values equal to a default with the default object, and -0.0 with 0.0."""
+    """Normalise default values and -0.0 in a document, so that it has one JSON encoding."""
     if isinstance(part, float):
         return part or 0.0  # type: ignore[return-value]  # a float stays a float
     if isinstance(part, tuple):
@@ -42,7 +42,7 @@ def _canonical_struct(part: Any) -> Any:  # noqa: ANN401 - any struct, and the s
 
 @functools.cache
 def _ambiguous(struct_type: type[msgspec.Struct]) -> tuple[tuple[str, object], ...]:
-    """Return the fields that may have a second encoding, with their defaults."""
+    """Return the fields whose value msgspec could encode in two ways, with their defaults."""
     return tuple(
         (field.name, field.default)
         for field in struct_fields(struct_type)

@@ -29,7 +29,7 @@ def payload_type(shape: type[Document], schema: int = schemas.FIRST_SCHEMA) -> s
 
 
 def type_of(document: Document) -> str:
-    """Return a document's payload type, with the lowest sufficient schema version."""
+    """Return a document's payload type, using the lowest schema version that can encode it."""
     return payload_type(type(document), schemas.required_schema(document)[0])
 
 
@@ -73,7 +73,10 @@ def _type_for_later_schema(payload_type: str) -> type[Document]:
 
 
 def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Document:
-    """Decode the known parts of a newer status report; else raise `WireError`."""
+    """Decode a status report from a newer release, skipping unknown fields.
+
+    Raises `WireError` for any other document.
+    """
     if shape in TOLD:
         try:
             return lenient.decode_known_fields(body, shape)

@@ -15,7 +15,7 @@ from edge.documents.base import Document
 
 KEEP_ALL_VERSIONS = 0
 RESERVED = ("config", "claim", "grant")
-"""Kinds reserved for future features; they are rejected until then."""
+"""Document kinds reserved for future features; this release rejects them."""
 
 
 class StoredDocumentKind(Struct, frozen=True, kw_only=True):
@@ -23,9 +23,9 @@ class StoredDocumentKind(Struct, frozen=True, kw_only=True):
 
     types: tuple[type[Document], ...]
     versions: int = 1
-    """How many versions per stream the hub's database keeps, or `KEEP_ALL_VERSIONS`."""
+    """How many versions of each document the hub's database keeps, or `KEEP_ALL_VERSIONS`."""
     is_vital: bool = False
-    """Whether a device stores a second copy of its own, as part of its identity."""
+    """Whether a device keeps a backup copy, because the document is part of its identity."""
 
 
 STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
@@ -58,9 +58,9 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         "integration": StoredDocumentKind(types=(operator_signed.Integration,)),
     }
 )
-"""Keyed by the first segment of the stream name."""
+"""The storage rules by document kind, which is the first segment of a document's name."""
 STORED_DOCUMENT_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
-"""The stored document types, which a device accepts from outside."""
+"""The types of signed document that are stored, and that a device accepts from others."""
 SIGNED_TYPES: tuple[type[Document], ...] = (
     *STORED_DOCUMENT_TYPES,
     voices.Report,

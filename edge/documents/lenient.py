@@ -13,7 +13,7 @@ from msgspec import inspect
 
 StructT = TypeVar("StructT", bound=msgspec.Struct)
 UNKNOWN_ENUM_VALUE = "unknown"
-"""Replaces an unknown enum value, in the enums that have this member."""
+"""The value that replaces an enum value from a newer release, if the enum allows it."""
 
 
 def decode_known_fields(body: bytes, struct_type: type[StructT]) -> StructT:

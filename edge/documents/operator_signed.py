@@ -11,7 +11,7 @@ from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
 from edge.rollout.shapes import Rollout
 
 COMMAND_BODY_MAX = 16 * 1024
-"""Maximum characters in a command's body; larger data uses the call's stream."""
+"""Maximum characters in a remote call's JSON arguments; larger data is streamed."""
 
 
 class Deployment(Document, frozen=True, tag="deployment"):
@@ -24,13 +24,16 @@ class Deployment(Document, frozen=True, tag="deployment"):
     parent: Parent = ""
     scope: Short = ""
     rollout: Rollout | None = None
-    """How it replaces the previous revision; None: everywhere at once, unmonitored."""
+    """How this revision replaces the previous one.
+
+    None updates all devices at once, without monitoring their health.
+    """
     fallback: Counter = 0
     """The revision to roll back to; 0 for none."""
     set: Annotated[Short, Since(7)] = ""
-    """The name of the manifest folder (`edgectl apply`) that it belongs to."""
+    """The name of the manifest folder (`edgectl apply`) that the deployment belongs to."""
     together: Annotated[bool, Since(8)] = False
-    """Whether all its workloads are placed on one device and move together."""
+    """Whether all of the deployment's workloads run on one device and move together."""
 
     @property
     def stream(self) -> str:
@@ -62,15 +65,15 @@ class Control(Document, frozen=True, tag="control"):
 
     name: Name
     version: Counter
-    """The version of this command in its own stream."""
+    """The sequence number of this command among the deployment's rollout commands."""
     target: Counter
-    """The deployment revision it applies to; it has no effect on any other."""
+    """The only deployment revision that this command applies to."""
     action: Literal["pause", "resume", "promote", "abort"]
     issued_at: Seconds
     wave: Counter = 0
-    """Waves up to this one, counted from 0, are open without health proofs.
+    """The last rollout wave, counted from 0, that may start without waiting for health reports.
 
-    A promote sets it and later commands repeat it, so that offline devices catch up.
+    ``promote`` sets the value and later commands repeat it, so that offline devices catch up.
     """
     scope: Short = ""
 
@@ -92,9 +95,12 @@ class Voucher(Document, frozen=True, tag="voucher"):
     issued_at: Seconds
     labels: Labels = {}
     approve: bool = False
-    """Whether its devices run nothing before an operator signs their node document."""
+    """Whether devices that join with this token need an operator's approval to run anything."""
     scope: Short = ""
-    """The scope of its devices, which also limits approving them in bulk."""
+    """The operator permission scope of the devices that join with this token.
+
+    It also limits who may approve them in bulk.
+    """
     replaces: Annotated[Short, Since(3)] = ""
     """The name of a revoked device that the new device takes over, or ""."""
 
@@ -116,13 +122,16 @@ class Node(Document, frozen=True, tag="node"):
     device: Id
     version: Counter
     member: Digest
-    """Digest of the member document that was approved."""
+    """Digest of the device's enrolment record that the operator approved."""
     site: Name
     issued_at: Seconds
     labels: Labels = {}
     scheduling: Scheduling = "active"
     scope: Short = ""
-    """The approver's scope: secrets of other scopes are not sealed to the device."""
+    """The approving operator's permission scope.
+
+    The device does not receive the secrets of other scopes.
+    """
 
     @property
     def stream(self) -> str:
@@ -155,7 +164,7 @@ class Maintenance(Document, frozen=True, tag="maintenance"):
     site: Name
     version: Counter
     until: Annotated[Seconds, Since(5)]
-    """When the window ends; a time in the past ends it immediately."""
+    """When the maintenance window ends; a time in the past ends it immediately."""
     issued_at: Seconds
     scope: Short = ""
 
@@ -185,14 +194,17 @@ class Secret(Document, frozen=True, tag="secret"):
     """A secret encrypted for one recipient; ``box`` holds a signed `SecretValue`."""
 
     name: SecretName
-    """``deployment/short-name``."""
+    """The secret's full name, ``DEPLOYMENT/SECRET``."""
     version: Counter
     recipient: Recipient
-    """A device id, or ``operator:<public signing key>``."""
+    """Who can decrypt the secret: a device id, or ``operator:<public signing key>``."""
     box: Box
     issued_at: Seconds
     scope: Short = ""
-    """The deployment's scope; with another one the secret cannot be opened."""
+    """The permission scope of the secret's deployment.
+
+    Decryption is refused if the deployment belongs to another scope.
+    """
 
     @property
     def stream(self) -> str:
@@ -201,7 +213,10 @@ class Secret(Document, frozen=True, tag="secret"):
 
 
 class SecretValue(Document, frozen=True, tag="secret-value"):
-    """The decrypted content of a `Secret`; signed, so it cannot be reused for another one."""
+    """The decrypted content of a `Secret`.
+
+    It is signed too, so that it cannot be passed off as the value of another secret.
+    """
 
     name: SecretName
     version: Counter
@@ -247,7 +262,7 @@ class Session(Document, frozen=True, tag="session"):
 
     nonce: Short
     hub: KeyText
-    """The hub's public key, so that one hub cannot replay it to another."""
+    """The hub's public key, which stops one hub from replaying this login to another."""
 
 
 class Command(Document, frozen=True, tag="command"):
@@ -264,7 +279,7 @@ class Command(Document, frozen=True, tag="command"):
     """The operator's ephemeral public key; the two keys encrypt the rest of the call.
     """
     call: Annotated[Short, Since(5)]
-    """The operation: a name in the device's table (`node.remote.handlers`)."""
+    """The name of the operation, such as ``exec`` (see `node.remote.handlers`)."""
     issued_at: Seconds
     body: Annotated[str, Meta(max_length=COMMAND_BODY_MAX)] = ""
     """The call's arguments, as JSON."""

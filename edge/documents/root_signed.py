@@ -10,22 +10,25 @@ from edge.names import Counter, KeyText, Labels, Name, Seconds, Short, Text
 
 
 class KeySet(model.Value, frozen=True):
-    """Public keys, and how many distinct ones must sign."""
+    """A set of public keys, and how many of them must sign a document."""
 
     keys: Annotated[tuple[KeyText, ...], Meta(min_length=1, max_length=16)]
     threshold: Threshold = 1
 
 
 class Scope(model.Value, frozen=True):
-    """The sites and labels that an operator is limited to; empty means unlimited."""
+    """An operator's permission scope: the sites and labels they may use. Empty means unlimited."""
 
     name: Short = ""
     sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
     labels: Labels = {}
     host: bool = False
-    """Whether its workloads may access the host: folders, hardware, network and kernel
-    (`edge.trust.host_access`). The empty scope may. This field was added later but has no
-    `Since`, because trust documents were signed with it as schema 1."""
+    """Whether the operator's workloads may access a device's folders, hardware and network.
+
+    This includes its kernel (`edge.trust.host_access`). Fleet-wide operators always have that
+    access. The field has no `Since` marker, because documents with it were already signed as schema
+    version 1.
+    """
 
 
 class Operator(model.Value, frozen=True):
@@ -57,10 +60,16 @@ class Trust(Document, frozen=True, tag="trust"):
     hubs: Annotated[tuple[HubSite, ...], Meta(max_length=16)] = ()
     hub_threshold: Threshold = 1
     generation: Counter = 1
-    """Raised by root when a hub is restored, which invalidates older hub documents."""
+    """The hub generation, which is increased when a hub is restored from a backup.
+
+    That invalidates the documents that the hub signed earlier.
+    """
     ca: Annotated[str, Meta(max_length=PEM_MAX)] = ""
-    """The TLS CA certificate in PEM, optionally followed by the hub's keys, sealed to
-    root (`edge.trust.hubkeys`)."""
+    """The TLS CA certificate in PEM.
+
+    It may be followed by a backup of the hub's private keys, encrypted for the root key
+    (`edge.trust.hubkeys`).
+    """
 
     @property
     def stream(self) -> str:

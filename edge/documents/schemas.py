@@ -26,7 +26,7 @@ FIRST_SCHEMA = 1
 RELEASE_PREFIX = "edge-node/"
 FEATURE_PREFIX = "feature/"
 CAPABILITY_CACHE_SIZE = 16
-"""With more releases than this in a fleet, each device's report is parsed again."""
+"""How many parsed capability lists are cached; a fleet has one for each release in use."""
 StructTypes = frozenset[type[msgspec.Struct]]
 
 
@@ -39,11 +39,11 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
     length: int = 0
     text: str = ""
     called: str = ""
-    """The last four fields are copied from the `Since` marker."""
+    """The feature's name in messages, copied from its `Since` marker."""
 
     @property
     def name(self) -> str:
-        """Return the feature's name for messages: its field, plus the value if that is new."""
+        """Return the feature's name for messages: the field name, plus the new value if any."""
         value = self.values[0] if len(self.values) == 1 else None
         return f'{self.field} = "{value}"' if value else self.called or self.field
 
@@ -64,7 +64,7 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
 
 
 def _structs_in(kind: object) -> Iterator[type[msgspec.Struct]]:
-    """Yield the structs that an annotation names."""
+    """Yield the msgspec struct types that occur in a type annotation."""
     if isinstance(kind, type) and issubclass(kind, msgspec.Struct):
         yield kind
     for argument in get_args(kind):
@@ -162,9 +162,9 @@ class Notice(msgspec.Struct, frozen=True, kw_only=True):
     """A hub's announcement of the schema versions that devices may use in status reports."""
 
     schema: int
-    """The version that the hub and all devices support."""
+    """The highest schema version that the hub and all devices support."""
     hub: int = 0
-    """The version that the hub itself supports; 0 from older hubs."""
+    """The highest schema version that the hub itself supports; 0 from older hubs."""
 
 
 def encode_schema_announcement(number: int) -> bytes:
@@ -183,11 +183,10 @@ def decode_schema_announcement(payload: bytes) -> Notice:
 
 
 def downgrade_report(report: Report, supported: Notice) -> Report:
-    """Convert a status report to an older schema version that its readers support.
+    """Convert a status report to an older schema version that the hub and all devices support.
 
-    If the version for all readers would drop replicas, the hub's version is used.
-
-    The hub would assume that a replica missing from the report is not running.
+    If that would drop replicas from the report, the hub's own version is used instead, because the
+    hub assumes that an unreported replica is not running.
     """
     downgraded = downgrade_to_schema(report, supported.schema)
     is_whole = len(downgraded.replicas) == len(report.replicas)
@@ -205,9 +204,9 @@ def downgrade_to_schema(document: DocumentPartT, number: int) -> DocumentPartT:
 
 
 def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:
-    """Return a part without newer features, or NODEFAULT if it must be dropped.
+    """Return a part of a document without the fields and values of newer schemas.
 
-    A part is dropped if a required field has a newer value.
+    Returns NODEFAULT if the part must be dropped because a required field has a newer value.
     """
     if isinstance(part, tuple):
         items = (_without_features(each, newer) for each in part)
@@ -225,7 +224,7 @@ def _without_features(part: object, newer: Sequence[SchemaFeature]) -> object:
 
 @cache
 def _default(shape: type[msgspec.Struct], name: str) -> object:
-    """Return a field's shared default; cached, as placement asks for each device."""
+    """Return a field's default value; cached, because the scheduler needs it for each device."""
     return _defaults(shape)[name]
 
 
@@ -241,7 +240,7 @@ _Search = tuple[tuple[tuple[SchemaFeature, object], ...], tuple[str, ...]]
 
 
 class _Searches(dict[type, _Search]):
-    """Type → its features with their defaults, and the fields that contain features.
+    """Struct type → its schema features with their defaults, and its nested fields to search.
 
     Searching every field of a report would take longer than verifying its signature.
     """
@@ -267,7 +266,7 @@ def _searches(features: tuple[SchemaFeature, ...]) -> _Searches:
 
 
 def _used(parts: tuple[object, ...], searches: _Searches) -> Iterator[SchemaFeature]:
-    """Yield the features that these parts use, or any part inside of them."""
+    """Yield the schema features used by these parts of a document, including nested parts."""
     for part in parts:
         if isinstance(part, tuple):
             yield from _used(part, searches)

@@ -10,18 +10,18 @@ from edge.model import Since
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short, SlotName
 
 FAILOVER_PLAN_DEVICES_MAX_V1 = 100
-"""The most devices in a site plan of schema 1; more need schema 2."""
+"""The most devices in a site's failover plan at schema version 1; more need version 2."""
 FAILOVER_PLAN_DEVICES_MAX = 250
 SITE_GATEWAYS_MAX = 256
 REPORTED_VOLUMES_MAX = 512
-"""Volumes in one report."""
+"""The most volumes that a device lists in one status report."""
 
 DEVICE_NUMBER_MAX = 65_535
-"""A device's number forms two bytes of its containers' addresses."""
+"""The highest device number; it must fit in two bytes of a container's IP address."""
 
 
 class DeviceKeys(model.Value, frozen=True):
-    """A device's public keys, one for each use."""
+    """A device's public keys, with a separate key for each purpose."""
 
     sign: KeyText
     seal: KeyText
@@ -53,25 +53,28 @@ class Report(Document, frozen=True, tag="report"):
     boot: Counter
     seq: Counter
     instance: Short
-    """Random for each start of the daemon, to distinguish a clone from a restart."""
+    """A random ID for each start of the daemon, to tell a cloned device from a restart."""
     address: Short = ""
     facts: model.Facts | None = None
     replicas: Annotated[tuple[model.ReplicaStatus, ...], Meta(max_length=1024)] = ()
     held: Annotated[tuple[model.Held, ...], Meta(max_length=2048)] = ()
     schemas: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
-    """The schema version, release and features of the node; formerly payload types."""
+    """The schema version, release and optional features that the device supports."""
     neighbours: Annotated[tuple[model.Neighbour, ...], Meta(max_length=100)] = ()
-    """Its view of the other devices at its site."""
+    """The status of the other devices at the site, as this device sees them."""
     failures: Annotated[tuple[model.Failure, ...], Meta(max_length=64)] = ()
-    """Revisions that failed here, until a newer one passes its health checks."""
+    """Revisions that failed on this device, listed until a newer one passes health checks."""
     passed_on: Annotated[bool, Since(6)] = False
-    """Whether it reaches the hub through a neighbour's proxy."""
+    """Whether the device reaches the hub through a neighbouring device's proxy."""
     volumes: Annotated[
         Annotated[tuple[model.VolumeStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX)] | None,
         Since(10),
     ] = None
-    """None if the device cannot list them. Every reader of schema 10 skips unknown
-    fields of a report, so this one needs no number of its own."""
+    """The volumes on the device, or None if it cannot list them.
+
+    This field needs no schema version of its own, because readers of version 10 skip unknown fields
+    in a report.
+    """
 
     @property
     def stream(self) -> str:
@@ -92,7 +95,7 @@ class CertificateRequest(Document, frozen=True, tag="certificate-request"):
     """
 
     subject: Subject
-    """A node's name, or ``view.`` and a name for a dashboard."""
+    """The certificate's subject: a device name, or ``view.NAME`` for a dashboard."""
     key: KeyText
     """Raw Ed25519 public key, base64url."""
     serial: Counter
@@ -134,7 +137,7 @@ class Assignment(Document, frozen=True, tag="assignment"):
 
 
 class SiteMember(model.Value, frozen=True):
-    """A device in a site's failover plan, with the data that decides if it can take over.
+    """A device in a site's failover plan, with the data needed to schedule replicas on it.
 
     Its identity and keys come from its enrolment record. Its labels and scheduling state come from
     its operator approval or its join token.
@@ -143,22 +146,28 @@ class SiteMember(model.Value, frozen=True):
     name: Name
     device: Id
     address: Short = ""
-    """Its last known address, without a port; only a hint."""
+    """The device's last known IP address, without a port; it may be out of date."""
     facts: model.Facts | None = None
-    """As last reported; ``ports`` includes those of replicas that never move."""
+    """The device's last reported hardware details.
+
+    ``ports`` also includes the ports of its replicas that never fail over.
+    """
     reserved: model.Bytes = 0
-    """Bytes of memory reserved for replicas that never move."""
+    """Bytes of the device's memory reserved for replicas that never fail over."""
     sealed: Annotated[tuple[SecretName, ...], Meta(max_length=1024)] = ()
-    """Secrets of movable deployments that are sealed to it."""
+    """The secrets that this device can decrypt, for deployments that can fail over."""
     member_version: Counter = 1
     node_version: Counter = 0
-    """The versions of the member and node documents this is based on; 0 for none."""
+    """The version of the device's approval that this entry is based on; 0 for none.
+
+    ``member_version`` is the same for the device's enrolment record.
+    """
     number: Annotated[int, Meta(ge=0, le=DEVICE_NUMBER_MAX), Since(6)] = 0
-    """Makes its containers' addresses unique; 0 if not yet assigned."""
+    """The device's number, which makes its containers' IP addresses unique; 0 if unassigned."""
 
 
 class PlanSlot(model.Value, frozen=True):
-    """A replica that can fail over, with its last known device and takeover counter."""
+    """A replica in a site's failover plan, with its last known device and failover counter."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     node: Name
@@ -175,11 +184,11 @@ class Door(model.Value, frozen=True):
     """The gateway device at this site."""
     device: Id
     number: Annotated[int, Meta(ge=1, le=DEVICE_NUMBER_MAX)]
-    """The remote device's number, as in `SiteMember`."""
+    """The number of the gateway device at the other site (see `SiteMember.number`)."""
     port: model.PortNumber
-    """The port of the UDP relay that both ends connect to."""
+    """The port of the UDP relay that both ends of the tunnel connect to."""
     relay: HostText = ""
-    """The relay's host; "" for the hub's."""
+    """The host of the tunnel's UDP relay; "" means the hub's relay."""
     services: Annotated[tuple[ServiceName, ...], Meta(max_length=1024)] = ()
     """Remote services that may be called from this site."""
     welcome: Annotated[tuple[ServiceName, ...], Meta(max_length=1024)] = ()
@@ -187,7 +196,7 @@ class Door(model.Value, frozen=True):
 
 
 class Plan(Document, frozen=True, tag="plan"):
-    """A site's failover plan, with which its devices fail over without the hub."""
+    """A site's failover plan, which lets its devices take over replicas without the hub."""
 
     site: Name
     generation: Counter
@@ -219,7 +228,7 @@ class Beacon(Document, frozen=True, tag="beacon"):
     term: Counter
     seq: Counter
     at: Seconds
-    """Seconds since the epoch by the hub's clock; displayed, but never trusted."""
+    """When the heartbeat was sent, in Unix time by the hub's clock; for display only."""
 
     @property
     def stream(self) -> str:

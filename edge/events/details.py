@@ -15,7 +15,7 @@ EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/protocol.md."""
 KIND_MAX, SUBJECT_MAX = 64, 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
-"""Stream kinds whose second path segment is a deployment name."""
+"""The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""
 ShortText = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 

@@ -12,14 +12,17 @@ class EventFilter(Struct, frozen=True, kw_only=True):
 
     site: str = ""
     node: str = ""
-    """Matches this device's events, and its neighbours' events about it."""
+    """A device name; matches the device's own events and other devices' events about it."""
     deployment: str = ""
     kind: str = ""
     since: float = 0.0
     """The earliest time of occurrence, in seconds since the epoch."""
 
     def matches(self, event: Event) -> bool:
-        """Return whether an event matches; applied by clients, since older hubs do not filter."""
+        """Return whether an event passes the filter.
+
+        Clients apply the filter too, because older hubs ignore it.
+        """
         return (
             self.site in {"", event.site}
             and self.node in {"", event.node, event.peer}

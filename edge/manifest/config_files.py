@@ -19,7 +19,7 @@ from edge.placement import substitution
 
 MAX_FILE_COUNT = 64  # `edge.model.Workload.files`
 FileReader = Callable[[str], bytes]
-"""Returns a file's content by its name in the manifest; raises `OSError`."""
+"""A function that reads a file named in the manifest; it raises `OSError` on failure."""
 
 
 def read_files(table: TomlTable) -> tuple[FileDraft, ...]:

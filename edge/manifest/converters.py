@@ -58,7 +58,7 @@ def parse_name(value: object) -> str:
 
 
 def parse_port(value: object) -> Port:
-    """Return a published port; a bare number is both host and container port."""
+    """Parse a published port; a bare number is both the host and the container port."""
     if isinstance(value, int) and not isinstance(value, bool):
         number = _port_number(value, value)
         return Port(host=number, container=number)
@@ -218,7 +218,7 @@ def parse_path(value: object) -> str:
 
 
 def parse_label(value: object) -> tuple[str, str]:
-    """Return key and value of ``"role=sensor"``; ``fact.`` keys are allowed."""
+    """Parse a label such as ``"role=sensor"`` into key and value; ``fact.*`` is allowed."""
     key, equals, label_text = scalars.parse_text(value).partition("=")
     is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(label_text)
     if not equals or not is_valid:
@@ -247,7 +247,7 @@ def parse_user(value: object) -> str:
 
 
 def parse_env_name(value: object) -> str:
-    """Return the name of an environment variable."""
+    """Validate the name of an environment variable."""
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_VARIABLE, text):
         raise invalid_value_error(text, "use letters, digits and _, and do not start with a digit")
@@ -274,7 +274,7 @@ def parse_env_value(value: object) -> str:
 
 
 def parse_command_argument(value: object) -> str:
-    """Return one argument of a command."""
+    """Validate one argument of a container's command; it must be a string."""
     if isinstance(value, (bool, int, float)):
         raise invalid_value_error(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)

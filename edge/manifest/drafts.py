@@ -42,13 +42,13 @@ class Draft:
     image: str
     template: Workload
     files: tuple[FileDraft, ...] = ()
-    """The files that `edge.manifest.with_files` has to read."""
+    """The config files to mount, whose content `edge.manifest.with_files` loads later."""
     line: int = field(default=0, compare=False)
     ports_line: int = field(default=0, compare=False)
     is_exposed: bool = False
-    """Whether the workload also serves the ports that its image exposes."""
+    """Whether the ports in the image's ``EXPOSE`` are also service ports of the workload."""
     disk: str = ""
-    """The boot disk image of a virtual machine, as written; ``image`` is then QEMU."""
+    """A virtual machine's boot disk image, as written; ``image`` is then the QEMU image."""
     disk_line: int = field(default=0, compare=False)
     has_default_failover: bool = field(default=False, compare=False)
     """Whether the manifest omits `failover`."""
@@ -66,7 +66,7 @@ class WaveDraft:
     count: int = 0
     """The number of devices, including those of earlier waves."""
     share: int = 0
-    """Ten-thousandths of all devices, including those of earlier waves."""
+    """The fraction of all devices in 1/10,000, including those of earlier waves."""
     label: tuple[str, str] | None = None
     """Selects devices by label; the key ``site`` selects by site."""
     line: int = field(default=0, compare=False)
@@ -101,11 +101,11 @@ class Manifest:
     """Whether all workloads are co-located on one device."""
     file: str = field(default="", compare=False)
     section: str = field(default="workload", compare=False)
-    """The top-level key of the workloads in error paths: ``services`` for Compose."""
+    """The top-level key used in error messages: ``workload``, or ``services`` for Compose."""
     given: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
-    """Secret values from a Compose file, by short name; empty for a TOML manifest."""
+    """Secret name → value, for secrets in a Compose file; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
-    """Names in ``given`` that may be signed in plain text if sealing is impossible."""
+    """The secrets in ``given`` that may be deployed as plain text if they cannot be encrypted."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:
@@ -154,9 +154,9 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
 
 
 def port_error(manifest: Manifest, workload: str, problem: str) -> ManifestError:
-    """Return an error located at the ``ports`` of a workload.
+    """Return an error that points to a workload's ``ports`` line in the manifest.
 
-    Used for conflicts with the running revision, which has no file to point to.
+    It is used for port conflicts with the running revision.
     """
     lines = (each.ports_line for each in manifest.workloads if each.name == workload)
     path, line = f"{manifest.section}.{workload}.ports", next(lines, 0)

@@ -35,7 +35,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     @cached_property
     def lines(self) -> Mapping[KeyPath, int]:
-        """Return the line of each key."""
+        """Return the line number of each key in the manifest."""
         return line_numbers.find_key_lines(self.text)
 
 
@@ -51,7 +51,7 @@ class Place(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def line(self) -> int:
-        """Return the line of the value or of its nearest parent, 0 if unknown."""
+        """Return the line number of this value, or else of its nearest parent; 0 if unknown."""
         for length in range(len(self.path), 0, -1):
             if line := self.source.lines.get(self.path[:length]):
                 return line
@@ -112,7 +112,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
     def read_entries(
         self, key: str, max_entries: int = MAX_COLLECTION_ENTRIES
     ) -> Iterator[tuple[str, object, Place]]:
-        """Yield key, value and position of each entry of a free-form table."""
+        """Yield the key, value and position of each entry of a table with user-chosen keys."""
         place = self.place.at(key)
         entries = expect_table(self.content.get(key, {}), place)
         _check_length(len(entries), max_entries, place)
@@ -122,7 +122,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
     def read_map(
         self, key: str, convert_name: Converter[str], convert: Converter[str], max_entries: int
     ) -> dict[str, str]:
-        """Return a free-form table with its names and values converted."""
+        """Return a table with user-chosen keys, such as ``env``, with keys and values parsed."""
         entries = self.read_entries(key, max_entries)
         return {
             convert_or_raise_at(k, convert_name, at): convert_or_raise_at(v, convert, at)
@@ -151,7 +151,7 @@ class TomlTable(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def combined_error(messages: list[str]) -> ManifestError:
-    """Return one error that lists the first messages and counts the rest."""
+    """Combine several manifest errors into one that shows the first few and counts the rest."""
     rest = len(messages) - MAX_ERRORS_SHOWN
     more = [f"and {rest} more"] if rest > 0 else []
     return ManifestError("\n".join([*messages[:MAX_ERRORS_SHOWN], *more]))
@@ -178,7 +178,7 @@ def expect_table(value: object, place: Place) -> dict[str, object]:
 
 
 def expect_list(value: object, place: Place) -> list[object]:
-    """Return ``value`` if it is a list of allowed length, else raise."""
+    """Return ``value`` if it is a list within the length limit, else raise `ManifestError`."""
     if not isinstance(value, list):
         raise place.error(f"cannot use {quote_value(value)}: write a list, [ … ]")
     _check_length(len(value), MAX_COLLECTION_ENTRIES, place)

@@ -77,7 +77,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
 
 
 def secret_folders(table: TomlTable) -> set[str]:
-    """Return the folders that a virtual machine's secrets are mounted over; none otherwise."""
+    """Return the folders in which a VM's secrets are mounted; empty for a container."""
     files = _file_targets(read_secrets(table)) if "disk" in table else ()
     return {_folder(each) for each in files}
 
@@ -87,7 +87,7 @@ def _file_targets(targets: Mapping[str, str]) -> list[str]:
 
 
 def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:
-    """Raise if the container or another mount needs the secret file's path."""
+    """Raise if a secret file's path is a system path or conflicts with another mount."""
     problem = f"cannot keep a secret in {file}"
     if is_system_path(file) or file in PODMAN_MANAGED_FILES:
         advice = "write a path such as /run/secrets/token"

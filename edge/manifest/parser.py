@@ -157,7 +157,7 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
 
 
 def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:
-    """Return the field of ``other`` that prevents co-location, and the reason."""
+    """Return the manifest key and the reason why two workloads cannot share a device, or None."""
     for key in ("every", "failover", "rejoin"):
         first_value, other_value = getattr(first, key), getattr(other, key)
         if first_value != other_value:

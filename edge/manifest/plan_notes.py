@@ -81,7 +81,7 @@ def notes(workload: Workload) -> tuple[str, ...]:
 
 
 def _probes_device(workload: Workload) -> bool:
-    """Return whether a health check targets localhost: the device, not the container."""
+    """Return whether a health check targets localhost, which is the device, not the container."""
     health = workload.health
     if health is None or workload.network != "bridge":
         return False

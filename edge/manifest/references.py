@@ -57,7 +57,7 @@ def reference(value: object) -> Reference:
 
 
 def _docker_hub_hint(text: str) -> str:
-    """Return a hint for a name without registry; Docker would use Docker Hub."""
+    """Return a hint that suggests the Docker Hub form of an image name without a registry."""
     folder = "" if "/" in text else "library/"
     qualified = f"docker.io/{folder}{text}"
     if _REFERENCE.fullmatch(qualified) is None:

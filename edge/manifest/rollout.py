@@ -36,7 +36,7 @@ ROLLOUT_KEYS = {
     "parallelism": "write max_unavailable",
 }
 MACHINE_LOCAL_TIME_ZONES = frozenset({"localtime", "posixrules"})
-"""Entries of the time zone database that differ from machine to machine."""
+"""Time zone names, such as ``localtime``, whose meaning differs from machine to machine."""
 MAINTENANCE_WINDOW_KEYS = {
     **toml_keys_of_struct(Window),
     "cron": "write opens",
@@ -50,7 +50,7 @@ ON_FAILURE_CHOICES: tuple[OnFailure, ...] = ("rollback", "pause")
 ORDER_CHOICES: tuple[Order, ...] = ("auto", "start-first", "stop-first")
 KEEP_FOR_RANGE = (0.0, 7 * DAY)
 DEFAULT_KEEP_FOR = 600.0
-"""Seconds for which the old (blue) replicas are kept by default."""
+"""Seconds for which a blue-green rollout keeps the old replicas by default."""
 
 DEFAULT_ROLLOUT = Rollout(strategy="rolling", waves=(Wave(share=WHOLE),))
 

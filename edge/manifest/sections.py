@@ -19,7 +19,7 @@ MIN_STORAGE_BYTES = MIB  # less means a missing unit, or no disk use at all
 STORAGE_KEY_HINTS = dict.fromkeys(
     ("disk", "ephemeral-storage", "ephemeral_disk", "size", "storage"), "write `ephemeral_storage`"
 )
-"""Names that other tools use for ``ephemeral_storage``."""
+"""Hints for the keys that other tools use instead of ``ephemeral_storage``."""
 MIN_LOG_BYTES = 64 * KIB  # less means a missing unit, or fits no stack trace
 MAX_LOG_BYTES = GIB  # more is never read, and would fill the disk
 MAX_IN_MEMORY_LOG_BYTES = 64 * MIB  # secrets and sockets share that tmpfs
@@ -35,7 +35,7 @@ HEALTH_KEY_HINTS = {
     "retries": "write `fail_after`",
     "test": "write `command`",
 }
-"""Hints for Compose's names of the health check keys."""
+"""Docker Compose health check key → a hint that names the key to use in a manifest."""
 MAX_JOB_START_DELAY = 31 * DAY
 RETRIES_MAX = 100
 JOB_TIMEOUT_RANGE = (1.0, 7 * DAY)
@@ -48,7 +48,7 @@ JOB_KEY_HINTS = {
     "startingDeadlineSeconds": "write `late`",
     "timezone": "write `zone`",
 }
-"""Hints for Kubernetes and Nomad key names, and for a field that is internal."""
+"""Hints for invalid keys in a job's ``run`` table, such as those of Kubernetes and Nomad."""
 JOB_TRIGGER_KEYS = ("at", "called", "topic", "http")
 KEYS_INVALID_FOR_JOBS = {
     "health": "a job's exit code decides its success",
@@ -59,7 +59,7 @@ MAX_HOSTS_ENTRIES = 64  # `edge.model.Workload.hosts`
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The value in `serves` that stands for all ports that the image exposes."""
 IP_LIKE_NAME_PATTERN = re.compile(r"localhost|\d+|0x[0-9a-f]*")
-"""Names that programs treat as an address and never look up in DNS."""
+"""Matches names that programs parse as an IP address instead of looking them up in DNS."""
 
 
 def read_command(table: TomlTable, key: str) -> tuple[str, ...]:
@@ -186,7 +186,7 @@ def read_operating_hours(table: TomlTable) -> Hours | None:
 
 
 def read_dependencies(table: TomlTable, name: str) -> tuple[str, ...]:
-    """Return a workload's dependencies; `edge.manifest.parser` checks they exist."""
+    """Return a workload's ``needs`` entries; the caller checks that those workloads exist."""
     dependencies = table.read_list("needs", _need)
     for index, dependency in enumerate(dependencies):
         if dependency.partition(":")[0] == name:

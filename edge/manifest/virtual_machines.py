@@ -48,7 +48,7 @@ def images(table: TomlTable) -> tuple[str, str]:
 
 
 def read_disks(table: TomlTable) -> tuple[Volume, ...]:
-    """Return a guest's data disks; each is stored in a volume of the same name."""
+    """Return a VM's data disks; each is stored in a volume of the same name."""
     disks = table.read_list("volumes", _parse_disk)
     if len(disks) > MAX_VM_DISKS:
         problem = f"cannot give a VM {len(disks)} disks: at most {MAX_VM_DISKS}"
@@ -74,7 +74,7 @@ def _parse_disk(value: object) -> Volume:
 
 
 def check_vm_settings(table: TomlTable, workload: Workload) -> None:
-    """Raise for a value that is valid for a container but not for a guest."""
+    """Raise for a setting that is valid for a container but not for a virtual machine."""
     at = table.place.at
     if workload.resources.memory < MIN_VM_MEMORY_BYTES:
         problem = f"cannot boot a VM with less than {MIN_VM_MEMORY_BYTES // MIB}MiB of memory"
@@ -93,10 +93,10 @@ def check_vm_settings(table: TomlTable, workload: Workload) -> None:
 
 
 def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together: bool) -> None:
-    """Raise if two guests would use the same disk on one device; QEMU locks it.
+    """Raise if two VMs would use the same disk on one device, because QEMU locks the disk.
 
-    The same disk name on two devices means two disks, and guests with ``hours`` may run
-    at different times.
+    The same disk name on two devices means two disks. VMs with ``hours`` are allowed, since they
+    may run at different times.
     """
     with_disks = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
     for index, (guest, place) in enumerate(with_disks):
@@ -115,7 +115,7 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
 
 
 def _share_devices(first: Workload, second: Workload) -> bool:
-    """Return whether two workloads are bound to the same devices."""
+    """Return whether two workloads are always scheduled on the same devices."""
     if NODE_LABEL in first.require:
         return first.require[NODE_LABEL] == second.require.get(NODE_LABEL)
     ours, theirs = ((each.every, each.require, each.sites) for each in (first, second))

@@ -26,7 +26,11 @@ MAX_STANDBY_DEVICES = 100
 MIN_SHM_BYTES = MIB  # less means a missing unit
 STOP_TIMEOUT_RANGE = (0.0, HOUR)
 LEASE_DURATION_RANGE = (3.0, HOUR)
-"""Below 3 s one late packet loses the lease, as the guard expires it a bit early."""
+"""The shortest and longest lease of an at-most-once (``strict``) replica, in seconds.
+
+Below 3 s, one late packet would lose the lease, because the lease watchdog expires it slightly
+early.
+"""
 FAILOVER_CHOICES: tuple[Failover, ...] = ("available", "strict", "none")
 REJOIN_CHOICES: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
 NETWORK_CHOICES: tuple[Network, ...] = ("bridge", "host", "none")
@@ -129,7 +133,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
 
 
 def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> Draft:
-    """Wrap a validated workload with its image names, files and line numbers."""
+    """Return a `Draft` of a validated workload, with its image names, files and line numbers."""
     return Draft(
         image=image,
         disk=disk,
@@ -144,7 +148,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
 
 
 def _images(table: TomlTable) -> tuple[str, str]:
-    """Return the image name, and the disk image name or ""."""
+    """Return the workload's image name, and its VM boot disk image name ("" for a container)."""
     if "disk" in table:
         from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
 
@@ -163,7 +167,7 @@ def _stop_after(table: TomlTable) -> float:
 
 
 def _with_boot_disk(table: TomlTable, template: Workload) -> Workload:
-    """Validate the workload as a virtual machine and mark it, if it has ``disk``."""
+    """If the workload has ``disk``, validate it as a VM and set a placeholder boot disk."""
     if "disk" not in table:
         return template
     from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed

@@ -47,7 +47,10 @@ SIGNALS: Mapping[str, int] = MappingProxyType(
     | {f"RTMIN+{above}": _RTMIN + above for above in range(1, 16)}
     | {f"RTMAX-{below}": _RTMAX - below for below in range(1, 15)}
 )
-"""Signal name → number: ``TERM`` → 15. systemd stops on ``RTMIN+3``."""
+"""Signal name → number, such as ``TERM`` → 15.
+
+It includes ``RTMIN+3``, the signal that stops a container running systemd.
+"""
 
 Failover = Literal["available", "strict", "none"]
 Rejoin = Literal["keep_original", "keep_taker", "keep_longest"]
@@ -66,10 +69,9 @@ FileText = Annotated[str, Meta(max_length=FILE_MAX)]
 
 
 class PlatformImage(Value, frozen=True):
-    """One architecture of an image: its manifest digest and image ID.
+    """An image's build for one CPU architecture: its manifest digest and image ID.
 
-    If the ID was not looked up, the digest stands in for it
-    (`edge.placement.platforms`).
+    If the ID was not looked up, it is set to the digest (`edge.placement.platforms`).
     """
 
     architecture: Short
@@ -130,11 +132,11 @@ class Tmpfs(Value, frozen=True):
 
     target: Text
     size: Bytes = 0
-    """Bytes; 0 means up to the container's memory limit."""
+    """The size limit in bytes; 0 means up to the container's memory limit."""
     mode: Annotated[int, Meta(ge=0, le=0o7777)] = 0
-    """Permissions; 0 means 1777, like /tmp."""
+    """The folder's permission bits; 0 means 1777, like /tmp."""
     exec: bool = False
-    """Whether programs in it may be run."""
+    """Whether programs stored in the tmpfs may be executed."""
 
 
 class Ulimit(Value, frozen=True):
@@ -151,11 +153,11 @@ class Resources(Value, frozen=True):
     """
 
     memory: Bytes = 0
-    """Bytes."""
+    """The memory limit in bytes."""
     cpus: Annotated[float, Meta(ge=0, le=4096)] = 0.0
-    """Cores; 0.25 is a quarter of one."""
+    """The CPU limit in cores; 0.25 is a quarter of a core."""
     pids: Annotated[int, Meta(ge=1, le=2**22)] = 256
-    """Processes and threads; a fork bomb stops here."""
+    """The maximum number of processes and threads."""
     ephemeral_storage: Annotated[Bytes, Since(4)] = 0
     """Bytes that the container may write outside its volumes; measured by the device.
     """
@@ -165,23 +167,23 @@ class Log(Value, frozen=True):
     """Log retention: how much of a container's output is kept, and where."""
 
     keep: LogPlace = "disk"
-    """``memory`` avoids flash wear, but is lost when the device restarts."""
+    """Where logs are stored; ``memory`` avoids flash wear, but a device restart loses them."""
     size: Bytes = MIB
-    """Bytes; the oldest lines are dropped first."""
+    """The log's size limit in bytes; the oldest lines are dropped first."""
 
 
 class Health(Value, frozen=True):
     """A health check; exactly one of ``http``, ``tcp`` and ``command`` is set."""
 
     http: Text = ""
-    """``http://:80/healthz``; an empty host is the container itself."""
+    """The URL to probe, such as ``http://:80/healthz``; an empty host means the container."""
     tcp: Short = ""
-    """``:80`` or ``host:port``."""
+    """The address to probe: ``:80`` for the container's port, or ``host:port``."""
     command: Words = ()
     every: Annotated[float, Meta(ge=0.1, le=86400)] = 10.0
     timeout: Annotated[float, Meta(ge=0.1, le=3600)] = 2.0
     start_period: Seconds = 0.0
-    """Seconds after a start in which failures do not count."""
+    """Seconds after the container starts during which failed checks are ignored."""
     fail_after: Annotated[int, Meta(ge=1, le=1000)] = 3
     """Failures in a row that make a replica unhealthy."""
 
@@ -192,20 +194,20 @@ class Security(Value, frozen=True):
     capabilities: Words = ()
     """Kernel capabilities to keep, without ``CAP_``; all others are dropped."""
     privileges: bool = False
-    """Whether set-uid programs may gain privileges (no-new-privileges off)."""
+    """Whether set-uid programs may gain privileges (turns off no-new-privileges)."""
     seccomp: bool = True
     read_only: bool = False
-    """Whether the container's own root file system is read-only (a hardening)."""
+    """Whether the container's root file system is read-only."""
 
 
 class Hours(Value, frozen=True):
     """A recurring time window outside which a workload does not run."""
 
     opens: Short
-    """Five fields as in crontab(5)."""
+    """When the workload starts, as a five-field cron expression."""
     lasts: Seconds
     zone: Short = "UTC"
-    """A name of the IANA time zone database."""
+    """The schedule's IANA time zone, such as ``Europe/Berlin``."""
 
 
 class Scale(Value, frozen=True):
@@ -223,25 +225,28 @@ class Run(Value, frozen=True):
     """
 
     at: Short = ""
-    """Five fields as in crontab(5)."""
+    """The job's schedule, as a five-field cron expression."""
     zone: Short = "UTC"
-    """A name of the IANA time zone database."""
+    """The schedule's IANA time zone, such as ``Europe/Berlin``."""
     spread: Seconds = 0.0
-    """Seconds of jitter; each device starts at its own fixed offset within them."""
+    """The maximum start delay (jitter) in seconds; each device has its own fixed delay."""
     late: Annotated[float, Meta(ge=0, le=31 * 86_400)] = 3600.0
     """Seconds after its scheduled time in which a missed run may still start."""
     called: bool = False
     """Whether the job runs only when an operator starts it."""
     topic: Text = ""
-    """An MQTT topic whose messages trigger it: ``mqtt://broker/press/+/done``."""
+    """The MQTT topic whose messages trigger the job: ``mqtt://broker/press/+/done``."""
     http: Annotated[int, Meta(ge=0, le=65535)] = 0
-    """A port on which each HTTP POST triggers it; 0 for none."""
+    """The port on which each HTTP POST triggers the job; 0 for none."""
     retries: Annotated[int, Meta(ge=0, le=100)] = 0
-    """Further attempts after a failure, a timeout or an interruption."""
+    """How often a run is retried after a failure, a timeout or an interruption."""
     timeout: Annotated[float, Meta(ge=1, le=7 * 86_400)] = 3600.0
     """Seconds after which a run is stopped and counts as failed."""
     http_private: Annotated[bool, Since(10)] = False
-    """Whether `http` is a service port, as manifests now define it, or a host port."""
+    """Whether the HTTP trigger port is reachable only as a service inside the fleet.
+
+    If False, as in older deployments, it is a port of the host.
+    """
 
     @property
     def is_once(self) -> bool:
@@ -250,7 +255,7 @@ class Run(Value, frozen=True):
 
     @property
     def is_function(self) -> bool:
-        """Return whether the job is a function, which runs once per message."""
+        """Return whether the job is a function: it runs once per MQTT message or HTTP request."""
         return bool(self.topic or self.http)
 
 
@@ -262,19 +267,22 @@ class Workload(Value, frozen=True):
     replicas: Annotated[int, Meta(ge=0, le=10_000)] = 0
     """The number of replicas in the fleet; 0 when ``every`` is set."""
     every: Annotated[Short, Since(8, values=("site",))] = ""
-    """``key=value``: one replica on every device with that label; ``*``: on all
-    devices; ``site``: one per site, on any of its devices."""
+    """Runs one replica per device or site, instead of a fixed number.
+
+    ``key=value`` selects every device with that label, ``*`` all devices, and ``site`` one device
+    at each site.
+    """
     failover: Failover = "none"
     rejoin: Rejoin = "keep_longest"
-    """Which copy is kept when a device that was declared dead returns."""
+    """Which instance of a replica keeps running when its old device returns after a failover."""
     lease: Annotated[float, Meta(ge=3, le=3600)] = 8.0
-    """Seconds a ``strict`` replica may run on one round of grants."""
+    """Seconds for which an at-most-once (``strict``) replica may run without a lease renewal."""
     require: Labels = {}
-    """Labels a device must carry, ``fact.`` ones included."""
+    """Labels that a device must have to run the workload, like a Kubernetes nodeSelector."""
     prefer: Labels = {}
     """Labels that make a device preferred (soft affinity)."""
     sites: Annotated[tuple[Name, ...], Meta(max_length=256)] = ()
-    """Sites it may run at; empty means any."""
+    """The sites at which the workload may run; empty means any."""
     command: Words = ()
     entrypoint: Words = ()
     env: Environment = {}
@@ -284,7 +292,7 @@ class Workload(Value, frozen=True):
     ports: Annotated[tuple[Port, ...], Meta(max_length=128)] = ()
     volumes: Annotated[tuple[Volume, ...], Meta(max_length=64)] = ()
     devices: Annotated[Words, Since(3, text=":/")] = ()
-    """Devices such as ``/dev/video0``, passed through (`edge.placement.device_files`)."""
+    """Device files passed through to the container, such as ``/dev/video0``."""
     secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
     """Secret name → the file (``/run/secrets/token``) or environment variable
     (``$TOKEN``) that provides it in the container."""
@@ -292,53 +300,53 @@ class Workload(Value, frozen=True):
     security: Security = Security()
     health: Health | None = None
     init: bool = True
-    """Whether a tiny init reaps zombies and passes signals on."""
+    """Whether the container has an init process that reaps zombies and forwards signals."""
     stop_signal: Short = ""
     stop_after: Annotated[float, Meta(ge=0, le=3600)] = 10.0
     """Seconds between the stop signal and SIGKILL."""
     takers: Annotated[int, Meta(ge=0, le=100)] = 2
-    """How many standby devices hold this workload's secrets."""
+    """How many standby devices receive the workload's secrets, so that they can take it over."""
     tmpfs: Annotated[tuple[Tmpfs, ...], Meta(max_length=64), Since(3)] = ()
     shm_size: Annotated[Bytes, Since(3)] = 0
-    """Bytes of ``/dev/shm``; 0: the usual 64 MB."""
+    """The size of ``/dev/shm`` in bytes; 0 means the default of 64 MB."""
     ulimits: Annotated[dict[Short, Ulimit], Meta(max_length=32), Since(3)] = {}
-    """Limits of its processes, by their names in Docker: ``nofile``, ``memlock``, …"""
+    """The container's ulimits, named as in Docker: ``nofile``, ``memlock``, …"""
     sysctls: Annotated[dict[Short, Short], Meta(max_length=32), Since(8)] = {}
     """Kernel parameters for the container's own network and shared memory."""
     groups: Annotated[tuple[Short, ...], Meta(max_length=64), Since(3)] = ()
-    """Supplementary groups of its user: names in the container, or numeric IDs."""
+    """Supplementary groups of the container's user, as names or numeric IDs."""
     hostname: Annotated[Short, Since(3)] = ""
     hosts: Annotated[dict[Short, Short], Meta(max_length=64), Since(8)] = {}
     """Extra /etc/hosts entries, name → address, in addition to service names."""
     log: Annotated[Log | None, Since(5)] = None
-    """None means the defaults of `Log`."""
+    """The log retention settings; None means the defaults."""
     telemetry: Annotated[bool, Since(5)] = False
-    """Whether it may publish custom metrics over a socket in the container."""
+    """Whether the workload may publish custom metrics over a socket in its container."""
     serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
     aliases: Annotated[tuple[Short, ...], Meta(max_length=16), Since(8)] = ()
-    """Additional service names within its deployment."""
+    """Additional DNS names of the workload, valid within its deployment."""
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
-    """Workloads of other deployments that it calls: ``shop/db``."""
+    """Workloads of other deployments that this one may connect to, such as ``shop/db``."""
     accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
-    """Workloads of other deployments that may call it: ``reports/daily``."""
+    """Workloads of other deployments that may connect to this one, such as ``reports/daily``."""
     files: Annotated[dict[Text, FileText], Meta(max_length=64), Since(7)] = {}
-    """Path in the container → file content. Signed, but not secret."""
+    """Config files, as path in the container → content. They are not encrypted."""
     reload: Annotated[Short, Since(7)] = ""
-    """The signal that reloads `files`; "" recreates the container instead."""
+    """The signal sent to the container when its config files change; "" recreates it instead."""
     values: Annotated[tuple[Short, ...], Meta(max_length=64), Since(7)] = ()
-    """Labels that are substituted for ``@{label}`` in `env` and `files`."""
+    """The device labels whose values replace ``@{label}`` placeholders in `env` and `files`."""
     publish: Annotated[Publish, Since(6)] = "node"
-    """Where `ports` listen: on devices with a replica, or on all of their site."""
+    """Where the ports are published: on each replica's device, or on all devices of its site."""
     reach: Annotated[Reach, Since(6)] = "site"
-    """Whether permitted callers can reach it from its site or the whole fleet."""
+    """From where other workloads may connect to this one: its own site, or the whole fleet."""
     run: Annotated[Run | None, Since(8)] = None
-    """Set for a job; None for a long-running workload."""
+    """The job settings; None for a long-running workload."""
     needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()
-    """Workloads of this deployment that it depends on (`edge.runs.dependencies`)."""
+    """The workloads of the same deployment that this one waits for before it starts."""
     hours: Annotated[Hours | None, Since(8)] = None
     """When the workload runs; None means always."""
     scale: Annotated[Scale | None, Since(9)] = None
-    """Autoscaling; if set, `replicas` is the minimum and the hub may add more."""
+    """The autoscaling settings; if they are set, `replicas` is the minimum count."""
     disk: Annotated[Image | None, Since(9)] = None
     """A virtual machine's boot disk; `image` is then the QEMU image."""
 
@@ -351,9 +359,8 @@ class Workload(Value, frozen=True):
     def reserved(self) -> int:
         """Return the bytes of memory that a device reserves for one replica.
 
-        That is the memory limit, which includes tmpfs and shared memory, or without a
-        limit the sizes given for those. An in-memory log is outside any limit and is
-        added.
+        That is the memory limit or, without a limit, the sum of the tmpfs and shared memory sizes.
+        The size of an in-memory log is added in both cases.
         """
         in_memory = sum(each.size for each in self.tmpfs) + self.shm_size
         log = self.log.size if self.log and self.log.keep == "memory" else 0
@@ -361,7 +368,7 @@ class Workload(Value, frozen=True):
 
 
 class ReplicaPlace(Value, frozen=True):
-    """A replica as assigned by the hub: its ID, revision and takeover counter."""
+    """A replica that the hub assigned to a device: its ID, revision and failover counter."""
 
     slot: Annotated[SlotName, Since(8, text="~")]
     deployment: Name
@@ -369,7 +376,7 @@ class ReplicaPlace(Value, frozen=True):
     version: Counter
     term: Counter = 1
     ended: Annotated[Counter, Since(8)] = 0
-    """For a job, the last finished run, as in `ReplicaStatus`."""
+    """Identifies a job's last finished run; see `ReplicaStatus.ended`."""
 
 
 ReplicaState = Literal[
@@ -384,14 +391,15 @@ ReplicaState = Literal[
     "done",
     "unknown",
 ]
-"""``ready`` is a job waiting for its trigger, ``done`` one that succeeded.
+"""The state of a replica, as reported by its device.
 
-``unknown`` stands for a state from a newer device that this release does not know.
+``ready`` is a job that waits for its trigger, and ``done`` a job that succeeded. ``unknown``
+replaces a state from a newer release.
 """
 
 
 WELL = frozenset({"running", "ready", "done"})
-"""The states in which a healthy replica counts as working."""
+"""The replica states that count as available, provided that health checks pass."""
 
 
 class ReplicaStatus(Value, frozen=True):
@@ -405,15 +413,18 @@ class ReplicaStatus(Value, frozen=True):
     term: Counter = 1
     healthy: bool = False
     since: Seconds = 0.0
-    """Seconds since the epoch, by the device's clock, of the last change."""
+    """When the replica's state last changed, in Unix time by the device's clock."""
     restarts: Counter = 0
     proved: bool = False
-    """Whether this revision has stayed healthy here for its rollout's bake time."""
+    """Whether this revision has stayed healthy on the device for the rollout's ``healthy_for``."""
     reason: Text = ""
-    """A message on why it is not running or not healthy."""
+    """Why the replica is not running or not healthy."""
     ended: Annotated[Counter, Since(8)] = 0
-    """For a job, its last finished run: the revision if it runs once per revision, else
-    the scheduled time in seconds since the epoch; 0 for none."""
+    """Identifies a job's last finished run; 0 for none.
+
+    For a job that runs once per revision, this is the revision. Otherwise it is the run's scheduled
+    Unix time.
+    """
     job: Annotated[JobStatus | None, Since(9)] = None
 
 
@@ -423,19 +434,22 @@ class VolumeStatus(Value, frozen=True):
     deployment: Name
     volume: Name
     slot: Short = ""
-    """The replica that used it last, "" if that is unknown."""
+    """The ID of the replica that last used the volume, or "" if unknown."""
     from_image: bool = False
-    """Whether an image's ``VOLUME`` created it; then it belongs to ``slot`` alone."""
+    """Whether the volume was created for an image's ``VOLUME`` path, for one replica only."""
     replaced: bool = False
-    """Whether ``slot`` has a container on this device that does not mount it."""
+    """Whether the replica that last used the volume now has a container here without it."""
 
 
 class Facts(Value, frozen=True):
-    """A device's self-reported hardware facts; never used to grant secrets."""
+    """The hardware details that a device reports about itself.
+
+    They are not trusted when deciding which devices receive secrets.
+    """
 
     architecture: Short
     memory: Bytes
-    """Bytes."""
+    """The device's total memory in bytes."""
     cpus: Counter
     disk: Bytes = 0
     """Bytes free on the file system that stores images."""
@@ -446,12 +460,11 @@ class Facts(Value, frozen=True):
     """The manufacturer's serial number; "" if there is no meaningful one."""
     cameras: Counter = 0
     devices: Words = ()
-    """Names of commonly requested device files."""
+    """The commonly used device files in /dev that exist on this machine, such as ``video0``."""
     ports: Annotated[tuple[Port, ...], Meta(max_length=1024)] = ()
     """Host ports that something other than Tutti already listens on."""
     device_marks: Annotated[Text, Since(3)] = ""
-    """Short hashes of the names of all other device files (`edge.placement.device_files`).
-    """
+    """Short hashes of the /dev file names that are not listed in full in ``devices``."""
     unlimited: Annotated[Words, Since(3)] = ()
     """Resources that the kernel cannot limit: ``memory``, ``cpu``, ``pids``."""
     trouble: Annotated[Text, Since(3)] = ""
@@ -461,7 +474,7 @@ class Facts(Value, frozen=True):
 
 
 class Held(Value, frozen=True):
-    """The newest version of one signed document that a device has stored."""
+    """The name and newest version of one signed document that a device has stored."""
 
     stream: Short
     version: Counter
@@ -472,9 +485,9 @@ class SealedText(Value, frozen=True):
     """Encrypted text, with a copy of its key encrypted for each authorised reader."""
 
     box: Annotated[str, Meta(max_length=8192)]
-    """Nonce and box (XSalsa20-Poly1305), base64url."""
+    """The nonce and the ciphertext (XSalsa20-Poly1305), in base64url."""
     keys: Annotated[dict[KeyText, Annotated[str, Meta(max_length=128)]], Meta(max_length=64)]
-    """Sealing key of a reader → the box's key, sealed to it, base64url."""
+    """A reader's public key → the text's symmetric key, encrypted for that reader (base64url)."""
 
 
 class Failure(Value, frozen=True):
@@ -484,10 +497,10 @@ class Failure(Value, frozen=True):
     deployment: Name
     version: Counter
     at: Seconds = 0.0
-    """Seconds since the epoch, by the device's clock."""
+    """When the revision failed, in Unix time by the device's clock."""
     reason: Text = ""
     log: Annotated[str, Meta(max_length=4096)] = ""
-    """No longer written, but the golden samples contain it: see `sealed_log`."""
+    """Replaced by `sealed_log` and no longer written; kept so that older reports still parse."""
     sealed_log: SealedText | None = None
     """The replica's last log lines, encrypted so that only operators can read them."""
 
@@ -497,15 +510,15 @@ Detour = Literal["", "peer", "broker"]
 
 
 class Neighbour(Value, frozen=True):
-    """Another device of the site, as one device sees it over the mesh."""
+    """The status of another device at the same site, as seen over the mesh network."""
 
     device: Short
     name: Name
     state: NeighbourState
     reason: Text = ""
     has_hub: bool = False
-    """Whether it reports that it is connected to the hub."""
+    """Whether the neighbour reports that it is connected to the hub."""
     beat: Annotated[str, Meta(max_length=512)] = ""
-    """Its newest signed heartbeat, in base64url, if it has no hub connection."""
+    """The neighbour's newest signed heartbeat (base64url), if it has no hub connection."""
     path: Annotated[Detour, Since(5)] = ""
-    """The indirect route by which it is reached; "" for a direct one."""
+    """How traffic to the neighbour is relayed; "" if it is reached directly."""

@@ -10,10 +10,13 @@ class JobStatus(Value, frozen=True):
     next_at: Seconds = 0.0
     run: Short = ""
     outcome: Short = ""
-    """``done``, ``failed`` or ``interrupted``."""
+    """The result of the last finished run: ``done``, ``failed`` or ``interrupted``."""
     ended_at: Seconds = 0.0
     took: Seconds = 0.0
     done_at: Seconds = 0.0
-    """When a run last exited with 0."""
+    """When the job last succeeded (exit code 0)."""
     turn: Short = ""
-    """For a step that has not run in the newest run: ``waiting`` or ``passed over``."""
+    """Why a dependent job has not run in its workflow's latest run.
+
+    The value is ``waiting`` or ``passed over`` (skipped).
+    """

@@ -22,12 +22,12 @@ class Since(msgspec.Struct, frozen=True, gc=False):
     """
 
     number: int
-    """The schema version: one above the highest released when the field was added."""
+    """The schema version that introduced the field or value."""
     values: tuple[object, ...] = ()
-    """The new values, if the field itself is older."""
+    """The values that this schema version added to an existing field."""
     length: int = 0
-    """The previous length limit, if longer lists are new."""
+    """The list's previous length limit, if this schema version allows longer lists."""
     text: str = ""
-    """A substring that only new values contain, in the field or any of its items."""
+    """A substring that identifies the field's new values; older values never contain it."""
     called: str = ""
     """The name to show in messages, if it differs from the field name."""

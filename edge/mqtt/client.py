@@ -46,7 +46,7 @@ QUEUED_EVENTS_MAX = 64  # connection events queued for a slow consumer
 QUEUED_MESSAGES_MAX = 1024
 
 PreConnectCheck = Callable[[], Awaitable[None]]
-"""Runs before each connection attempt; an exception from it stops the client."""
+"""A function called before each connection attempt; if it raises, the client stops."""
 _Delivered = tuple[MqttConnection, ReceivedPacket]
 
 
@@ -96,7 +96,7 @@ class MqttClient:
         return self
 
     async def __anext__(self) -> MqttEvent:
-        """Return the next event, and acknowledge the message returned before."""
+        """Acknowledge the previously returned message, and return the next event."""
         if self._unacknowledged is not None:
             connection, received = self._unacknowledged
             self._unacknowledged = None

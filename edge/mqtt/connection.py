@@ -66,7 +66,7 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     through: tuple[str, int] | DialTarget | None = None
     """Address and port of a proxy to connect through; None for a direct connection."""
     tls: ssl.SSLContext | None = None
-    """From `edge.tls.client_context`; None is plain TCP, for tests."""
+    """The TLS context (`edge.tls.client_context`); None means plain TCP, for tests."""
     check_certificate: CertificateCheck | None = None
     """Inspects the broker's certificate (`ssl.SSLSocket.getpeercert`) before any data
     is sent, and may raise `edge.errors.TrustError`. Use `edge.tls.check_validity` here,
@@ -80,22 +80,24 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     """
     clean_start: bool = True
     session_for: int = 0
-    """Seconds that the broker keeps subscriptions and queue after a disconnect."""
+    """Seconds for which the broker keeps subscriptions and queued messages after a disconnect."""
     packet_max: int = 1024 * 1024
     """Largest packet sent or accepted, in bytes."""
     queue_max: int = 16
-    """Messages that the broker may send before the consumer has taken any."""
+    """The most unacknowledged messages that the broker may send (MQTT 5 receive maximum)."""
     in_flight: int = 20
-    """Unacknowledged publishes before callers wait. 20 is Mosquitto's own limit."""
+    """The most unacknowledged publishes; further callers wait. Mosquitto's limit is 20."""
     retry_first: float = 0.2
     retry_last: float = 5.0
-    """The shortest and longest reconnect delay, in seconds.
+    """The longest reconnect delay, in seconds.
 
-    Jitter shortens each by up to half, so that a fleet does not reconnect all at once.
+    Jitter shortens each delay by up to half, so that a fleet does not reconnect all at once.
     """
     retry_refused: float = 60.0
-    """Replaces ``retry_last`` after a refusal: retrying rarely helps, and each
-    handshake costs 3 KB. `reload` on the client retries at once."""
+    """The longest reconnect delay after the broker refused the connection, in seconds.
+
+    Retrying then rarely helps, and each handshake costs 3 KB. `MqttClient.reload` retries at once.
+    """
     response_timeout: float = 15.0
     """Seconds without progress after which the broker counts as unreachable, while
     connecting or waiting for an acknowledgement."""
@@ -243,7 +245,10 @@ class MqttConnection:
             self._pending_acks.pop(packet, None)
 
     async def _wait(self, future: "asyncio.Future[ResultT | None]") -> ResultT | None:
-        """Wait while data is moving; a large packet on a slow link takes minutes."""
+        """Wait for a result, and time out only if no data is being transferred.
+
+        A large packet can take minutes on a slow connection.
+        """
         while not future.done():
             moved = self._socket.bytes_moved
             await asyncio.wait({future}, timeout=self._settings.response_timeout)
@@ -279,7 +284,7 @@ class MqttConnection:
         self._loop.call_soon(self._on_readable)
 
     def _on_tick(self) -> None:
-        """Let paho send a ping, or time out the previous one."""
+        """Let paho send a keepalive ping, or detect that the previous ping timed out."""
         if self._perform(self._client.loop_misc):
             self._postpone_ping()
 
@@ -379,7 +384,7 @@ class _Client(mqtt.Client):
             self.will_set(will.topic, will.payload, qos=1, retain=will.retain)
 
     def is_abused(self) -> bool:
-        """Return whether paho is piling up QoS 2 messages or unsent packets."""
+        """Return whether the broker is making paho accumulate QoS 2 messages or unsent packets."""
         return bool(self._in_messages) or len(self._out_packet) > UNSENT_PACKETS_MAX
 
     def _create_socket(self) -> ReadSizeLimitedSocket:

@@ -36,7 +36,10 @@ class DialTarget(NamedTuple):
     mark: int = 0
     """The firewall mark (SO_MARK) of the connection; 0 for none."""
     route: Callable[[str, int], tuple[str, int]] | None = None
-    """Maps each resolved address to the one to connect to, or raises `TrustError`."""
+    """A function that maps each resolved address to the address to connect to.
+
+    It raises `TrustError` to deny the connection.
+    """
 
 
 class ReadSizeLimitedSocket:
@@ -75,7 +78,7 @@ class ReadSizeLimitedSocket:
         return sent
 
     def pending(self) -> int:
-        """Return how many bytes TLS has read ahead, unseen by ``select``."""
+        """Return how many bytes the TLS layer has buffered, which ``select`` cannot see."""
         return self._inner.pending() if isinstance(self._inner, ssl.SSLSocket) else 0
 
     def fileno(self) -> int:

@@ -21,12 +21,14 @@ class Connected(Struct, frozen=True, kw_only=True):
 
 
 class Disconnected(Struct, frozen=True, kw_only=True):
-    """The MQTT connection ended, or a connection attempt failed with a different error."""
+    """The MQTT connection ended, or a connection attempt failed for a new reason."""
 
     reason: str
     is_refusal: bool = False
-    """Whether a certificate or the broker's rules caused it, so that a retry alone will
-    not help. False if there was no response."""
+    """Whether a certificate or the broker's access rules caused the failure.
+
+    A retry alone will then not help. False if the broker did not respond.
+    """
     is_takeover: bool = False
     """Whether another client connected with the same id: two machines share a key, or
     the hub is evicting this one."""
@@ -47,11 +49,11 @@ class PublishResult(Enum):
     """The outcome of a publish; only `ACCEPTED` is truthy."""
 
     ACCEPTED = "accepted"
-    """The broker has it (QoS 1), or this machine's network stack does (QoS 0)."""
+    """The broker acknowledged the message (QoS 1), or it was written to the socket (QoS 0)."""
     OFFLINE = "offline"
     """Delivery is unconfirmed: keep the message and publish it again."""
     REFUSED = "refused"
-    """The broker will never accept it: it is too large, or not permitted."""
+    """The broker will never accept the message: it is too large, or not permitted."""
 
     def __bool__(self) -> bool:
         return self is PublishResult.ACCEPTED

@@ -8,7 +8,7 @@ ConnectionState = Literal["online", "offline"]
 
 
 class NodeStatus(Struct, frozen=True):
-    """Whether a device is connected: a hint from the device or its last will."""
+    """An MQTT message on whether a device is online, sent by the device or as its last will."""
 
     state: ConnectionState
 

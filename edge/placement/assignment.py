@@ -45,11 +45,11 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
     slot: Slot
     reasons: Mapping[NodeName, str]
     waits_for: NodeName | None = None
-    """The device that has its data, if that device is only unavailable for now."""
+    """The temporarily unavailable device that holds the replica's data, if any."""
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
-    """A per-device or per-site workload that matches none, and so has no replicas."""
+    """A per-device or per-site workload that matches no device, and so has no replicas."""
 
     deployment: str
     workload: str
@@ -63,26 +63,26 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     unplaced: tuple[Unplaced, ...] = ()
     unmatched: tuple[Unmatched, ...] = ()
     waiting: tuple[Unplaced, ...] = ()
-    """Slots that wait until another device has stopped them; the hub adds these."""
+    """Replicas that cannot start until their previous device has stopped them; set by the hub."""
 
 
 NodesByName = Mapping[NodeName, NodeView]
 
 
 class _Group(msgspec.Struct, frozen=True, kw_only=True):
-    """The replicas of one workload, each with its candidate devices.
+    """The replicas of one workload, each with the devices that it may run on.
 
-    They also stand for the replicas of all workloads that are co-located with it.
+    The replicas of co-located workloads are scheduled along with them.
     """
 
     ask: Ask
     slots: Mapping[Slot, NodesByName]
     sharers: tuple[Workload, ...] = ()
-    """Other workloads of its deployment that mount one of its named volumes."""
+    """The other workloads of the deployment that mount one of this workload's named volumes."""
 
     @property
     def is_follower(self) -> bool:
-        """Return whether the workload is a job that must run on a service's device."""
+        """Return whether this is a job that must run beside a service whose volume it shares."""
         job = self.ask.workload
         services = volumes.services_sharing_volume(self.sharers, job)
         return bool(services) and not slot_kinds.is_per_device(job)
@@ -101,10 +101,10 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
     current: Mapping[Slot, Held]
     data: VolumeIndex
     groups: Mapping[tuple[str, str], _Group]
-    """By deployment and workload."""
+    """The replicas to schedule, keyed by deployment and workload name."""
     places: dict[Slot, NodeName] = msgspec.field(default_factory=dict)
     blocked: dict[Slot, Unplaced] = msgspec.field(default_factory=dict)
-    """Slots that cannot run on the device that has their data, nor anywhere else."""
+    """Replicas that cannot be scheduled because the device with their data cannot run them."""
 
     def hosts(self, deployment: str, workloads: Iterable[Workload]) -> set[NodeName]:
         """Return the devices on which these workloads are placed so far."""
@@ -121,13 +121,13 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
             self.places[sibling] = name
 
     def settle(self, ask: Ask, places: Mapping[Slot, NodeName]) -> None:
-        """Record replica placements whose resources are already reserved."""
+        """Record the devices chosen for replicas; the caller has reserved the resources."""
         self.places.update(places)
         for slot, name in places.items() if ask.beside else ():
             self.places.update((each, name) for each, _ in colocation.colocated_replicas(ask, slot))
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
-        """Return the device that has this replica, or most of its co-located replicas."""
+        """Return the replica's current device, or else the one with most co-located replicas."""
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
@@ -221,7 +221,7 @@ def _slots(ask: Ask, nodes: NodesByName) -> Mapping[Slot, NodesByName]:
 
 
 def _ineligibility(ask: Ask, node: NodeView) -> str | None:
-    """Return why the constraints of a replica or its group exclude a device."""
+    """Return why the constraints of a replica, or of co-located ones, exclude a device."""
     why = filters.eligible(ask.workload, site=node.site, labels=node.labels)
     if why or not ask.beside:
         return why
@@ -229,7 +229,7 @@ def _ineligibility(ask: Ask, node: NodeView) -> str | None:
 
 
 def _sites(nodes: NodesByName) -> dict[str, dict[NodeName, NodeView]]:
-    """Group devices by site, leaving out those that have none."""
+    """Group devices by site, leaving out devices without a site."""
     sites: dict[str, dict[NodeName, NodeView]] = {}
     for name, node in nodes.items():
         if node.site:
@@ -251,7 +251,7 @@ def _place(fleet: _Fleet, groups: list[_Group]) -> None:
 
 
 def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
-    """Place jobs next to their services, or by their data if no service is placed."""
+    """Schedule jobs beside the services whose volumes they share, or else where their data is."""
     for group in groups:
         ask = group.ask
         services = volumes.services_sharing_volume(group.sharers, ask.workload)
@@ -278,7 +278,7 @@ def _place_followers(fleet: _Fleet, groups: list[_Group]) -> None:
 
 
 def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
-    """Keep replicas on their devices where allowed, changed replicas last."""
+    """Keep replicas on their current devices where allowed; unchanged replicas have priority."""
     staying = [
         (_is_changed(ask), slot, name, ask)
         for group in groups
@@ -294,7 +294,7 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
 
 
 def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
-    """Return whether an operator moves a replica to a device that can take it."""
+    """Return whether an operator asked to move the replica to a device that can run it."""
     target = locality.requested_move_target(ask, slot)
     if target is None or target == name or target not in fleet.nodes:
         return False
@@ -303,7 +303,7 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
 
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
-    """Return whether a drain would part a ``failover = "none"`` replica from its data."""
+    """Return whether a drain would separate a ``failover = "none"`` replica from its data."""
     if ask.workload.failover != "none" or slot_kinds.is_per_device(ask.workload):
         return False
     name = fleet.previous_node(slot, ask)
@@ -322,7 +322,7 @@ def _is_changed(ask: Ask) -> bool:
 
 
 def _with_previous(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> Ask:
-    """Return the request with `Ask.was` set to what the device runs already."""
+    """Return the scheduling request with the replica's current definition filled in (`was`)."""
     if not ask.beside:
         held = fleet.current.get(slot)
         if held is None or held.node != name:
@@ -363,7 +363,7 @@ def _fill_among(
     nodes: NodesByName,
     shared: Collection[NodeName],
 ) -> None:
-    """Place replicas with the same candidate devices: by their data, else spread out."""
+    """Schedule replicas on the devices that hold their data, and spread out the rest."""
     ask, new = group.ask, [slot for slot in slots if slot not in fleet.places]
     occupied = {fleet.places[slot] for slot in slots if slot in fleet.places}
     located = fleet.data.locate_replica_data(ask, new, nodes, occupied=occupied, shared=shared)
@@ -399,7 +399,7 @@ def _place_at_data(
 
 
 def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
-    """Return the devices allowed for the jobs that follow a service, if it has any."""
+    """Return the devices that can also run the jobs that share a volume with this service."""
     jobs = [each for each in group.sharers if each.run and not group.ask.workload.run]
     return {
         name: node
@@ -409,7 +409,7 @@ def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
 
 
 def _unplaced(fleet: _Fleet, group: _Group) -> Iterator[Unplaced]:
-    """Yield the unschedulable replicas; a workload's numbered replicas share reasons."""
+    """Yield each unschedulable replica, with the reason why each device was rejected."""
     missing = [slot for slot in group.slots if slot not in fleet.places]
     if not missing:
         return

@@ -60,7 +60,7 @@ def ask(
 
 
 def _numbers(workload: Workload) -> Iterable[int]:
-    """Return the replica numbers on one device; (0,) for an `every` workload."""
+    """Return the numbers of a workload's replicas; (0,) for a per-device or per-site workload."""
     return (0,) if workload.every else range(1, workload.replicas + 1)
 
 

@@ -20,17 +20,17 @@ COMMON_DEVICE_PATTERN = re.compile(
     r"/dev/(video[0-9]+|tty(USB|ACM|AMA)[0-9]+|i2c-[0-9]+|spidev[0-9.]+"
     r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
 )
-"""Names that a report lists in full, since the first release."""
+"""The /dev file names that a device's status report lists in full, not as hashes."""
 ALWAYS_PRESENT_DEVICE_PATTERN = re.compile(
     r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
     r"|std(in|out|err))"
 )
-"""Names that every Linux machine has, and that are therefore not reported."""
+"""The /dev file names that every Linux machine has, which are therefore not reported."""
 NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
 DEVICE_NAME_HASHES_MAX = 1024
-"""The most hashes in a report; only large machines have more device files."""
+"""The most hashes of /dev file names in one status report; only large machines exceed it."""
 TOO_MANY_HASHES = "*"
-"""Reported instead of hashes by a machine with more than `DEVICE_NAME_HASHES_MAX` names."""
+"""The value that a machine reports instead of hashes if it has too many files in /dev."""
 FULL_ACCESS = "rwm"
 _ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
@@ -39,11 +39,11 @@ class DeviceMapping(msgspec.Struct, frozen=True):
     """A device file, or a folder of them, that a manifest passes to a container."""
 
     source: str
-    """Its path on the host."""
+    """The device file's path on the host."""
     inside: str
-    """Its path in the container."""
+    """The device file's path in the container."""
     access: str
-    """Letters as in ``docker run --device``: read, write, mknod."""
+    """Permissions as in ``docker run --device``: ``r`` (read), ``w`` (write), ``m`` (mknod)."""
 
 
 def parse_mapping(entry: str) -> DeviceMapping:
@@ -56,7 +56,7 @@ def parse_mapping(entry: str) -> DeviceMapping:
 
 
 def format_mapping(device: DeviceMapping) -> str:
-    """Return the shortest ``devices`` entry for a mapping."""
+    """Format a device file mapping as a manifest's ``devices`` entry, omitting defaults."""
     inside = f":{device.inside}" if device.inside != device.source else ""
     access = f":{device.access}" if set(device.access) != set(FULL_ACCESS) else ""
     return f"{device.source}{inside}{access}"
@@ -69,9 +69,10 @@ def hash_device_file_names(names: Iterable[str]) -> str:
 
 
 def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
-    """Return why a machine cannot provide a ``devices`` entry, or None if it can.
+    """Return why a machine lacks the device file of a ``devices`` entry, or None if it has it.
 
-    ``listed`` are the names that it reports in full, ``hashes`` those of all others.
+    ``listed`` holds the /dev names that the machine reports in full, and ``hashes`` the hashes of
+    the rest.
     """
     name = parse_mapping(entry).source
     if name in listed or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
@@ -85,7 +86,7 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
 def available_device_paths(
     entries: Iterable[str], listed: Collection[str], hashes: str
 ) -> tuple[str, ...]:
-    """Return the sorted host paths of the entries that a machine can provide."""
+    """Return the sorted host paths of the requested device files that a machine has."""
     names = {parse_mapping(each).source for each in entries if not reason(each, listed, hashes)}
     return tuple(sorted(names))
 

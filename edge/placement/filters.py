@@ -40,16 +40,18 @@ class Ask(msgspec.Struct, frozen=True, kw_only=True):
     deployment: str
     workload: Workload
     was: Workload | None = None
-    """The replica's current definition on this device; None if it is new there."""
+    """The workload definition that the replica now runs with on the device; None if it is new."""
     needs: tuple[int, str] = (schemas.FIRST_SCHEMA, "")
-    """The schema version that the whole deployment needs (`schemas.required_schema`),
-    since a device reads all of a document or none of it."""
+    """The schema version that a device must support to read the whole deployment.
+
+    It comes with the name of the field that requires it (`schemas.required_schema`).
+    """
     beside: tuple["Ask", ...] = ()
     """Other replicas that have to be on the same device."""
     copy: int = 0
-    """This replica's number, if several are placed on one device."""
+    """The replica's number, if several replicas of its workload share one device."""
     is_tied: bool = False
-    """Whether its data keeps it on this device, even if that is drained or cordoned."""
+    """Whether the replica stays with its data, even if the device is drained or cordoned."""
 
     @property
     def stays(self) -> bool:

@@ -12,7 +12,7 @@ from edge.placement.views import NodeView
 
 
 class LeftBehindVolume(Struct, frozen=True, kw_only=True):
-    """A volume on ``node`` whose replica ``slot`` now runs on ``runs_on``."""
+    """A volume that stayed on device ``node`` when its replica moved to device ``runs_on``."""
 
     volume: str
     node: NodeName
@@ -77,7 +77,10 @@ def find_left_behind_volumes(
 def unused_image_volumes(
     deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
 ) -> tuple[str, ...]:
-    """Return image (`VOLUME`) volumes left unused by a rename or a replacement volume."""
+    """Return the volumes created for an image's `VOLUME` paths that are no longer in use.
+
+    That happens when a workload is renamed, or mounts another volume on the path.
+    """
     names = []
     for node in nodes:
         for volume in node.volumes or ():
@@ -93,9 +96,9 @@ def unused_image_volumes(
 def _likely_user(
     volume: VolumeStatus, node: NodeView, owners: Sequence[str], replicas: Iterable[Sequence[Slot]]
 ) -> Slot:
-    """Return the replica of a volume whose last user is unknown or was renamed.
+    """Guess which replica a volume belongs to, if its last user is unknown or was renamed.
 
-    "" if its replica was only scaled down, or belongs to another device.
+    Returns "" if the replica was only scaled down, or belongs to another device.
     """
     if any(
         deployment_of(slot) == volume.deployment and workload_of(slot) in owners

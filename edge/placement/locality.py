@@ -22,8 +22,11 @@ from edge.placement.filters import Ask
 from edge.placement.views import Held, NodeView
 
 REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
-"""Keys of `Workload.prefer` that move one replica to a device, once. They are labels
-and not a field, because older devices refuse deployments with unknown fields."""
+"""The prefix of the `Workload.prefer` labels that request a one-time move of a replica.
+
+A label is used instead of a new field, because older devices reject deployments with unknown
+fields.
+"""
 
 NodesByName = Mapping[NodeName, NodeView]
 
@@ -33,10 +36,9 @@ class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
 
     node: NodeName
     is_required: bool = True
-    """False if the data only warrants a preference: it is stale or another replica's.
-    """
+    """Whether the replica must run there; False if the data is stale or another replica's."""
     is_renamed: bool = False
-    """Whether the replica runs there already, under another name."""
+    """Whether the replica already runs on that device under its workload's previous name."""
 
 
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
@@ -100,7 +102,7 @@ class VolumeIndex:
         occupied: Collection[NodeName],
         shared: Collection[NodeName],
     ) -> dict[Slot, ReplicaDataLocation]:
-        """Return which of ``nodes`` has the data of each replica that has data.
+        """Return the device among ``nodes`` that holds each replica's data, if any does.
 
         ``occupied`` devices have a replica of this workload already. On ``shared``
         devices, another workload mounts one of its volumes.
@@ -164,7 +166,7 @@ class VolumeIndex:
         taken: Collection[NodeName],
         shared: Collection[NodeName],
     ) -> list[NodeName]:
-        """Return the devices with a named volume that any replica may adopt."""
+        """Return the devices with a named volume that any replica of the workload may reuse."""
         workloads = [each.workload for each in (ask, *ask.beside)]
         if not any(map(volumes.named_volumes, workloads)):
             return []
@@ -188,13 +190,16 @@ class VolumeIndex:
     def _rank(
         self, ask: Ask, name: NodeName, shared: Collection[NodeName]
     ) -> tuple[bool, bool, NodeName]:
-        """Rank a copy in use first, then one that no replica moved away from."""
+        """Return a sort key for the devices that have a copy of a volume.
+
+        A copy that is in use comes first, then a copy that no replica has moved away from.
+        """
         former = map(deployment_of, self._nodes[name].former_slots)
         return name not in shared, ask.deployment not in former, name
 
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:
-    """Return whether operators still want this workload on a device."""
+    """Return whether the operator's constraints still allow this workload on a device."""
     if not node.ready or volumes.may_leave_data_behind(node):
         return False
     return not any(

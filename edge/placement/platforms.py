@@ -13,9 +13,9 @@ import msgspec
 from edge.model import Image, PlatformImage, Workload
 
 CPU_VARIANT_FALLBACK_SCHEMA = 3
-"""The schema version from which devices run images for older CPU variants."""
+"""The first schema version whose devices can run images built for an older CPU variant."""
 UNRESOLVED_IMAGE_ID_SCHEMA = 4
-"""The schema version from which devices run images whose ID was not signed."""
+"""The first schema version whose devices can run an image pinned only by manifest digest."""
 _ARM = ("arm/v7", "arm/v6", "arm/v5", "arm")
 _COMPATIBLE = MappingProxyType({name: _ARM[at:] for at, name in enumerate(_ARM)})
 
@@ -47,10 +47,10 @@ def images_to_pull(workload: Workload, architecture: str) -> dict[str, tuple[Ima
 
 
 def platform_without_image_id(architecture: str, manifest: str) -> PlatformImage:
-    """Return a platform entry without an image ID, for an architecture no device has.
+    """Return an image entry with no image ID, for an architecture that the fleet lacks so far.
 
-    The manifest contains the ID, so signing its digest covers the ID too. The digest is
-    used as a placeholder, which a real ID never equals.
+    The manifest digest serves as a placeholder for the ID. That is safe, because the signed digest
+    covers the manifest, which contains the ID.
     """
     return PlatformImage(architecture=architecture, manifest=manifest, image_id=manifest)
 

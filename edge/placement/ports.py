@@ -1,4 +1,4 @@
-"""Published ports: conflict detection, and which belong to functions or containers.
+"""Detects conflicts between published ports, and identifies HTTP trigger ports.
 
 Two ports with the same number and protocol conflict if they have the same address or if
 either is a wildcard. The IPv6 wildcard also covers IPv4, because Linux binds both.
@@ -8,7 +8,7 @@ from edge.model import Port, Workload
 
 WILDCARD_ADDRESSES = frozenset({"", "0.0.0.0", "::"})  # noqa: S104 - compared, not bound
 FUNCTION_PORT_MIN, SUGGESTED_PORT = 1024, 8080
-"""The lowest port that edge-node may listen on, and the one suggested instead."""
+"""The lowest host port allowed for an HTTP trigger, and the port that errors suggest."""
 
 
 def ports_conflict(first: Port, second: Port) -> bool:
@@ -25,13 +25,13 @@ def format_port(port: Port) -> str:
 
 
 def http_trigger_service_port(workload: Workload) -> int:
-    """Return the service port of a function's HTTP trigger, or 0 for none."""
+    """Return the service port on which an HTTP request triggers a job, or 0 for none."""
     run = workload.run
     return run.http if run and run.http_private else 0
 
 
 def http_trigger_host_ports(workload: Workload) -> tuple[Port, ...]:
-    """Return the host ports on which a POST triggers a function."""
+    """Return the published host ports on which an HTTP POST triggers a job."""
     run = workload.run
     if run and run.http and not run.http_private:
         return (Port(host=run.http, container=run.http),)
@@ -46,5 +46,5 @@ def container_ports(workload: Workload) -> tuple[Port, ...]:
 
 
 def is_http_trigger_port(port: Port, http: int) -> bool:
-    """Return whether a published port maps to a function's ``run.http`` port."""
+    """Return whether a published port maps to a job's HTTP trigger port (``run.http``)."""
     return (port.container, port.protocol) == (http, "tcp")

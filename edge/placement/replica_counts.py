@@ -14,7 +14,7 @@ from edge.names import deployment_of, parts_of
 from edge.placement import slot_kinds
 
 ReplicaCounts = Mapping[str, int]
-"""``deployment/workload`` → replicas."""
+"""Maps ``deployment/workload`` to its number of replicas."""
 
 
 def count_replicas(slots: Iterable[str]) -> dict[str, int]:

@@ -57,13 +57,13 @@ def max_replicas(workload: Workload) -> int:
 
 
 def is_autoscaled_replica(workload: Workload, slot: str) -> bool:
-    """Return whether a replica's number is above the minimum, so autoscaling controls it."""
+    """Return whether a replica was added by autoscaling, above the workload's minimum count."""
     if workload.scale is None or not workload_has_replica(workload, slot):
         return False
     return replica_id_separator(workload) == "." and int(parts_of(slot)[2]) > workload.replicas
 
 
 def is_allowed_at_site(slot: str, site: str) -> bool:
-    """Return whether a replica may run at a site; a per-site replica only at its own."""
+    """Return whether a replica may run at a site; a per-site replica cannot leave its site."""
     _, separator, suffix = parts_of(slot)
     return separator != "~" or suffix == site

@@ -26,11 +26,10 @@ def spread_replicas(
     loads: Mapping[NodeName, Load],
     occupied: Iterable[NodeName],
 ) -> dict[Slot, NodeName]:
-    """Choose a device for as many replicas as fit, and reserve them in ``loads``.
+    """Choose a device for as many replicas as fit, and reserve their resources in ``loads``.
 
-    Co-located replicas are added to ``loads`` too, but are not part of the result.
-    ``occupied`` names the device of each replica that is already placed. If one does
-    not fit, neither do those after it.
+    ``occupied`` lists the device of each replica that is already scheduled. Co-located replicas are
+    reserved too, but not returned. Scheduling stops at the first replica that does not fit.
     """
     counts = Counter(occupied)
     sites: dict[SiteName, list[NodeSortKey]] = {}  # a heap of eligible devices per site

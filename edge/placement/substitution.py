@@ -18,7 +18,8 @@ LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
 def referenced_labels(texts: Iterable[str]) -> tuple[str, ...]:
     """Return the distinct label names in the ``@{label}`` placeholders of these texts.
 
-    An escaped placeholder counts as `NODE_LABEL`, so that the text is still processed.
+    The escape ``@@{`` is reported as `NODE_LABEL`, so that substitution still runs and unescapes
+    it.
     """
     matches = (mark for text in texts for mark in LABEL_PLACEHOLDER_PATTERN.finditer(text))
     return tuple(sorted({NODE_LABEL if mark[1] else mark[2] for mark in matches}))

@@ -20,50 +20,50 @@ Scheduling = Literal["active", "cordoned", "drained"]
 
 LABEL_VALUE_MAX = 63  # `edge.names.LABEL_VALUE`
 SYSTEM_RESERVED_MEMORY = 64 * MIB
-"""Bytes never reserved for workloads: Tutti itself (45 MiB when idle) and a margin."""
+"""Bytes of each device's memory kept free for Tutti itself (45 MiB when idle) and a margin."""
 
 GPIO_CHIP_PREFIX = "/dev/gpiochip"
 _NOT_IN_VALUE = re.compile(r"[^A-Za-z0-9._-]+")
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
-    """One device as the scheduler sees it.
+    """A device as the scheduler sees it.
 
-    While ``architecture`` is "", the hardware is unknown and filters nothing, because the
-    device itself rejects what it cannot run.
+    If ``architecture`` is "", the hardware is not known yet and hardware checks are skipped. The
+    device itself then rejects what it cannot run.
     """
 
     name: NodeName
     site: SiteName
     labels: Mapping[str, str] = msgspec.field(default_factory=dict)
-    """The operator's labels, plus `facts_labels`."""
+    """The labels set by operators, plus the ``fact.*`` labels derived from the hardware."""
     scheduling: Scheduling = "active"
     ready: bool = True
-    """Whether it may run anything: False until an operator approves it."""
+    """Whether the device may run workloads; False while it awaits an operator's approval."""
     reporting: bool = True
-    """Whether it has reported recently."""
+    """Whether the device has sent a status report recently."""
     architecture: str = ""
-    """As in `edge.model.PlatformImage`: ``arm64``."""
+    """The device's CPU architecture, such as ``arm64``."""
     memory: int = 0
     """Total memory in bytes."""
     cpus: int = 0
     devices: tuple[str, ...] = ()
     device_marks: str = ""
-    """This field and the next two are copied from `edge.model.Facts`."""
+    """Short hashes of the device's less common /dev file names (`edge.model.Facts`)."""
     unlimited: tuple[str, ...] = ()
     trouble: str = ""
     ports: tuple[Port, ...] = ()
     """Ports that something other than Tutti listens on."""
     sealed: frozenset[str] = frozenset()
-    """Secrets sealed to it, as ``deployment/name``."""
+    """The secrets that the device can decrypt, as ``deployment/name``."""
     schema: int = 0
-    """The schema version that it supports (`edge.documents.schemas`); 0 if unknown."""
+    """The highest document schema version that the device supports; 0 if unknown."""
     volumes: tuple[VolumeStatus, ...] | None = None
-    """The volumes it has, None if it does not report them."""
+    """The volumes on the device, or None if it does not report them."""
     former_slots: tuple[Slot, ...] = ()
-    """Replicas that ran here last and are assigned nowhere now."""
+    """Replicas that last ran on this device and are now unassigned."""
     features: tuple[str, ...] = ()
-    """As in `edge.api.nodes.NodeRow`; only `edgectl` fills it in."""
+    """The optional features that the device supports; only `edgectl` fills this in."""
 
     @property
     def is_known(self) -> bool:
@@ -83,7 +83,7 @@ class Load:
     """The memory, replicas and ports reserved on one device so far."""
 
     memory: int = 0
-    """Bytes."""
+    """The reserved memory in bytes."""
     replicas: int = 0
     ports: dict[tuple[int, str], list[tuple[Port, Slot]]] = field(default_factory=dict)
 

@@ -8,8 +8,11 @@ from edge.placement.views import NodeView
 from edge.runs import dependencies
 
 DRAIN_LEAVE_DATA_LABEL = "tutti.leave-data"
-"""The label that `edgectl node drain --leave-data` sets. It is a label and not a field
-of the node document, because older devices refuse documents with unknown fields."""
+"""The device label that `edgectl node drain --leave-data` sets.
+
+A label is used instead of a new field, because older devices reject signed documents with unknown
+fields.
+"""
 
 
 def named_volumes(workload: Workload) -> frozenset[str]:
@@ -30,7 +33,7 @@ def workloads_owning_volume(workloads: Iterable[Workload], volume: str) -> tuple
 
 
 def services_sharing_volume(workloads: Iterable[Workload], job: Workload) -> tuple[Workload, ...]:
-    """Return the services that a job shares a named volume with, and so runs beside."""
+    """Return the services that share a named volume with a job, which must run beside them."""
     mounted = named_volumes(job) if job.run else frozenset()
     if not mounted:
         return ()
@@ -38,10 +41,10 @@ def services_sharing_volume(workloads: Iterable[Workload], job: Workload) -> tup
 
 
 def volume_init_jobs(workloads: Iterable[Workload], volume: str = "") -> frozenset[str]:
-    """Return the run-once jobs that write to ``volume`` (if not given, to any volume).
+    """Return the run-once jobs that write to ``volume``, or to any volume if it is "".
 
-    Their result stays on their device, so they do not count as done on another one. All
-    steps of a workflow count, because a step only runs after the ones before it.
+    Their output stays on one device, so they must run again on a new device. The other jobs of
+    their workflow are included, because a job runs only after the jobs that it depends on.
     """
     jobs = {each.name: each for each in workloads if each.run is not None}
     written = {name: writable_mount_sources(job) for name, job in jobs.items()}
@@ -54,7 +57,7 @@ def volume_init_jobs(workloads: Iterable[Workload], volume: str = "") -> frozens
 
 
 def replica_mounts_volume(volume: VolumeStatus, slot: str, workload: Workload) -> bool:
-    """Return whether a replica would mount this volume if it ran on its device."""
+    """Return whether a replica would mount this volume if it ran on the volume's device."""
     if volume.from_image and volume.slot == slot:
         return True
     return volume.deployment == deployment_of(slot) and volume.volume in named_volumes(workload)

@@ -1,8 +1,7 @@
-"""Registry credentials and TLS settings, and which ones apply to an image.
+"""Registry credentials and TLS settings, and the choice of which apply to an image.
 
-`edgectl registry login` creates them. Devices store them as a sealed secret under a
-name that no deployment can have, which every release distributes. Fields added by later
-releases are ignored.
+`edgectl registry login` creates them. They reach devices as an encrypted secret, under a name that
+no deployment can have. Fields added by later releases are ignored.
 """
 
 import hashlib
@@ -17,7 +16,7 @@ DOCKER_HUB = "docker.io"
 DOCKER_HUB_HOST = "registry-1.docker.io"
 DOCKER_HUB_NAMESPACE = "library"
 LOGIN_SECRET_PREFIX = "-registry"  # noqa: S105 - a name prefix
-"""Takes the place of the deployment name in the names of registry secrets."""
+"""The prefix of the names of secrets that hold registry credentials."""
 NAME_PREFIX_MAX, NAME_HASH_DIGITS = 40, 16  # characters in a secret's name
 
 
@@ -25,7 +24,7 @@ class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     """Credentials and TLS settings for one registry; the default is anonymous."""
 
     registry: str = ""
-    """The image prefix (`login_prefixes`) it applies to, if sealed for a fleet."""
+    """The image name prefix that these settings apply to; set when they are stored for a fleet."""
     username: str = ""
     password: str = ""
     identity_token: str = ""
@@ -43,12 +42,12 @@ class RegistryAccess(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
         return bool(self.username or self.identity_token)
 
     def __repr__(self) -> str:
-        """Omit the password, since tracebacks are read by others."""
+        """Return a representation without the password, which must not appear in tracebacks."""
         return f"RegistryAccess(username={self.username!r}, …)"
 
     @property
     def is_logged_out(self) -> bool:
-        """Return whether this records a logout: only the registry name is left."""
+        """Return whether these settings are empty but for the registry name, as after a logout."""
         return self == RegistryAccess(registry=self.registry)
 
 
@@ -87,11 +86,11 @@ def select_access_for_scopes(
     known: Callable[[str], RegistryAccess | None],
     scope_of: Callable[[str], str],
 ) -> RegistryAccess | None:
-    """Return an image's registry credentials, given the permission scopes that use it.
+    """Return the registry credentials for an image, given the operator scopes that deploy it.
 
-    ``scope_of`` returns the operator scope that stored the login for a prefix. A scope's login
-    never overrides a fleet-wide one for an image that another scope uses. It still applies where
-    there is no other, because deployments may rely on it.
+    ``scope_of`` returns the permission scope that stored the credentials for an image prefix. If
+    other scopes use the image too, fleet-wide credentials win over those of one scope. A scope's
+    credentials still apply if there are no others.
     """
 
     def preferred(prefix: str) -> RegistryAccess | None:

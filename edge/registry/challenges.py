@@ -44,7 +44,7 @@ def parse_auth_challenges(headers: Iterable[str]) -> tuple[AuthChallenge, ...]:
 def choose_challenge(
     challenges: Iterable[AuthChallenge], *, has_login: bool
 ) -> AuthChallenge | None:
-    """Choose a bearer token, which may be anonymous, or else basic authentication."""
+    """Choose bearer token authentication if offered, else basic if there are credentials."""
     offered = tuple(challenges)
     usable = [each for each in offered if each.scheme == BEARER and each.parameters.get("realm")]
     usable += (each for each in offered if each.scheme == BASIC and has_login)

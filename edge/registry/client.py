@@ -103,7 +103,7 @@ class BlobReader:
 
 
 class RegistryClient:
-    """A client for one registry, named as in image references."""
+    """A client for one container registry, such as ``registry.example:5000``."""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ class RegistryClient:
 
     @contextmanager
     def open_blob(self, repository: str, digest: str, offset: int = 0) -> Iterator[BlobReader]:
-        """Open a blob for reading from an offset; at its end the reader is empty."""
+        """Open a blob for reading, starting at a byte offset."""
         path = _api_path(repository, "blobs", digest)
         headers = {"Range": f"bytes={offset}-"} if offset else {}
         with self._request("GET", path, repository, headers) as response:
@@ -277,7 +277,7 @@ class RegistryClient:
         return connection
 
     def _log_in(self, headers: tuple[str, ...], repository: str) -> None:
-        """Store the Authorization header that the challenge requires."""
+        """Answer a ``WWW-Authenticate`` challenge, and store the Authorization header to send."""
         has_login = self._access.has_login
         challenge = challenges.choose_challenge(
             challenges.parse_auth_challenges(headers), has_login=has_login

@@ -21,11 +21,11 @@ IDLE_TIMEOUT = 60.0  # seconds without data after which a download fails
 URL_DISPLAY_LENGTH_MAX = 200  # characters
 BODY_MAX = 4 * 1024 * 1024  # bytes; distribution-spec, "pushing manifests"
 RequestBody = bytes | Iterable[bytes] | None
-"""An iterable body must be repeatable, since the request may be sent again."""
+"""An HTTP request body; an iterable must be re-readable, since the request may be retried."""
 
 
 class ServerLacksTlsError(Unreachable):
-    """The server responds but does not use TLS; it may be meant for plain HTTP."""
+    """The server responded without TLS; it may be a plain HTTP registry."""
 
 
 class Origin(NamedTuple):
@@ -86,7 +86,7 @@ class RegistryResponse:
         return self._inner.isclosed() and not self._inner.will_close
 
     def use_idle_timeout(self) -> None:
-        """Let the rest of the response take any time, unless it stalls."""
+        """Replace the response's overall deadline with a timeout for each read."""
         client.use_idle_timeout(self._inner, IDLE_TIMEOUT)
 
     def read_chunk(self, size: int) -> bytes:
@@ -123,7 +123,7 @@ class HttpConnection:
 
     @property
     def peer_address(self) -> tuple[str, int]:
-        """Return the address and port it is connected to; raise `Unreachable`."""
+        """Return the remote address and port; raise `Unreachable` if disconnected."""
         with _errors(self.at):
             address, port, *_ = self._inner.sock.getpeername()
         return str(address), int(port)

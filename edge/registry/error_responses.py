@@ -33,7 +33,7 @@ class _ErrorEntry(msgspec.Struct, frozen=True):
 
 
 class _ErrorBody(msgspec.Struct, frozen=True):
-    """``errors`` as in distribution-spec, or ``details`` as token services send."""
+    """The JSON body of an error: registries send ``errors``, and token services ``details``."""
 
     errors: tuple[_ErrorEntry, ...] = ()
     details: str = ""

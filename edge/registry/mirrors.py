@@ -13,7 +13,7 @@ from edge.registry.access import RegistryAccess, repository_path
 
 
 class PullSource(NamedTuple):
-    """A repository at one registry."""
+    """A place to pull an image from: a repository in a registry or in its mirror."""
 
     registry: str
     repository: str

@@ -54,7 +54,7 @@ class RunJobRequest(ReplicaRequest, frozen=True):
     has_message: bool = False
     """Whether the operator first sends an input message for the job."""
     again: Text = ""
-    """The run whose message is replayed."""
+    """The name of an earlier job run whose input message should be replayed."""
 
 
 class CopyFromContainerRequest(ReplicaRequest, frozen=True):
@@ -94,7 +94,7 @@ class ListVolumesRequest(Value, frozen=True):
     """List a device's volumes; the response is a `VolumeListing`."""
 
     has_sizes: bool = False
-    """Whether to measure sizes, which visits every file."""
+    """Whether to measure the volumes' sizes, which requires a scan of all their files."""
 
 
 class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
@@ -103,9 +103,9 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     deployment: Name
     volume: Name
     size: Counter | None = None
-    """Bytes, None where they were not counted."""
+    """The volume's size in bytes, or None if it was not measured."""
     used_by: tuple[SlotName, ...] = ()
-    """Replicas assigned to the device that mount it, running or not."""
+    """The replicas on this device that mount the volume, whether running or not."""
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,7 +124,7 @@ class DeviceLogsRequest(Value, frozen=True, kw_only=True):
     follow: bool = False
     """Whether to keep streaming new lines."""
     after: Annotated[dict[Short, Short], Meta(max_length=256)] = msgspec.field(default_factory=dict)
-    """Source → the last cursor received, to resume after an earlier call."""
+    """Log source → the cursor of the last line received, to resume an earlier stream."""
 
 
 class ReplicaLogsRequest(DeviceLogsRequest, frozen=True, kw_only=True):
@@ -137,14 +137,14 @@ class DeviceDiagnosticsRequest(Value, frozen=True):
     """Send the device's diagnostics for a bug report, as one JSON object."""
 
     events: Counter = 0
-    """How many of its newest events to include."""
+    """How many of the device's newest events to include."""
 
 
 class CopyDestinationInfo(Value, frozen=True):
     """Information about the destination path of an `edgectl cp`, sent by the device."""
 
     is_folder: bool = False
-    """If set, the copy is placed inside the folder under its own name."""
+    """Whether the destination is a folder, in which case files are copied into it."""
 
 
 class PortForwardRequest(ReplicaRequest, frozen=True):
@@ -168,7 +168,7 @@ class ConnectionAttempt(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     port: int
     address: str
     node: str = ""
-    """The replica's device; "" for the calling device and for another site."""
+    """The replica's device; "" if that is the calling device or is at another site."""
     seconds: float | None = None
     """The time to connect; None if the connection failed."""
     problem: str = ""

@@ -16,11 +16,11 @@ from edge.errors import WireError
 from edge.sealing import PairKey
 
 FLOW_WINDOW_BYTES = 128 * 1024
-"""Bytes in flight in one direction: half a second on a mobile link."""
+"""The most unread bytes in each direction of a remote call; 0.5 s on a mobile connection."""
 CHUNK_BYTES_MAX = 16 * 1024
-"""Bytes per chunk; a deployment waits behind at most one."""
+"""The largest data chunk in bytes; small, so that a transfer does not delay deployments."""
 CHUNK_OVERHEAD = 32
-"""Bytes charged per chunk on top of its content, since empty ones use memory too."""
+"""Extra bytes of flow control credit charged per chunk, since even empty chunks use memory."""
 SEQUENCE_NUMBER_BYTES = 8
 NONCE_PADDING = bytes(24 - 1 - SEQUENCE_NUMBER_BYTES)  # to libsodium's 24 bytes
 DATA_RECORD, CREDIT_RECORD, FINISH_RECORD, END_RECORD = b"d", b"c", b"f", b"e"
@@ -76,7 +76,7 @@ class RemoteCallChannel(msgspec.Struct, kw_only=True):
     _granted: int = FLOW_WINDOW_BYTES
     """Bytes that the peer may still send."""
     _consumed: int = 0
-    """Bytes consumed here and not yet granted again."""
+    """Bytes that were read here but not yet returned to the peer as flow control credit."""
 
     def can_send(self, chunk: bytes) -> bool:
         """Return whether flow control allows sending this chunk now."""

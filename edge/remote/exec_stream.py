@@ -8,7 +8,7 @@ from edge.remote.bodies import TERMINAL_SIZE_MAX, TerminalSize
 
 STDIN, STDOUT, STDERR, RESIZE, EXIT = (bytes([each]) for each in range(5))
 CHUNK_CONTENT_MAX = 16 * 1024 - 1
-"""Bytes of output per chunk, leaving one for the type."""
+"""The most output bytes in one chunk, which also has one byte for its type."""
 
 
 def encode_resize(size: TerminalSize) -> bytes:

@@ -15,7 +15,7 @@ from edge.errors import WireError
 
 CALL_ID_BYTES = 16
 FRAME_BYTES_MAX = 64 * 1024
-"""Bytes; the largest frame holds a signed command, base64-encoded twice."""
+"""The size limit of a frame; it must fit a signed command that is base64-encoded twice."""
 LENGTH_PREFIX_BYTES = 4
 CLIENT_HELLO_FRAME, DEVICE_HELLO_FRAME, ENCRYPTED_FRAME, UNKNOWN_CALL_FRAME = 1, 2, 3, 4
 FRAME_KINDS = frozenset(

@@ -17,7 +17,10 @@ from edge.sealing import PairKey, Signer
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
 DEVICE_HELLO_PAYLOAD_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
-"""A payload type of its own, so that no document signature can be used in its place."""
+"""The payload type that a device signs in a remote call's handshake.
+
+No document has this type, so a document's signature cannot be reused for a handshake.
+"""
 
 
 class EphemeralKey:
@@ -51,7 +54,7 @@ def decode_operator_hello(content: bytes) -> str:
 
 
 def encode_device_hello(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
-    """Return the device's handshake reply: its ephemeral key, signed for this session."""
+    """Return the device's handshake reply: its ephemeral key, signed for this remote call."""
     signature = signer.sign(_transcript(call, peer_key, own_key.public))
     return sealing.from_text(own_key.public) + signature
 

@@ -25,7 +25,7 @@ class VerifiedCommand:
 
     command: Command
     operators: str
-    """The signers' names, as in the trust document."""
+    """The names of the operators who signed the command."""
     context: VerificationInput
 
 
@@ -35,7 +35,7 @@ class RemoteCallTarget:
 
     deployment: str
     workload: Workload | None
-    """None for a volume that no workload mounts."""
+    """The target workload; None if the call accesses a volume that no workload mounts."""
 
     @property
     def needs_host_access(self) -> bool:
@@ -88,7 +88,7 @@ def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | 
 
 
 def is_authorised(permission: VerifiedCommand, subject: RemoteCallTarget) -> bool:
-    """Return whether `require_authorised` would succeed."""
+    """Return whether the operators who signed a remote call may access its target."""
     covers = _scope_check(permission.context.ledger, subject)
     return authority.authorise_document(permission.context, covers, "") is None
 

@@ -29,13 +29,13 @@ class Crontab(NamedTuple):
     """A parsed cron expression: the values that each field allows."""
 
     times: tuple[int, ...]
-    """Minutes since midnight, ascending."""
+    """The scheduled times of day in minutes since midnight, ascending."""
     days: frozenset[int]
     months: frozenset[int]
     weekdays: frozenset[int]
-    """1 is Monday, as in ISO 8601."""
+    """The scheduled days of the week, from 1 (Monday) to 7 (Sunday)."""
     is_either: bool
-    """Whether a day needs to match only one of the two day fields."""
+    """Whether matching either the day of the month or the day of the week is enough."""
     is_hourly: bool = False
     """Whether the hour field is an interval (``*``, ``*/2``), not fixed times."""
 

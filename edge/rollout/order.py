@@ -19,7 +19,10 @@ def clash(workload: Workload, rollout: Rollout) -> str:
 
 
 def never_beside(workload: Workload, order: Order = "auto") -> str:
-    """Return why old and new containers cannot run side by side, or ""; ignores port clashes."""
+    """Return why old and new containers cannot run side by side, or "" if they can.
+
+    Port conflicts are not checked.
+    """
     if workload.failover == "strict":
         return "an at-most-once (`strict`) replica never runs twice"
     if order == "stop-first":

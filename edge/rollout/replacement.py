@@ -11,13 +11,15 @@ from edge.model import Image, PlatformImage, Resources, Run, Workload
 
 _FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
 UNLIMITED: Resources = _FIELDS["resources"].default
-"""The default object itself. msgspec omits a field only if it is that very object, and
-containers are identified by their encoded spec."""
+"""The default resource limits, as the very object that `Workload` uses as its default.
+
+msgspec omits only that object when encoding, and containers are identified by their encoded spec.
+"""
 PLACEHOLDER_IMAGE = Image(reference="", digest="", platforms=())
 
 
 def can_keep_container(old: Workload, new: Workload) -> bool:
-    """Return whether every device can keep its ``old`` container for ``new``.
+    """Return whether an update from ``old`` to ``new`` can keep the running containers.
 
     The new image may support additional architectures.
     """
@@ -31,7 +33,7 @@ def _is_covered_by(old: Image, new: Image) -> bool:
 
 
 def _is_same_image(old: PlatformImage, new: PlatformImage | None) -> bool:
-    """Return whether both are the same image; one may lack a signed image ID."""
+    """Return whether two platform images are the same, even if one has no image ID."""
     if new is None:
         return False
     return old.image_id == new.image_id or old.manifest == new.manifest

@@ -25,7 +25,7 @@ class Wave(Value, frozen=True):
 
     nodes: Annotated[tuple[Name, ...], Meta(max_length=1024)] = ()
     share: Share = 0
-    """The share of all devices, chosen by hash, including earlier waves."""
+    """The fraction of all devices in 1/10,000, including earlier waves; chosen by name hash."""
 
 
 class Limit(Value, frozen=True):
@@ -39,10 +39,10 @@ class Window(Value, frozen=True):
     """A maintenance window: the times at which a device may start an update."""
 
     opens: Short
-    """A five-field cron expression, as in crontab(5)."""
+    """When the maintenance window opens, as a five-field cron expression."""
     lasts: Seconds
     zone: Short = "UTC"
-    """A name of the IANA time zone database."""
+    """The window's IANA time zone, such as ``Europe/Berlin``."""
     spread: Seconds = 0.0
     """Seconds over which the start times of the devices are staggered."""
 
@@ -55,11 +55,11 @@ class Rollout(Value, frozen=True):
     """Each wave includes the earlier ones; the last one is the whole fleet."""
     max_unavailable: Limit = Limit(count=1)
     group_by: Literal["", "site"] = ""
-    """``site``: in addition, never update two replicas of one site at once."""
+    """If ``site``, two replicas at the same site are never updated at once."""
     healthy_for: Seconds = 10.0
     """Bake time: seconds for which a new revision must stay healthy."""
     progress_deadline: Seconds = 600.0
-    """Seconds within which a device must complete the bake time."""
+    """Seconds within which a new revision must have been healthy for ``healthy_for``."""
     on_failure: OnFailure = "rollback"
     order: Order = "auto"
     window: Window | None = None

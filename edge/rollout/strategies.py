@@ -16,7 +16,7 @@ class Strategy(Struct, frozen=True, kw_only=True):
     is_limited: bool = True
     """Whether waves, ``max_unavailable`` and ``group_by`` limit the update."""
     has_two_sets: bool = False
-    """Whether old replicas serve beside the new ones until the operator promotes."""
+    """Whether old replicas keep serving until the operator switches to the new (blue-green)."""
 
 
 STRATEGIES: Mapping[str, Strategy] = {

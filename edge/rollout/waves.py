@@ -13,7 +13,7 @@ from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 
 
 def lot(deployment: str, node: str) -> int:
-    """Return the device's hash bucket for this deployment, 0 to 9,999."""
+    """Return the hash bucket (0 to 9,999) that decides a device's wave in a percentage rollout."""
     digest = hashlib.sha256(f"{deployment}\n{node}".encode()).digest()
     return int.from_bytes(digest[:8], "big") % WHOLE
 

@@ -23,7 +23,10 @@ from edge.units import DAY
 LASTS_MIN = 60.0  # crontab counts minutes
 LASTS_MAX = 31 * DAY
 YEARS_MAX = 41
-"""29 February falls on a given weekday again after 40 years at most."""
+"""How many years ahead to search for a cron match.
+
+The rarest date, 29 February on a given weekday, recurs within 40 years.
+"""
 
 
 def is_open(window: Window, at: float, node: str) -> bool:
@@ -33,7 +36,7 @@ def is_open(window: Window, at: float, node: str) -> bool:
 
 
 def own_delay(window: Window, node: str) -> float:
-    """Return how many seconds after the window opens this device may start."""
+    """Return the device's delay (jitter), in seconds, after a maintenance window opens."""
     return window.spread * lot(window.opens, node) / WHOLE
 
 
@@ -83,7 +86,7 @@ def is_zone(name: str) -> bool:
 
 
 def problem(window: Window) -> str:
-    """Return why the window cannot be used on this machine, or ""."""
+    """Return why a maintenance window is invalid or its time zone unknown here, else ""."""
     if reason := malformed(window):
         return reason
     if not is_zone(window.zone):
@@ -92,7 +95,7 @@ def problem(window: Window) -> str:
 
 
 def malformed(window: Window) -> str:
-    """Return why the window is invalid on any machine, or ""."""
+    """Return why a maintenance window is invalid, or ""; the time zone is not checked."""
     try:
         schedule = crontab.read(window.opens)
     except ValueError as error:
@@ -108,7 +111,7 @@ def malformed(window: Window) -> str:
 
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the opening times of one day, ascending."""
+    """Return the times at which a maintenance window opens on one day, ascending."""
     schedule, known = crontab.read(opens), load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()

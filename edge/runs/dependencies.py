@@ -39,7 +39,7 @@ def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependenc
 
 
 def is_workflow_step(workload: Workload, jobs: Iterable[str]) -> bool:
-    """Return whether a workload is a step: a job that depends on another job."""
+    """Return whether a workload is a workflow step, that is, a job that depends on another job."""
     return workload.run is not None and bool(job_dependencies(workload, jobs))
 
 
@@ -120,7 +120,7 @@ def find_invalid_dependency(
 def _find_split_run(
     workloads: Mapping[str, Workload], job_names: list[str]
 ) -> DependencyProblem | None:
-    """Find a step whose dependencies are never part of the same run."""
+    """Find a job that depends on jobs with separate triggers, which never run together."""
     for name, workload in workloads.items():
         needed = job_dependencies(workload, job_names)
         roots = {first_job_of_workflow(each.workload, workloads) for each in needed}

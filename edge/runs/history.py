@@ -18,11 +18,11 @@ class JobRunRow(Struct, frozen=True, kw_only=True):
     node: str
     site: str
     outcome: str
-    """``done``, ``failed``, ``interrupted``, ``again``, ``skipped`` or ``missed``."""
+    """``done``, ``failed``, ``interrupted``, ``again`` (retrying), ``skipped`` or ``missed``."""
     attempts: int
     code: int
     took: float
-    """Seconds that its last attempt ran."""
+    """The duration of the run's last attempt, in seconds."""
     at: float
     """When the last attempt ended, in seconds since the epoch."""
     text: str

@@ -22,7 +22,7 @@ from edge.rollout.waves import lot
 
 MINUTES_PER_DAY = 24 * 60
 MISSED_RUNS_MAX = 1_000
-"""Counting stops here, since a device may have been off for years."""
+"""The most missed runs that are counted, since a device may have been off for years."""
 RUN_TIME_FORMAT = "%Y-%m-%dT%H:%MZ"
 """The format of the scheduled time in a run's name: ``2026-12-18T02:00Z``."""
 EXACT_RUN_TIME_FORMAT = "%Y-%m-%dT%H:%M:%SZ"
@@ -34,9 +34,9 @@ class ScheduleStatus(Struct, frozen=True, kw_only=True):
     due_at: float | None = None
     """The scheduled time of the run to start now."""
     missed: int = 0
-    """How many other scheduled times have passed since the last handled one."""
+    """How many scheduled runs were missed since the job was last checked."""
     handled: float
-    """The newest scheduled time that counts as handled after this."""
+    """The newest scheduled time that is now dealt with, as either due or missed."""
     next_at: float | None = None
     """When the next run is due."""
 

@@ -26,16 +26,19 @@ Endpoint = tuple[str, int]
 
 
 class EgressPolicy(Struct, frozen=True, kw_only=True):
-    """What one workload may reach. The default allows external addresses only."""
+    """The addresses that a device may connect to for one workload, such as for health checks.
+
+    The default allows only external addresses.
+    """
 
     has_host_access: bool = False
-    """Whether its signers have no scope, or one with ``--host``."""
+    """Whether the workload was deployed by an operator who is allowed host access."""
     is_host_network: bool = False
-    """Such a container can open every connection that the daemon can."""
+    """Whether the container uses the host network, and so can reach whatever the device can."""
     services: frozenset[Endpoint] = frozenset()
-    """The services that it may call."""
+    """The addresses and ports of the services that the workload may connect to."""
     published: Mapping[int, Endpoint] = field(default_factory=dict)
-    """Host port → container address and port, for its own deployment."""
+    """Host port → container address and port, for the ports that the deployment publishes."""
 
     def permitted_endpoint(self, address: str, port: int) -> Endpoint:
         """Return where to connect for a resolved address; raise `TrustError` if denied.
@@ -84,7 +87,7 @@ def probe_endpoint(health: Health) -> Endpoint:
 
 
 def workload_destinations(workload: Workload) -> dict[str, Endpoint]:
-    """Return manifest key → host and port, for each host that a workload names."""
+    """Return the hosts and ports that a workload's settings refer to, by manifest key."""
     health, run = workload.health, workload.run
     named: dict[str, Endpoint] = {}
     if health and not health.command:
@@ -114,10 +117,10 @@ def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]
 
 
 def denied_destinations(deployment: Deployment, *, has_host_access: bool) -> Iterator[str]:
-    """Yield the destinations of a deployment that every device would deny.
+    """Yield the addresses in a deployment that the egress policy would deny on every device.
 
-    Host names are left to the device. A service in ``calls`` passes, because its
-    ``accepts`` may be deployed later.
+    Host names are checked later, on the device. A service listed in ``calls`` is allowed, because
+    the matching ``accepts`` may be deployed later.
     """
     siblings = [f"{deployment.name}/{each.name}" for each in deployment.workloads]
     mapped = [port for each in deployment.workloads for port in ports.container_ports(each)]

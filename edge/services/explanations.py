@@ -12,7 +12,7 @@ from edge.text_utils import closest_match
 def explain_denied_connection(
     deployments: Mapping[str, Deployment], caller: str, service: str
 ) -> str:
-    """Return why ``reports/daily`` may not call ``shop/db``, or "" if it may."""
+    """Return why the network policy stops a workload from calling a service, or "" if allowed."""
     problem = f"{caller} may not call {service}"
     calling = _find_workload(deployments, caller)
     if isinstance(calling, str):
@@ -27,7 +27,7 @@ def explain_denied_connection(
 
 
 def explain_allowed_connection(caller: str, service: str) -> str:
-    """Return the manifest lines that allow ``reports/daily`` to call ``shop/db``."""
+    """Return the manifest lines that allow a workload to call a service."""
     deployment = deployment_of(service)
     if deployment_of(caller) == deployment:
         return f"every workload of {deployment} may call the ports that {_section(service)} serves"
@@ -52,7 +52,7 @@ def _suggestion(name: str, known: Mapping[str, object]) -> str:
 
 
 def _missing(caller: str, calling: Workload, service: str, called: Workload) -> Iterator[str]:
-    """Yield each missing manifest line, with the section it belongs in."""
+    """Yield the manifest lines that must be added to allow a call, each with its section."""
     if not policy.is_service(called):
         yield f"serves = [ … ] to {_section(service)}"
     if deployment_of(caller) == deployment_of(service):

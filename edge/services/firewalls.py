@@ -7,14 +7,17 @@ Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
 import re
 
 CONTAINER_NETWORK = "240.0.0.0/7"
-"""Container and service addresses. A table that mentions them has a rule for them."""
+"""The address range of containers and services.
+
+An nftables table that mentions this range is assumed to allow their traffic.
+"""
 FIREWALLD = "firewalld"
 CHAIN_BY_FIREWALL = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
 }
-"""Firewall → a chain that only it has."""
+"""Firewall name → an nftables chain that identifies that firewall."""
 ALLOW_CONTAINERS_COMMANDS = {
     "Docker": (
         "iptables -I DOCKER-USER -s {} -j ACCEPT",
@@ -31,7 +34,7 @@ NFT_TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTIL
 NFT_CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 DROP_POLICY_PATTERN = re.compile(r"type filter hook forward [^;]*; policy drop;")
 NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
-"""The name of an unrecognised firewall: family, table and chain."""
+"""Matches ``FAMILY TABLE CHAIN``, which is how an unrecognised firewall is named."""
 ACCEPT_RULE_PATTERN = re.compile(
     r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b", re.MULTILINE
 )

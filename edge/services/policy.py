@@ -25,7 +25,7 @@ class Service(Struct, frozen=True, kw_only=True):
     address: str
     serves: tuple[Serve, ...]
     aliases: tuple[str, ...] = ()
-    """Additional names, valid within its own deployment."""
+    """Additional DNS names of the service, valid within its own deployment."""
 
     @property
     def name(self) -> str:
@@ -136,10 +136,10 @@ def allowed_callers(
 def service_name_aliases(
     deployment: str, own: Iterable[Workload], caller: Workload
 ) -> dict[str, str]:
-    """Map a caller's short service names to full ones: ``db`` → ``shop/db``.
+    """Map the short service names that a workload may use to full ones: ``db`` → ``shop/db``.
 
-    Its own deployment takes precedence, then ``calls`` in the order written. Other
-    deployments have no influence, so their ``accepts`` never change a name's meaning.
+    Services of the workload's own deployment take precedence, then its ``calls`` in the order
+    written. Changes to other deployments never alter the result.
     """
     called = {each.partition("/")[2]: each for each in reversed(caller.calls)}
     services = sorted(filter(is_service, own), key=lambda each: each.name)
@@ -180,7 +180,7 @@ def _service(deployment: str, workload: Workload) -> Service:
 
 
 def _workload(deployments: Mapping[str, Deployment], full: str) -> Workload | None:
-    """Return the workload that ``shop/db`` names."""
+    """Return the workload with a full name such as ``shop/db``."""
     deployment, _, name = full.partition("/")
     known = deployments[deployment].workloads if deployment in deployments else ()
     return next((each for each in known if each.name == name), None)

@@ -1,6 +1,7 @@
-"""Classifies the addresses that the daemon connects to, for the `egress` policy.
+"""Classifies IP addresses for the egress policy, for example as loopback or external.
 
-A module of its own, because the image relay process must not load the document model.
+This is a separate module so that the image relay process can use it without loading the document
+model.
 """
 
 from ipaddress import IPv6Address, ip_address, ip_network
@@ -11,7 +12,7 @@ from edge.errors import RequestError
 GATEWAY_ADDRESS = ip_address("240.0.0.1")
 """The device's address as its containers see it."""
 OVERLAY_NETWORKS = (ip_network("240.0.0.0/7"), ip_network("fd54:7574:7469::/48"))
-"""Addresses of containers and services."""
+"""The IP address ranges of containers and services."""
 HTTP_FORBIDDEN = 403
 
 IpAddressCategory = Literal["loopback", "device", "overlay", "external"]

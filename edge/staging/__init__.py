@@ -1,4 +1,4 @@
-"""The import paths that release b0045ad had for rollouts.
+"""Backward-compatible import paths for the rollout code.
 
 The code is in `edge.rollout` and `edge.trust.evidence`. This package only re-exports it
 for programs that were written for that release.

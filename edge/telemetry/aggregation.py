@@ -56,7 +56,7 @@ def merge_windows(first: MetricsWindow, second: MetricsWindow) -> MetricsWindow:
 
 
 def without_unbuffered_metrics(window: MetricsWindow) -> MetricsWindow:
-    """Remove the series that are not buffered while the hub is unreachable."""
+    """Remove the metrics that a device does not buffer while the hub is unreachable."""
     series = {k: each for k, each in window.series.items() if keys.aggregation_of(k) != "drop"}
     return replace(window, series=series)
 

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 Aggregation = Literal["last", "extremes", "mean", "drop"]
 MetricKind = Literal["gauge", "counter"]
-"""A counter only increases, until it resets to 0."""
+"""A metric's type: a gauge, or a counter, which only increases until it resets to 0."""
 MetricScope = Literal["device", "workload"]
 DEVICE_AND_WORKLOAD: tuple[MetricScope, ...] = ("device", "workload")
 DEVICE_ONLY: tuple[MetricScope, ...] = ("device",)
@@ -37,7 +37,7 @@ AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
     "_mean": "mean",
     "_now": "drop",
 }
-"""Suffix of a custom metric → its aggregation; all others keep extremes."""
+"""Name suffix of a custom metric → how its samples are aggregated (default: ``extremes``)."""
 
 
 class MetricDefinition(Struct, frozen=True):

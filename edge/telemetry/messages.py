@@ -26,12 +26,15 @@ BUFFERED_TOPIC_SUFFIX = "telemetry/past"
 WORKLOAD_TOPIC_SUFFIX = "telemetry/workload"
 TIME_KEY, DURATION_KEY, WORKLOAD_KEY = "at", "for_s", "of"
 PAYLOAD_MAX = 16 * 1024
-"""Bytes per message; enough for `SERIES_PER_MESSAGE_MAX` series with their extremes."""
+"""The size limit of a metrics message, in bytes.
+
+It fits `SERIES_PER_MESSAGE_MAX` metrics with their minimum and maximum.
+"""
 SERIES_PER_MESSAGE_MAX = 64
 METRIC_VALUE_MAX = 2.0**53
-"""Larger integers lose precision in programs that read JSON numbers as doubles."""
+"""The largest metric value; larger integers lose precision as JSON floating-point numbers."""
 DECIMAL_PLACES = 3
-"""More than the sensors of a small device can resolve."""
+"""Metric values are rounded to this many places, more than small devices can measure."""
 
 
 class MetricsMessage(Struct, frozen=True, kw_only=True):

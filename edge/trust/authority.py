@@ -21,7 +21,7 @@ TRUST_DOCUMENT_NAME = "trust"
 ScopeCheck = Callable[[Scope], bool]
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 TIMESTAMP_MAX = 1e11
-"""The latest time in a document (`edge.names.Seconds`); a clock may exceed it."""
+"""The latest Unix time that a signed document can contain; a wrong clock may exceed it."""
 
 
 def meets_signature_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
@@ -46,9 +46,9 @@ def is_signed_by_hub(context: VerificationInput) -> bool:
 def verified_signing_operators(
     ledger: Ledger, signers: frozenset[str], now: float | None
 ) -> tuple[Operator, ...] | Refused:
-    """Return the operators whose signatures are valid, or why there are too few.
+    """Return the operators who validly signed a document, or a rejection if there are too few.
 
-    With ``now`` None, for documents accepted earlier, former operators count too.
+    ``now`` is None for a document that was accepted earlier, and former operators then count too.
     """
     if ledger.trust is None:
         return unauthorised("no trusted keys of the fleet have been received yet")
@@ -103,10 +103,10 @@ def authorise_document(
 def signers_still_authorised(
     ledger: Ledger, scope: str, signers: Iterable[str], covers: ScopeCheck
 ) -> bool:
-    """Return whether the signers of an accepted document are still authorised.
+    """Return whether the operators who signed an accepted document are still authorised.
 
-    ``scope`` is the document's; only an unscoped operator signs for "". The fleet may have
-    raised the threshold since, so all signers together are always enough.
+    ``scope`` is the document's permission scope; "" needs fleet-wide operators. If all signers are
+    still authorised, that is enough even if the fleet now requires more signatures.
     """
     if not scope:
         return True

@@ -28,8 +28,10 @@ from edge.trust.verdict import Refused, unauthorised
 READ_ONLY_CLIENT_PREFIX = "view."
 """The subject prefix of read-only certificates; no device name contains a dot."""
 STORED_ENROLMENTS_MAX = 1_000
-"""The most members that a device stores: ten times the largest site, to allow for
-turnover. Without a limit, anyone with a voucher and join key could fill its disk."""
+"""The most enrolment records that a device stores: ten times the size of the largest site.
+
+Without a limit, anyone with a join token could fill the device's disk.
+"""
 DEVICE_ID_DIGITS = 24  # 96 bits: finding a second key for an id is infeasible
 
 
@@ -62,7 +64,7 @@ def verify_device_enrolment(context: VerificationInput) -> Refused | None:
 
 
 def _check_member_limit(context: VerificationInput) -> Refused | None:
-    """Limit the enrolment records on a device: it needs its neighbours', not the fleet's."""
+    """Reject an enrolment record if this device already stores the maximum number of them."""
     ledger = context.ledger
     is_new = cast("Member", context.document).device not in ledger.members
     if not ledger.me or not is_new or len(ledger.members) < STORED_ENROLMENTS_MAX:
@@ -87,9 +89,10 @@ def _check_any_member(context: VerificationInput, document: Member) -> Refused |
 
 
 def _check_name_is_free(context: VerificationInput, document: Member) -> Refused | None:
-    """A name belongs to one device, until it is revoked and a token names a successor.
+    """Reject a device name that another device already has.
 
-    The holder of a leaked token therefore cannot take over the name.
+    A name is freed only when its device is revoked and a join token is issued to replace it, so a
+    leaked token cannot take over a name.
     """
     ledger, name = context.ledger, document.name
     holder = ledger.names.get(name, document.device)
@@ -110,9 +113,9 @@ def _is_listed(revocation: Revocation, document: Member) -> bool:
 
 
 def _check_member_update(context: VerificationInput, before: Enrolled) -> Refused | None:
-    """Require an updated enrolment to keep its join token, which can still revoke it.
+    """Reject an enrolment update that changes the device's name or join token.
 
-    The token also gave the device its site.
+    The token determines the device's site, and revoking the token must still revoke the device.
     """
     document = cast("Member", context.document)
     identity = (before.member.name, before.member.voucher)
@@ -125,7 +128,10 @@ def _check_member_update(context: VerificationInput, before: Enrolled) -> Refuse
 
 
 def _check_new_member(context: VerificationInput, voucher: Voucher | None) -> Refused | None:
-    """Verify a new enrolment; when reloading from disk, its join token may be damaged."""
+    """Verify a device's first enrolment record.
+
+    When stored records are reloaded, a damaged join token is tolerated.
+    """
     document = cast("Member", context.document)
     if context.is_from_storage and document.version > 1:
         return None  # the earlier versions, which had the chain, were not stored
@@ -150,10 +156,10 @@ def _check_reserved_name(context: VerificationInput, document: Member) -> Refuse
 
 
 def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | None:
-    """A join token's time window and use count apply only to new devices.
+    """Reject a join token that is revoked, expired, used up or no longer authorised.
 
-    They do not apply to a device that the hub forgot: its certificate shows that it
-    joined in time.
+    Only revocation applies to a device that re-registers with a hub that lost its record, because
+    its certificate proves that it joined in time.
     """
     ledger = context.ledger
     if ledger.revocation and voucher.id in ledger.revocation.vouchers:
@@ -176,7 +182,7 @@ def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | 
 
 
 def _weak_key(document: Member) -> Refused | None:
-    """Reject low-order keys, since anyone can decrypt what is sealed to them."""
+    """Reject weak (low-order) public keys, since anyone can decrypt data encrypted for them."""
     keys = document.keys
     if all(sealing.can_seal(each) for each in (keys.seal, keys.mesh, keys.wireguard)):
         return None

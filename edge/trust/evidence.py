@@ -17,7 +17,7 @@ BAD_MAX = 2
 
 
 class Seen(NamedTuple):
-    """One device's reported outcome for one revision of a deployment."""
+    """Whether one revision of a deployment passed or failed on one device, as it reported."""
 
     node: str
     proved: bool = False
@@ -56,12 +56,11 @@ def is_enough(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]
 
 
 def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> tuple[str, ...]:
-    """Choose the devices whose health reports the hub sends to a device in ``wave``.
+    """Choose the devices whose health reports the hub forwards to a device in a rollout wave.
 
-    First come up to `BAD_MAX` on which the revision failed, which allow a rollback.
-    Then come `needed` healthy ones and a spare, at most `PROOFS_MAX`: from the nearest
-    wave first, and in a fixed order within it, so that the same ones are sent each
-    time.
+    The result starts with up to `BAD_MAX` devices on which the revision failed, whose reports
+    justify a rollback. The required number of healthy devices follows, plus a spare, up to
+    `PROOFS_MAX`. They come from the nearest earlier wave first, in a fixed order.
     """
     known = sorted(seen, key=lambda each: (lot(deployment, each.node), each.node))
     bad = [each.node for each in known if each.bad][:BAD_MAX]
@@ -76,10 +75,10 @@ def pick(deployment: str, rollout: Rollout, wave: int, seen: Iterable[Seen]) -> 
 
 
 def _counting(deployment: str, rollout: Rollout, wave: int) -> Callable[[str], int]:
-    """Return a function from a device to the earlier wave its health counts for, or -1.
+    """Return a function that gives the earlier wave for which a device's health report counts.
 
-    If the previous wave names devices, only those count. A percentage may contain no
-    device in a small fleet, so then any earlier device counts.
+    It gives -1 if the report does not count. If the previous wave lists devices by name, only those
+    count. Otherwise any earlier device counts, because a percentage of a small fleet may be empty.
     """
     find = finder(deployment, rollout)
     named = _named(deployment, rollout, wave - 1)
@@ -92,7 +91,7 @@ def _counting(deployment: str, rollout: Rollout, wave: int) -> Callable[[str], i
 
 
 def _named(deployment: str, rollout: Rollout, wave: int) -> frozenset[str]:
-    """Return the devices that a wave names and that are in no earlier wave."""
+    """Return the devices that a rollout wave lists by name and that are in no earlier wave."""
     names = rollout.waves[wave].nodes if wave < len(rollout.waves) else ()
     find = finder(deployment, rollout) if names else None
     return frozenset(name for name in names if find and find(name) == wave)

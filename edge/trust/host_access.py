@@ -29,7 +29,7 @@ PROTECTED_FOLDERS = (
 """The default locations of Tutti's and Podman's own data."""
 _RUN = re.compile(r"/var/run(?=/|$)")  # a link to /run since 2011
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)")
-"""Links in /proc into a process's view, through which any file can be reached."""
+"""Matches the symlinks in /proc through which any file of another process can be reached."""
 PROC_FOLDER = "/proc"
 PATH_DISPLAY_LENGTH_MAX = 64  # characters of a path in a message
 ProtectedFolderLookup = Callable[[str], str]
@@ -63,9 +63,9 @@ def is_host_path(source: str) -> bool:
 
 
 def overreach(document: Deployment, scopes: Iterable[Scope]) -> Refused | None:
-    """Return why the signers may not give a deployment access to the host, or None.
+    """Reject a deployment that needs host access unless one of its signers may grant it.
 
-    One signer whose permission scope has host access is enough.
+    A mount of Tutti's or Podman's own folders is always rejected.
     """
     refused = check_protected_mounts(document)
     if refused is not None or any(has_host_access(each) for each in scopes):

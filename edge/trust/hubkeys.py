@@ -26,9 +26,9 @@ class HubKeys:
     """The private keys that make up a hub's identity."""
 
     sign: bytes = field(repr=False)
-    """The seed of its signing key."""
+    """The seed of the hub's private signing key."""
     ca: bytes = field(repr=False)
-    """The private scalar of its CA key, on curve P-256."""
+    """The private key of the hub's CA, as a scalar on curve P-256."""
 
     @property
     def public(self) -> str:

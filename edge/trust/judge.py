@@ -21,7 +21,7 @@ from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
 
 CLOCK_SKEW_MAX = 86_400.0
-"""Seconds that a signer's clock may be ahead: enough for any time zone taken as UTC."""
+"""Seconds by which a signer's clock may be ahead; enough for local time mistaken for UTC."""
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
     {
         documents.Trust: root_rules.verify_trust_document,
@@ -72,10 +72,10 @@ def _refusal(context: VerificationInput) -> Refused | None:
 
 
 def _future_dated(context: VerificationInput) -> Refused | None:
-    """Reject future dates, which would permanently advance the fleet's earliest trusted time.
+    """Reject a document that is dated in the future.
 
-    The hub and edgectl know the time, and stop such documents from spreading. A
-    device's clock may show any year after a boot, so devices skip this check.
+    Its date would permanently advance the lower bound that devices keep for the current time. Only
+    the hub and edgectl check this, because a device's clock may be wrong after a boot.
     """
     ahead = context.issued_at - context.time
     if context.ledger.me or context.was_accepted or ahead <= CLOCK_SKEW_MAX:

@@ -56,9 +56,9 @@ class Enrolled(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Word(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One operator approval of a device: its signers and their permission scope.
+    """One approval of a device: the operators who signed it, and their permission scope.
 
-    The scope "" approves the device for all secrets.
+    The scope "" (fleet-wide) approves the device for all secrets.
     """
 
     signers: tuple[str, ...]
@@ -66,14 +66,14 @@ class Word(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class Approval(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """All operator approvals of a device's keys.
+    """All approvals that operators have given to a device's keys.
 
-    A `Node` document replaces the previous one. Without this record, a narrowly scoped
-    operator who sets a label would cancel a wider approval.
+    They are tracked separately from the newest `Node` document. Otherwise an operator with narrow
+    permissions would cancel a wider approval by setting a label.
     """
 
     member: str
-    """Digest of the approved member document."""
+    """Digest of the device's enrolment record that was approved."""
     words: tuple[Word, ...] = ()
 
 
@@ -92,35 +92,35 @@ class Ledger:
     counts_uses: bool = False
     floor: float = 0.0
     revision: int = field(default=0, compare=False)
-    """Counts changes; values derived from the ledger are valid until it changes."""
+    """A counter that increases with each change, for invalidating cached values."""
     trust: Trust | None = None
     revocation: Revocation | None = None
     gone: frozenset[str] = frozenset()
-    """Devices that the newest revocation lists."""
+    """The IDs of the revoked devices."""
     closed: frozenset[str] = frozenset()
-    """Vouchers that the newest revocation lists."""
+    """The IDs of the revoked join tokens."""
     heads: dict[str, Head] = field(default_factory=dict)
     operators: dict[str, Operator] = field(default_factory=dict)
-    """Every operator key that was ever trusted, so that its documents stay valid."""
+    """Every operator key that was ever trusted, so that documents signed earlier stay valid."""
     hubs: set[str] = field(default_factory=set)
-    """Every hub key a trust document ever named, for the same reason."""
+    """Every hub key that was ever trusted, so that documents signed earlier stay valid."""
     vouchers: dict[str, Voucher] = field(default_factory=dict)
     signed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Stream of a voucher, deployment or integration → its newest signers."""
+    """Name of a join token, deployment or integration → the keys that last signed it."""
     members: dict[str, Enrolled] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
-    """Node name → id of the device that had it first and was not revoked."""
+    """Device name → the ID of the first device with that name that is not revoked."""
     uses: dict[str, set[str]] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
     approvals: dict[str, Approval] = field(default_factory=dict)
     deployments: dict[str, Deployment] = field(default_factory=dict)
     assignment: Assignment | None = None
-    """On a device: its newest assignment from the hub."""
+    """The newest replica assignment from the hub; set only on a device."""
     beacon: Beacon | None = None
     secrets: dict[str, dict[str, int]] = field(default_factory=dict)
-    """Secret name → recipient → version."""
+    """Secret name → recipient → the newest version of the secret for that recipient."""
     others: dict[type[Document], dict[str, Document]] = field(default_factory=dict)
-    """All other documents: type → stream name without its prefix → the newest."""
+    """The newest version of every other document, by document type and then by name."""
 
     def newest(self, shape: type[DocumentT]) -> Mapping[str, DocumentT]:
         """Return the newest documents of a type by name, such as ``web`` for a deployment."""
@@ -134,7 +134,7 @@ class Ledger:
 
     @property
     def voters(self) -> Mapping[str, Voters]:
-        """Return each site's list of quorum members for leases."""
+        """Return each site's quorum members, which grant leases to at-most-once replicas."""
         return self.newest(Voters)
 
     @property
@@ -191,11 +191,11 @@ class Ledger:
         return head.scope if head is not None and head.digest else None
 
     def is_hidden(self, stream: str) -> bool:
-        """Return whether a document's newest version was accepted once but is missing.
+        """Return whether a document's newest accepted version is missing from the store.
 
-        Its version is remembered but its content is not: the file was damaged, or the
-        sender is withholding it. This applies only to documents that decide who is
-        trusted, where building on an older version would undo the newest.
+        That happens if its file was damaged, or if the sender withholds it. Only documents that
+        decide who is trusted are checked, because falling back to an older version could undo a
+        revocation.
         """
         kind, _, device = stream.partition("/")  # for voters, a site
         enrolled = self.members.get(device)
@@ -247,7 +247,7 @@ class Ledger:
         self.secrets.get(name, {}).pop(recipient, None)
 
     def take_over(self, other: "Ledger") -> None:
-        """Replace this store's contents with those reloaded after a failed write."""
+        """Replace this store's contents with another's, which was reloaded after a failed write."""
         revision = self.revision + 1
         for name in (each.name for each in fields(self)):
             setattr(self, name, getattr(other, name))
@@ -293,7 +293,7 @@ class Ledger:
                 self.others.setdefault(type(document), {})[name] = document
 
     def _remember_signers(self, document: Document, signers: frozenset[str]) -> None:
-        """Record the signers of documents that depend on their continued authority."""
+        """Record who signed a document, if it stays valid only while they remain authorised."""
         match document:
             case Voucher() | Deployment() | Integration():
                 self.signed[document.stream] = signers

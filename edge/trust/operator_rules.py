@@ -67,9 +67,9 @@ def verify_join_token(context: VerificationInput) -> Refused | None:
 def verify_device_approval(context: VerificationInput) -> Refused | None:
     """Verify an operator's approval and labels for an enrolled device.
 
-    The operator's scope must cover the device both before *and* after the change, or an operator
-    could take over another scope's devices. A device sees only the newest document
-    about a neighbour, so there the scope must cover only the new state.
+    The operator's permission scope must cover the device both before *and* after the change, or an
+    operator could take over another scope's devices. Devices check only the new state of a
+    neighbour, since they may not have seen the old one.
     """
     document = cast("Node", context.document)
     reach = _node_scope_check(context, document)
@@ -192,9 +192,9 @@ def _check_voters_site(context: VerificationInput, document: Voters) -> Refused 
 
 
 def _check_voter_changes(context: VerificationInput, document: Voters) -> Refused | None:
-    """Reject a change so large that the old and new majorities might not overlap.
+    """Reject a change of lease quorum members whose old and new majorities might not overlap.
 
-    A reader that missed versions allows one change for each of them.
+    One member may change per version, including any versions that were missed.
     """
     named, before = set(document.voters), context.ledger.voters.get(document.site)
     if len(named) < len(document.voters):
@@ -239,7 +239,7 @@ def _approves_member(context: VerificationInput, document: Node, enrolled: Enrol
 
 
 def _devices_check(name: str, *devices: SiteAndLabels) -> ScopeCheck:
-    """Return the check that a scope may sign as ``name`` and covers all these devices."""
+    """Return a check that an operator may sign for scope ``name`` and manage these devices."""
     may_sign = partial(authority.may_sign_for_scope, owner=None, name=name)
     return _both(
         may_sign, lambda scope: all(authority.scope_covers_device(scope, *e) for e in devices)

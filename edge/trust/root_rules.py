@@ -57,14 +57,14 @@ def _check_plausible(document: Trust, generation: int) -> Refused | None:
 
 
 def _duplicate_key_problem(document: Trust) -> str:
-    """Reject a key with two roles, which could make a hub an operator."""
+    """Return an error if a key is listed twice, which could give a hub an operator's rights."""
     keys = [*document.root.keys, *(each.key for each in document.operators)]
     keys += [hub.key for hub in document.hubs]
     return "" if len(set(keys)) == len(keys) else "the fleet's key list contains a key twice"
 
 
 def _scope_problem(scopes: list[Scope]) -> str:
-    """Scopes are identified by name, so each name must have one set of limits.
+    """Return an error if an operator scope is invalid, or one name has two sets of limits.
 
     Host access may differ between the operators of one scope.
     """

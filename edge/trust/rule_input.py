@@ -18,7 +18,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
     ledger: Ledger
     now: float | None
     is_held: bool = False
-    """Whether it was accepted elsewhere before, when its host access was checked."""
+    """Whether the sender accepted the document earlier, so host access is not checked again."""
 
     @property
     def is_from_storage(self) -> bool:
@@ -51,10 +51,10 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def expiry_check_at(self) -> float | None:
-        """Return the time at which to check key expiry, or None if already checked.
+        """Return the time at which to check key expiry, or None if it was checked earlier.
 
-        A key cannot have signed after it expired, whatever the local clock shows. That
-        also limits how far an operator's wrong clock can advance the earliest trusted time.
+        The time is never before the document's signing date, so a key cannot sign a document dated
+        after its expiry, whatever the local clock shows.
         """
         return None if self.was_accepted else max(self.time, self.issued_at)
 

@@ -14,10 +14,10 @@ from edge.trust.verdict import Refused
 
 
 def doubt(ledger: Ledger, device: str) -> Refused | None:
-    """Return why a device must not be trusted, even if approved; else None.
+    """Return why a device must not receive secrets even if it is approved, or None.
 
-    A sender may withhold the newest revocation list or device approval. The store remembers
-    their versions, so that is detected.
+    The device may be revoked, or the newest version of a document that could revoke it may be
+    missing.
     """
     enrolled = ledger.members.get(device)
     if enrolled is None:
@@ -47,9 +47,9 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
     """Return why secret ``name`` must not be sent to a device, or None if it may.
 
-    A join token only makes a device a member. Secrets need an approval of exactly these
-    keys, by an operator who could deploy under the same name. Otherwise a narrower
-    scope could use labels to attract the secrets of a wider one.
+    Joining the fleet is not enough: an operator who may deploy the secret's deployment must have
+    approved the device's current keys. Otherwise an operator with narrower permissions could obtain
+    the secret by labelling a device.
     """
     if refused := doubt(ledger, device):
         return refused
@@ -64,7 +64,7 @@ def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
 
 
 def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
-    """Decrypt and verify a secret; raise `TrustError` unless it is meant for us."""
+    """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key."""
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
         raise _unusable(secret, "out-of-scope", "its deployment belongs to another operator scope")

@@ -49,7 +49,10 @@ class Accepted(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Known(msgspec.Struct, frozen=True, kw_only=True):
-    """Verification result: the document was accepted before; its file may need restoring."""
+    """Verification result: the same document was accepted before.
+
+    The caller may store it again if its file was lost.
+    """
 
     document: Document
     digest: str

@@ -18,9 +18,9 @@ A device that was off for years catches up in one step, and 2**53 versions last 
 billion such jumps.
 """
 SEQUENCE_JUMP_MAX = 2**40
-"""How many sequence numbers a machine may skip: 1,000 a second for 30 years.
+"""How far the sequence number of a hub or device may jump: 1,000 a second for 30 years.
 
-Root resets them by raising the generation.
+Increasing the hub generation resets the hub's sequence numbers.
 """
 
 
@@ -38,7 +38,10 @@ def check_document_version(document: Document, digest: str, head: Head | None) -
 
 
 def _is_near(counter: tuple[int, ...], held: tuple[int, ...]) -> bool:
-    """Check the jump limits; the last of several numbers is a sequence number."""
+    """Return whether a version is within the allowed jump from the stored version.
+
+    If a version has several numbers, the last is a sequence number, which may jump further.
+    """
     caps = [VERSION_JUMP_MAX] * len(counter)
     if len(counter) > 1:
         caps[-1] = SEQUENCE_JUMP_MAX

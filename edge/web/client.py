@@ -83,7 +83,7 @@ class DeadlineReader(io.RawIOBase):
 
 
 class DeadlineHttpResponse(http.client.HTTPResponse):
-    """An HTTP response to which the socket's timeout applies as a whole."""
+    """An HTTP response whose timeout covers the whole response, not each read."""
 
     def __init__(self, sock: socket.socket, debuglevel: int = 0, method: str | None = None) -> None:
         """Start the timeout; the request has just been sent."""
@@ -95,7 +95,7 @@ class DeadlineHttpResponse(http.client.HTTPResponse):
 
 
 def use_idle_timeout(response: http.client.HTTPResponse, seconds: float) -> None:
-    """Let the rest of a response take any time, unless it stalls for ``seconds``."""
+    """Replace a response's overall deadline with a timeout of ``seconds`` for each read."""
     if isinstance(response, DeadlineHttpResponse) and response.reader is not None:
         response.reader.use_idle_timeout(seconds)
 
@@ -151,7 +151,7 @@ def read_body(response: http.client.HTTPResponse, limit: int, server: object) ->
 
 @contextmanager
 def connection_deadline(sock: socket.socket, seconds: float) -> Iterator[None]:
-    """Shut a connection down after ``seconds``, however much data still arrives."""
+    """Shut a connection down after ``seconds``, even if data is still arriving."""
     expired = threading.Event()
     # A duplicate: TLS takes over the original, and its `shutdown` drops to plain text.
     with socket.socket(fileno=os.dup(sock.fileno())) as duplicate:
