@@ -26,10 +26,10 @@ def refusal(fields: str) -> ManifestError:
 @pytest.mark.parametrize(
     ("fields", "advice"),
     [
-        ('tmpfs = ["/dev/shm"]', "write `shm_size`"),
-        ('tmpfs = ["/proc/x"]', "the kernel's own files"),
-        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "two things at /data"),
-        ('tmpfs = ["/a", "/a:exec"]', "two things at /a"),
+        ('tmpfs = ["/dev/shm"]', "with `shm_size`"),
+        ('tmpfs = ["/proc/x"]', "a kernel file system"),
+        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "a tmpfs at /data"),
+        ('tmpfs = ["/a", "/a:exec"]', "a tmpfs at /a"),
     ],
 )
 def test_rejects_a_tmpfs_at_a_used_or_reserved_path(fields: str, advice: str) -> None:
@@ -46,13 +46,13 @@ def test_secrets_may_share_a_folder() -> None:
 def test_rejects_a_guest_secret_in_a_system_folder(file: str) -> None:
     """The whole folder is replaced, so the guest would lose /etc."""
     error = refusal(f'secrets = {{ token = "{file}" }}\n{GUEST}')
-    assert "that would hide it" in error.problem
+    assert "would hide a system folder" in error.problem
     assert (error.path, error.line) == ("workload.app.secrets.token", 4)
 
 
 @pytest.mark.parametrize("file", ["token", "/run/secrets/", "/run/../x/y", ""])
 def test_secret_needs_an_absolute_path(file: str) -> None:
-    assert "whole path" in refusal(f'secrets = {{ token = "{file}" }}').problem
+    assert "absolute path" in refusal(f'secrets = {{ token = "{file}" }}').problem
 
 
 def test_rejects_two_secrets_in_one_file() -> None:
@@ -64,7 +64,7 @@ def test_rejects_two_secrets_in_one_file() -> None:
 def test_rejects_nested_secret_folders_for_a_guest(a: str, b: str) -> None:
     """The inner one could not be mounted into a read-only outer one."""
     error = refusal(f'secrets = {{ a = "{a}", b = "{b}" }}\n{GUEST}')
-    assert "use one folder for both" in error.problem
+    assert "use one folder" in error.problem
 
 
 NEIGHBOURS = """
@@ -94,7 +94,7 @@ def test_rejects_two_volumes_at_one_path() -> None:
 
 @pytest.mark.parametrize("target", ["/proc", "/sys/fs", "/dev"])
 def test_rejects_a_mount_over_kernel_folders(target: str) -> None:
-    assert "the kernel's own files" in refusal(f'volumes = ["v:{target}"]').problem
+    assert "a kernel file system" in refusal(f'volumes = ["v:{target}"]').problem
 
 
 def test_rejects_an_invalid_secret_name() -> None:
@@ -112,8 +112,8 @@ def test_secret_may_be_a_variable() -> None:
         ('secrets = { pw = "$1" }', "write a variable such as"),
         ('secrets = { pw = "$A-B" }', "write a variable such as"),
         ('secrets = { a = "$A", b = "$A" }', "two secrets in $A"),
-        ('secrets = { a = "$A" }\nenv = { A = "1" }', "take it out of `env`"),
-        ('secrets = { a = "$EDGE_NODE" }', "it has another value"),
+        ('secrets = { a = "$A" }\nenv = { A = "1" }', "remove the variable from `env`"),
+        ('secrets = { a = "$EDGE_NODE" }', "it is already set"),
     ],
 )
 def test_rejects_an_invalid_or_conflicting_secret_variable(fields: str, problem: str) -> None:

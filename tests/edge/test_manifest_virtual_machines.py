@@ -104,7 +104,7 @@ BOUND = 'require = ["node=n1"]\n'
         (TOGETHER + WITH_DISK + OTHER, "share disk data with till"),
         (WITH_DISK + EVERY + OTHER + EVERY, "share disk data with till"),
         (WITH_DISK + BOUND + OTHER + BOUND, "share disk data with till"),
-        (WITH_DISK + '[rollout]\norder = "start-first"', "that has disk data"),
+        (WITH_DISK + '[rollout]\norder = "start-first"', "has disk data"),
     ],
 )
 def test_rejects_two_guests_sharing_a_disk_on_one_device(text, problem):

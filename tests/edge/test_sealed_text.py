@@ -33,7 +33,7 @@ def test_another_key_cannot_decrypt_the_text():
     with pytest.raises(TrustError, match="other operators"):
         sealed_text.decrypt_text(encrypted, EVE.public, EVE)
     swapped = msgspec.structs.replace(encrypted, keys={EVE.public: encrypted.keys[ANNA.public]})
-    with pytest.raises(TrustError, match="not sealed to this key"):
+    with pytest.raises(TrustError, match="not encrypted for this key"):
         sealed_text.decrypt_text(swapped, EVE.public, EVE)
 
 

@@ -33,7 +33,7 @@ def test_suggests_the_closest_setting_for_a_typo(name: str, near: str) -> None:
 def test_lists_all_settings_if_none_is_close() -> None:
     first, second = unknown_variables("EDGE_NODE_Z", "EDGE_NODE_")
     assert "variable EDGE_NODE_:" in first
-    assert second.endswith("write EDGE_NODE_ and one of MESH_PORT, NAME")
+    assert second.endswith("use EDGE_NODE_ followed by one of MESH_PORT, NAME")
 
 
 def test_update_text_preserves_comments_and_other_settings() -> None:

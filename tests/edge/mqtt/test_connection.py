@@ -246,7 +246,7 @@ async def test_acknowledges_a_message_only_on_request(link):
 
 async def test_too_many_messages_end_the_connection(link):
     link.broker.send(b"".join(publish(b"", packet=n) for n in range(1, 60)))
-    assert "more messages than allowed" in await until_ended(link)
+    assert "too many messages at once" in await until_ended(link)
     assert len(link.received) == 10
 
 
@@ -254,7 +254,7 @@ async def test_a_message_before_connack_ends_the_connection():
     link = open_link(SETTINGS)
     link.broker.send(publish(b"early"))
     assert await link.connection.connect() is None
-    assert "more messages than allowed" in await until_ended(link)
+    assert "too many messages at once" in await until_ended(link)
     assert link.received == []
     link.broker.close()
 

@@ -156,7 +156,7 @@ def test_rejects_the_wrong_byte_range():
     with (
         serve_scripted(lambda _: wrong) as server,
         RegistryClient(server.name, ANONYMOUS, {}) as client,
-        pytest.raises(WireError, match="wrong range"),
+        pytest.raises(WireError, match="wrong byte range"),
         client.open_blob("web", "sha256:1", 5),
     ):
         pass

@@ -60,7 +60,7 @@ def test_a_lost_record_ends_the_call():
 def test_rejects_a_reflected_record():
     """Both ends share one key."""
     operator, _ = ends()
-    with pytest.raises(WireError, match="not from the peer"):
+    with pytest.raises(WireError, match="wrong key or damaged data"):
         operator.receive(operator.encode_chunk(b"ls"))
 
 

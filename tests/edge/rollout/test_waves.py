@@ -72,18 +72,18 @@ def test_valid_rollout_has_no_problem() -> None:
     [
         (
             {"waves": (Wave(share=9999),)},
-            "the last wave is not the whole fleet (a share of 10,000)",
+            "the last wave is not the whole fleet; it must cover 100% of the devices",
         ),
         (
             {"waves": (Wave(share=2000), Wave(nodes=("n1",), share=1000), ALL)},
-            "the share falls from 2000 in wave 1 to 1000 in wave 2",
+            "wave 2 covers a smaller share of the fleet than wave 1",
         ),
-        ({"waves": (ALL, ALL)}, "wave 1 is the whole fleet, nothing is left for 2"),
+        ({"waves": (ALL, ALL)}, "wave 1 is the whole fleet, so wave 2 would be empty"),
         ({"waves": (Wave(), ALL)}, "wave 1 adds no device"),
         ({"waves": (Wave(nodes=("n1",)), Wave(nodes=("n1",)), ALL)}, "wave 2 adds no device"),
         (
             {"max_unavailable": Limit(count=1, share=1000)},
-            "max_unavailable is a count and a share at once",
+            "max_unavailable cannot be both a count and a percentage",
         ),
         (
             {"max_unavailable": Limit(), "order": "stop-first"},

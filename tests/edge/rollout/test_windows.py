@@ -105,7 +105,7 @@ def test_unknown_zone_keeps_the_window_closed() -> None:
         lost = window(zone=name)
         assert not is_open(lost, at("2027-03-01 02:30"), "n1")
         assert opens_next(lost, at("2027-03-01")) is None
-        assert problem(lost).startswith(f"nobody here knows the zone {name!r}")
+        assert problem(lost).startswith(f"unknown time zone {name!r}")
         assert malformed(lost) == ""
 
 
@@ -113,10 +113,10 @@ def test_unknown_zone_keeps_the_window_closed() -> None:
     ("changes", "expected"),
     [
         ({"opens": "0 2 * *"}, "cannot read '0 2 * *': it has 4 fields"),
-        ({"opens": "0 0 30 2 *"}, "'0 0 30 2 *' never opens: no year has such a day"),
-        ({"lasts": 0.0}, "a window lasts from 60 s to 31 days, not 0 s"),
-        ({"lasts": 40 * DAY}, "a window lasts from 60 s to 31 days"),
-        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than what the window lasts"),
+        ({"opens": "0 0 30 2 *"}, "'0 0 30 2 *' never opens: that date does not exist"),
+        ({"lasts": 0.0}, "a maintenance window must last from 60 s to 31 days, not 0 s"),
+        ({"lasts": 40 * DAY}, "a maintenance window must last from 60 s to 31 days"),
+        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than the window"),
     ],
 )
 def test_invalid_window_is_explained(changes: dict[str, Any], expected: str) -> None:

@@ -84,7 +84,7 @@ def a_job(name, *wanted, **changes):
         ([a_job("a", run=None), a_job("b", "a:failed")], "it is not a job"),
         ([a_job("a"), a_job("b", "a:failed", run=None)], "wait for a failure"),
         ([a_job("a"), a_job("b", "a", run=Run(called=True))], "remove `called`"),
-        ([a_job("a", run=Run(at="0 2 * * *")), a_job("b", "a", run=None)], "has a trigger"),
+        ([a_job("a", run=Run(at="0 2 * * *")), a_job("b", "a", run=None)], "a job with a trigger"),
         ([a_job("a", "b"), a_job("b", "a")], "a needs b, which needs a"),
         (
             [a_job("a", run=Run(called=True)), a_job("b"), a_job("c", "a", "b")],
