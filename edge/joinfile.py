@@ -158,7 +158,7 @@ def _seed(value: object) -> bytes:
     except ValueError as error:
         raise _unusable("the join key's seed is damaged") from error
     if len(seed) != sealing.SEED_BYTES:
-        raise _unusable(f"'seed' has {len(seed)} bytes, but must have {sealing.SEED_BYTES}")
+        raise _unusable(f"the join key's seed has {len(seed)} bytes, not {sealing.SEED_BYTES}")
     return seed
 
 

@@ -43,7 +43,7 @@ def decode_text(content: bytes) -> str:
         return content.decode(encoding)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"line {line} is not UTF-8 text; save the file as UTF-8") from error
+        raise ValueError(f"it is not UTF-8 text in line {line}; save the file as UTF-8") from error
 
 
 def explain_toml_error(text: str, error: ValueError) -> str:

@@ -66,8 +66,8 @@ def _type_for_later_schema(payload_type: str) -> type[Document]:
     if shape is None or not number.isdecimal():
         raise WireError(f"cannot read a signed document of unknown type {payload_type[:80]!r}")
     if int(number[:9]) > schemas.newest_schema():
-        problem = f"cannot read a {kind_of(shape)} document with schema version {number[:9]}"
-        supported = f"this program reads up to version {schemas.newest_schema()}"
+        problem = f"cannot read a {kind_of(shape)} document with schema {number[:9]}"
+        supported = f"this program reads up to {schemas.newest_schema()}"
         raise WireError(f"{problem}: {supported}; upgrade it")
     return shape
 

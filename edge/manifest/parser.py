@@ -171,7 +171,7 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
             return "require", f"cannot require {labels}"
     for port in other.ports:
         if any(ports.ports_conflict(port, each) for each in first.ports):
-            return "ports", f"cannot share port {ports.format_port(port)} with {first.name}"
+            return "ports", f"cannot publish port {ports.format_port(port)} as {first.name} does"
     return None
 
 
@@ -199,7 +199,7 @@ def load_toml_table(text: str, file: str, known: Mapping[str, str]) -> TomlTable
         size = len(text.encode())
         if size > MAX_MANIFEST_BYTES:
             raise place.error(
-                f"cannot read a manifest over {MAX_MANIFEST_BYTES} bytes (has {size})"
+                f"cannot read a {size}-byte manifest: at most {MAX_MANIFEST_BYTES} bytes"
             )
         root = TomlTable(content=tomli.loads(text), place=place)
     except tomli.TOMLDecodeError as error:

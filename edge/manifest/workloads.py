@@ -215,7 +215,8 @@ def _scale(table: TomlTable) -> Scale | None:
     if _failover(table) == "strict":
         raise inner.place.error('cannot autoscale with failover = "strict": write a fixed count')
     if not sections.read_resources(table).cpus:
-        raise inner.place.error("cannot autoscale without a CPU limit: set `resources.cpus`")
+        advice = "write resources = { cpus = 0.5 }"
+        raise inner.place.error(f"cannot autoscale without a CPU limit: {advice}")
     return Scale(max=maximum, cpu=inner.read("cpu", _percent, DEFAULT_CPU_TARGET))
 
 

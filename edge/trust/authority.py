@@ -57,7 +57,7 @@ def verified_signing_operators(
     if not signed:
         problem = "the signing key belongs to no operator of this fleet"
         if signers & ledger.operators.keys():
-            problem = "the fleet's root removed the operator who signed this document"
+            problem = "root removed the operator who signed"
         return unauthorised(problem)
     if now is None:
         return signed

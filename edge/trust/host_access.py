@@ -82,7 +82,8 @@ def has_host_access(scope: Scope) -> bool:
 def host_access_problem(workload: Workload) -> str:
     """Return the error for a workload that needs host access, else ""."""
     request = next(_host_requests(workload), "")
-    return request and f"{request}, but this operator is not allowed host access; {_ADVICE}"
+    why = "which needs host access and is beyond the scope of this operator"
+    return request and f"{request}, {why}; {_ADVICE}"
 
 
 def check_protected_mounts(

@@ -267,7 +267,7 @@ def _device_scope_problem(site: str) -> str:
 
 
 def _ownership_problem(stream: str) -> str:
-    return f"{stream} belongs to operators with another scope"
+    return f"{stream} belongs to another scope (group of operators)"
 
 
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(

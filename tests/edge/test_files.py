@@ -231,6 +231,6 @@ def test_check_format_accepts_a_supported_or_unreadable_number(tmp_path, output)
 
 def test_check_format_rejects_a_newer_format_and_names_both_numbers(tmp_path):
     (tmp_path / files.FORMAT_FILE).write_bytes(b"12\n")
-    expected = rf"{tmp_path}: it has format 12, this edge-node reads 2; .*newer release"
+    expected = rf"{tmp_path}: it has format 12, but this edge-node supports only 2; .*newer release"
     with pytest.raises(StoreError, match=expected):
         files.check_state_format_version(tmp_path, 2, "edge-node")

@@ -33,7 +33,7 @@ def test_file_is_signed_unchanged_and_its_labels_are_recorded():
     ("files", "content", "fragment"),
     [
         (ONE, b"\xff\xfe\0", "not UTF-8 text"),
-        (ONE, b"x" * (FILE_MAX + 1), "more than 65536 bytes"),
+        (ONE, b"x" * (FILE_MAX + 1), "is over 65536 bytes"),
         (f'{ONE}, "/a/b" = "b", "/a/c" = "c"', b"x" * 50_000, "150000 bytes of files"),
         ('"/etc" = "a"', b"", "it is a system path"),
         ('"/etc/hosts" = "a"', b"", "it is a system path"),

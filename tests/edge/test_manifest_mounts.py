@@ -111,7 +111,7 @@ def test_secret_may_be_a_variable() -> None:
     [
         ('secrets = { pw = "$1" }', "write a variable such as"),
         ('secrets = { pw = "$A-B" }', "write a variable such as"),
-        ('secrets = { a = "$A", b = "$A" }', "two secrets in $A"),
+        ('secrets = { a = "$A", b = "$A" }', "same variable, $A"),
         ('secrets = { a = "$A" }\nenv = { A = "1" }', "remove the variable from `env`"),
         ('secrets = { a = "$EDGE_NODE" }', "it is already set"),
     ],

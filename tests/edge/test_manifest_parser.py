@@ -135,11 +135,11 @@ def test_together_colocates_workloads() -> None:
     ("one", "other", "key", "fragment"),
     [
         ("", 'replicas = 2\nports = ["80:80"]', "ports", "2 times on one device"),
-        ('every = "site"', "", "every", '"", where db has "site"'),
-        ('failover = "none"', "", "failover", '"available", where db has "none"'),
+        ('every = "site"', "", "every", '"" while workload db has "site"'),
+        ('failover = "none"', "", "failover", '"available" while workload db has "none"'),
         ('rejoin = "keep_taker"', "", "rejoin", "keep_longest"),
         ('sites = ["a"]', 'sites = ["b"]', "sites", "different sites from workload db"),
-        ('require = ["d=1"]', 'require = ["d=2"]', "require", "where db asks for 1"),
+        ('require = ["d=1"]', 'require = ["d=2"]', "require", "workload db requires 1"),
         ('ports = ["80:80"]', 'ports = ["80:81"]', "ports", "port 80/tcp as db does"),
     ],
 )
@@ -175,7 +175,7 @@ def test_bound_pins_workloads_by_a_label() -> None:
 @pytest.mark.parametrize(
     ("field", "path", "fragment"),
     [
-        ('every = "site"', "workload.web.every", "it is one for each site"),
+        ('every = "site"', "workload.web.every", "it runs one for each site"),
         ('require = ["node=n2"]', "workload.web.require", "it already requires node=n2"),
     ],
 )

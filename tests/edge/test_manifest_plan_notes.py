@@ -21,7 +21,7 @@ WEAKER: dict[str, dict[str, Any]] = {
     "without an init": {"init": False},
     "raise its own priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
     "runs as root": {"user": "0:0"},
-    "9 stand-ins": {"takers": 9, "secrets": {"a": "/run/s/a"}},
+    "hold its secrets to 9": {"takers": 9, "secrets": {"a": "/run/s/a"}},
 }
 
 

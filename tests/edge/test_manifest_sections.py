@@ -142,13 +142,13 @@ def test_parses_service_fields() -> None:
         ('calls = ["shop/db", "shop/db"]', "calls[1]", '"shop/db" twice'),
         ('calls = ["shop/db", "app/db"]', "calls[1]", "workloads of one deployment"),
         ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "workloads of one deployment"),
-        ('accepts = ["shop/db"]', "accepts", "write serves"),
+        ('accepts = ["shop/db"]', "accepts", "add serves"),
         ('serves = [80]\nnetwork = "host"', "serves", "no address of its own"),
         ('serves = [80]\nnetwork = "none"', "serves", 'with network = "none"'),
         ('calls = ["shop/db"]\nnetwork = "none"', "calls", 'with network = "none"'),
         (f"serves = {list(range(1, 130))}", "serves", "at most 128"),
         ('publish = "site"', "publish", "add ports"),
-        ('reach = "fleet"', "reach", "write serves"),
+        ('reach = "fleet"', "reach", "add serves"),
         ('ports = ["80:80"]\npublish = "lan"', "publish", "node"),
         (
             'ports = ["81:81", "127.0.0.1:80:80"]\npublish = "site"',
@@ -173,7 +173,7 @@ def test_host_network_workload_may_call_services() -> None:
 def test_name_like_an_address_cannot_serve(name) -> None:
     """Callers would connect to that address instead."""
     text = f'name = "app"\n[workload.{name}]\nimage = "h:1/app:1"\n'
-    with pytest.raises(ManifestError, match=f"under the name {name}"):
+    with pytest.raises(ManifestError, match=f"{name} as a service name"):
         manifest.parse(f"{text}serves = [80]\n")
     assert manifest.parse(text).workloads[0].name == name
 
@@ -189,7 +189,7 @@ def test_serves_accepts_exposed() -> None:
 @pytest.mark.parametrize(
     ("fields", "problem"),
     [
-        ('aliases = ["db"]', "write serves"),
+        ('aliases = ["db"]', "add serves"),
         ('serves = [1]\naliases = ["app"]', "the workload's name"),
         ('serves = [1]\naliases = ["a b"]', "a DNS name"),
         ('serves = [1]\naliases = ["17"]', "a DNS name"),

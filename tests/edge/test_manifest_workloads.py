@@ -140,7 +140,7 @@ def test_rejects_two_values_of_one_label() -> None:
 def test_rejects_require_that_contradicts_every(require, path, line) -> None:
     error = refusal(f'every = "a=1"\nrequire = {require}')
     assert (error.path, error.line) == (path, line)
-    assert 'cannot ask for a=2 where every = "a=1"' in error.problem
+    assert 'cannot require label a=2 with every = "a=1"' in error.problem
 
 
 @pytest.mark.parametrize("every", ["a=1", "*"])
@@ -270,7 +270,7 @@ def test_replicas_may_be_a_range() -> None:
         ("{ min = 2 }", "write max = 4"),
         ("{ min = 5, max = 4 }", "write 4 or less"),
         ('{ max = 4 }\nfailover = "strict"', '"strict": write a fixed count'),
-        ("{ max = 4 }\nrun = {}", "for a job"),
+        ("{ max = 4 }\nrun = {}", "autoscale a job"),
         ("{ max = 4, cpu = 0.7 }\nresources.cpus = 1", '"1%" to "99%"'),
         ('{ max = 4, memory = "70%" }', "only `cpu`"),
     ],

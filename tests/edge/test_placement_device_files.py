@@ -41,7 +41,7 @@ def test_a_first_release_device_reports_only_listed_names():
     assert device_files.reason("/dev/video0", ("/dev/video0",), "") is None
     assert device_files.reason("/dev/ttyUSB0", ("/dev/video0",), "") == "has no /dev/ttyUSB0"
     why = device_files.reason("/dev/net/tun", ("/dev/video0",), "")
-    assert why == "does not report whether it has /dev/net/tun: upgrade its edge-node"
+    assert why == "does not report whether it has /dev/net/tun: upgrade edge-node on this device"
 
 
 def test_the_hashes_of_a_small_machine_are_short():

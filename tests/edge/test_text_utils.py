@@ -18,7 +18,7 @@ def test_decodes_utf8_and_utf16_with_a_byte_order_mark(encoding):
 
 @pytest.mark.parametrize("content", ["a\ncafé".encode("latin-1"), "a\nb".encode("utf-16")[:-1]])
 def test_an_invalid_encoding_is_reported_with_its_line(content):
-    with pytest.raises(ValueError, match=r"line 2 is not UTF-8 text; save the file as UTF-8"):
+    with pytest.raises(ValueError, match=r"not UTF-8 text in line 2; save the file as UTF-8"):
         text_utils.decode_text(content)
 
 

@@ -267,7 +267,7 @@ async def test_qos_2_ends_the_connection(link):
 
 async def test_an_oversized_packet_ends_the_connection_unread(link):
     link.broker.send(b"\x30\xff\xff\xff\x7f" + b"x" * 100)
-    assert "a packet of 268435455 bytes, 1000 are allowed" in await until_ended(link)
+    assert "a packet of 268435455 bytes exceeds the limit of 1000" in await until_ended(link)
 
 
 async def test_a_second_connack_ends_the_connection(link):

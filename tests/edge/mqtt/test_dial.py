@@ -142,7 +142,7 @@ def test_limited_socket_refuses_an_oversized_read():
     theirs.send(b"x" * 20)
     with pytest.raises(ConnectionError):
         limited.recv(11)
-    assert limited.failure == "a packet of 11 bytes, 10 are allowed"
+    assert limited.failure == "a packet of 11 bytes exceeds the limit of 10"
     assert limited.recv(10) == b"x" * 10
     limited.close()
     theirs.close()

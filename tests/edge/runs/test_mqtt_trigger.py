@@ -25,14 +25,14 @@ def test_parses_broker_and_topic_filter(text, source):
     [
         ("broker/press", "cannot subscribe to"),
         ("http://broker/press", "cannot subscribe to"),
-        ("mqtt://broker", "it must have 1 to"),
-        ("mqtt://broker/", "it must have 1 to"),
+        ("mqtt://broker", "the topic must have 1 to"),
+        ("mqtt://broker/", "the topic must have 1 to"),
         ("mqtt://broker/a+/b", "+ must be a whole level"),
         ("mqtt://broker/a%23/b", "# must be the whole last"),
         ("mqtt://broker/a#", "# must be the whole last"),
         ("mqtt://me:secret@broker/a", "cannot use credentials"),
         ("mqtt://broker:x/a", "cannot read"),
-        (f"mqtt://broker/{'a' * 2000}", "it must have 1 to"),
+        (f"mqtt://broker/{'a' * 2000}", "the topic must have 1 to"),
     ],
 )
 def test_rejects_an_invalid_url_with_an_example(text, expected):

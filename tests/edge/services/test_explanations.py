@@ -17,7 +17,7 @@ TO_DB, TO_DAILY = "[workload.db] of shop", "[workload.daily] of reports"
         ({}, {"serves": SQL} | ACCEPTS, f'add calls = ["shop/db"] to {TO_DAILY}'),
         (CALLS, ACCEPTS, f"add serves = [ … ] to {TO_DB}"),
         (CALLS, {"serves": SQL} | ACCEPTS, ""),
-        ({"network": "none"}, {"serves": SQL} | ACCEPTS, "it has no network"),
+        ({"network": "none"}, {"serves": SQL} | ACCEPTS, "the caller has no network"),
     ],
 )
 def test_names_the_missing_manifest_line_and_its_section(daily, db, lines):
