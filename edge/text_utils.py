@@ -43,7 +43,7 @@ def decode_text(content: bytes) -> str:
         return content.decode(encoding)
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
-        raise ValueError(f"it is not UTF-8 text in line {line}; save the file as UTF-8") from error
+        raise ValueError(f"it is not UTF-8 text in line {line}; save it as UTF-8") from error
 
 
 def explain_toml_error(text: str, error: ValueError) -> str:
@@ -72,7 +72,7 @@ def lookalike_character_hint(text: str, line: int, column: int) -> str:
     if character.isascii():
         return ""
     name = f"{character!r} (U+{ord(character):04X})"
-    return f"; {name} is a lookalike of an ASCII character: retype it"
+    return f"; the lookalike character {name} only looks right there: type it anew"
 
 
 def _character_at(text: str, line: int, column: int) -> str:

@@ -40,14 +40,14 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
 def read_reload_signal(table: TomlTable) -> str:
     """Return the signal that makes the workload reload its files, or ""."""
     if "reload" in table and "files" not in table:
-        problem = "cannot use `reload` without `files`: this workload has no files to reload"
+        problem = "cannot reload: `reload` is for `files`, and this workload has no `files`"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")
 
 
 def _check_target(target: str, taken: Mapping[str, str], folders: set[str], place: Place) -> None:
     if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
-        raise place.error(f"cannot put a file at {target}: it is a system path of the container")
+        raise place.error(f"cannot put a file over {target}: the container needs what is there")
     if target in taken:
         raise place.error(f"cannot put a file at {target}: {taken[target]} is there already")
     if target.rpartition("/")[0] in folders:
@@ -90,13 +90,15 @@ def _read_text(file: FileDraft, read: FileReader) -> str:
         why = error.strerror or error
         raise file.place.error(f"cannot read {file.source}: {why}") from error
     if len(content) > FILE_MAX:
-        problem = f"cannot include {file.source} in the deployment: it is over {FILE_MAX} bytes"
+        problem = (
+            f"cannot include {file.source} in the deployment: it has more than {FILE_MAX} bytes"
+        )
         raise file.place.error(f"{problem}; put the file into an image")
     try:
         text = content.decode()
     except UnicodeDecodeError:
         text = "\0"
     if "\0" in text:
-        problem = f"cannot include {file.source} in the deployment: it is not UTF-8 text"
+        problem = f"cannot include {file.source} in the deployment: it has no text in UTF-8"
         raise file.place.error(f"{problem}; convert the file to UTF-8, or put it into an image")
     return text

@@ -202,7 +202,9 @@ def parse_dns_alias(value: object) -> str:
     """Return a DNS alias; unlike a workload name it may contain ``_``."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
     if not re.fullmatch(_ALIAS, text) or text.isdecimal() or text == "localhost":
-        raise invalid_value_error(text, 'write a DNS name such as "home_db"')
+        raise invalid_value_error(
+            text, 'write a name that programs look up in DNS, such as "home_db"'
+        )
     return text
 
 
@@ -213,7 +215,7 @@ def parse_path(value: object) -> str:
     is_absolute = len(steps) > 1 and not steps[0] and all(steps[1:])
     is_normalised = is_absolute and not _DOTS.intersection(steps)
     if not is_normalised or not text.isprintable():
-        raise invalid_value_error(text, 'write an absolute path without ".", ".." or "//"')
+        raise invalid_value_error(text, 'write the whole path from /, without ".", ".." or "//"')
     return text
 
 

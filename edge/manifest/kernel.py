@@ -64,7 +64,7 @@ def parse_sysctl_name(value: object) -> str:
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_SYSCTL, text):
         advice = "containers can set only net.…, fs.mqueue.…, kernel.shm…, msg…, sem"
-        raise invalid_value_error(text, f"{advice}; set other sysctls on the device itself")
+        raise invalid_value_error(text, f"{advice}; others are set on the device itself")
     return text
 
 

@@ -33,7 +33,7 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
         if target in targets[:index]:
             raise place.error(f"cannot mount two volumes at {target}")
         if _is_kernel_path(target):
-            raise place.error(f"cannot mount over {target}: it is a kernel file system")
+            raise place.error(f"cannot mount over {target}: it holds the kernel's own files")
     return mounts
 
 
@@ -44,13 +44,11 @@ def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
     for index, mount in enumerate(mounts):
         place = table.place.at("tmpfs", index)
         if mount.target == SHM_PATH:
-            raise place.error(f"cannot mount over {SHM_PATH}: set its size with `shm_size`")
+            raise place.error(f"cannot mount over {SHM_PATH}: to set its size, write `shm_size`")
         if _is_kernel_path(mount.target):
-            raise place.error(f"cannot mount over {mount.target}: it is a kernel file system")
+            raise place.error(f"cannot mount over {mount.target}: it holds the kernel's own files")
         if mount.target in taken:
-            raise place.error(
-                f"cannot mount a tmpfs at {mount.target}: the path is already mounted"
-            )
+            raise place.error(f"cannot mount two things at {mount.target}: choose another path")
         taken.append(mount.target)
     return mounts
 
@@ -65,7 +63,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
         if isinstance(value, str) and value.startswith(SECRET_VARIABLE_PREFIX):
             by_name[name] = convert_or_raise_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
-                raise place.error(f"cannot store two secrets in the same variable, {value}")
+                raise place.error(f"cannot store two secrets in {value}: use two variables")
             continue
         file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:

@@ -47,7 +47,7 @@ def parse(text: str, *, file: str = "") -> Manifest:
     name = root.read("name", converters.parse_name, "")
     tables = sorted(root.read_entries("workload", WORKLOADS_MAX), key=lambda table: table[0])
     if not tables:
-        raise place.error("cannot deploy a manifest with no workload: add [workload.NAME]")
+        raise place.error("cannot deploy a manifest with no workload at all: add [workload.NAME]")
     drafts = [
         workloads.read_workload(
             fields.convert_or_raise_at(key, converters.parse_name, at),
@@ -90,10 +90,10 @@ def bound(written: Manifest, node: str, text: str) -> Manifest:
         at, template = place.at("workload", draft.name), draft.template
         if template.every:
             replicas = slot_kinds.describe_replicas(template)
-            raise at.at("every").error(f"cannot pin the workload to {node}: it runs {replicas}")
+            raise at.at("every").error(f"cannot pin the workload to {node}: it is {replicas}")
         if template.require.get(NODE_LABEL, node) != node:
             required = f"{NODE_LABEL}={template.require[NODE_LABEL]}"
-            problem = f"cannot pin the workload to {node}: it already requires {required}"
+            problem = f"cannot pin the workload to {node}: it asks for {required}"
             raise at.at("require").error(problem)
         require = {**template.require, NODE_LABEL: node}
         template = msgspec.structs.replace(template, require=require)
@@ -162,12 +162,12 @@ def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | 
         first_value, other_value = getattr(first, key), getattr(other, key)
         if first_value != other_value:
             has, wants = (scalars.quote_value(first_value), scalars.quote_value(other_value))
-            return key, f"cannot have {key} = {wants} while workload {first.name} has {has}"
+            return key, f"cannot have {key} = {wants}, where {first.name} has {has}"
     if first.sites and other.sites and not set(first.sites) & set(other.sites):
-        return "sites", f"cannot run at different sites from workload {first.name}"
+        return "sites", f"cannot run at other sites than {first.name}"
     for key, value in other.require.items():
         if first.require.get(key, value) != value:
-            labels = f"{key}={value} while workload {first.name} requires {first.require[key]}"
+            labels = f"{key}={value}, where {first.name} asks for {first.require[key]}"
             return "require", f"cannot require {labels}"
     for port in other.ports:
         if any(ports.ports_conflict(port, each) for each in first.ports):
@@ -214,6 +214,6 @@ def _syntax_error(error: tomli.TOMLDecodeError, source: Source) -> ManifestError
     """Convert a tomli error to a `ManifestError`; duplicate keys get their own text."""
     problem = f"cannot read this as TOML: {error.msg}, column {error.colno}"
     if _DUPLICATE.search(error.msg):
-        problem = f"cannot define a TOML key twice: {error.msg}, column {error.colno}"
+        problem = f"cannot use one name twice in a TOML table: {error.msg}, column {error.colno}"
     problem += text_utils.lookalike_character_hint(source.text, error.lineno, error.colno)
     return ManifestError(problem, file=source.file, line=error.lineno)

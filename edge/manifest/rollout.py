@@ -92,18 +92,20 @@ def _keep_for(table: TomlTable, strategy: Strategy) -> float:
     if strategy.has_two_sets:
         return table.read_seconds("keep_for", KEEP_FOR_RANGE, DEFAULT_KEEP_FOR)
     if "keep_for" in table:
-        raise table.error("keep_for", 'cannot use `keep_for` without strategy = "blue-green"')
+        raise table.error("keep_for", "cannot set a keep time: only a blue-green rollout has one")
     return DEFAULT_ROLLOUT.keep_for
 
 
 def _limit(table: TomlTable, strategy: Strategy) -> Limit:
     if strategy.is_limited:
         return table.read("max_unavailable", parse_max_unavailable, DEFAULT_ROLLOUT.max_unavailable)
-    kind = "a blue-green" if strategy.has_two_sets else "an all-at-once"
+    kind = "an all-at-once rollout"
+    if strategy.has_two_sets:
+        kind = "a blue-green rollout, where the old set serves until the promote command"
     for key in ("max_unavailable", "group_by"):
         if key in table:
             advice = 'remove it, or write strategy = "rolling"'
-            raise table.error(key, f"cannot use `{key}` in {kind} rollout: {advice}")
+            raise table.error(key, f"cannot use `{key}` in {kind}: {advice}")
     return Limit(share=WHOLE)
 
 
@@ -128,7 +130,7 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
     if len(waves) > 1 and not strategy.is_limited:
         raise table.error("waves", _waves_unsupported(strategy))
     if len(waves) == 1 < len(strategy.waves):
-        problem = "cannot run a canary rollout with a single wave for the whole fleet"
+        problem = "cannot try it on a canary: there is no wave before the whole fleet"
         raise table.error("waves", f'{problem}; write waves = ["1", "100%"]')
     _check_waves_grow(table, waves)
     place = table.place.at("waves")
@@ -137,8 +139,9 @@ def _waves(table: TomlTable, strategy: Strategy) -> tuple[WaveDraft, ...]:
 
 def _waves_unsupported(strategy: Strategy) -> str:
     if strategy.has_two_sets:
-        problem = "cannot use waves with blue-green, which switches all replicas at once"
-        return f'{problem}; remove `waves`, or write strategy = "canary"'
+        problem = "cannot use waves with blue-green: it starts a complete new set of replicas"
+        advice = 'remove `waves`, or write strategy = "canary"'
+        return f"{problem}, and one promote switches to all of it; {advice}"
     return 'cannot use waves with all-at-once: remove `waves`, or write strategy = "rolling"'
 
 
@@ -159,7 +162,7 @@ def parse_wave(value: object) -> WaveDraft:
 def _share(match: re.Match[str]) -> int:
     share = int(match[1]) * 100 + int((match[2] or "").ljust(2, "0"))
     if not 0 < share <= WHOLE:
-        raise invalid_value_error(match[0], "a percentage must be from 0.01% to 100%")
+        raise invalid_value_error(match[0], "a share is from 0.01% to 100%")
     return share
 
 
@@ -169,9 +172,9 @@ def _check_waves_grow(table: TomlTable, waves: tuple[WaveDraft, ...]) -> None:
     for index, step in enumerate(waves):
         place = table.place.at("waves", index)
         if (step.count and step.count <= count) or (step.share and step.share <= share):
-            raise place.error("cannot use this wave: it must be larger than the waves before it")
+            raise place.error("cannot shrink a wave: each must be larger than the one before it")
         if step.count and share:
-            raise place.error("cannot use a count after a percentage in `waves`: list counts first")
+            raise place.error("cannot use a count after a percentage wave: write counts first")
         count, share = step.count or count, step.share or share
 
 
@@ -219,7 +222,7 @@ def _check_consistency(table: TomlTable, template: Rollout) -> None:
         advice = "write a longer progress_deadline or a shorter healthy_for"
         raise table.error(key, f"cannot be healthy for {times}: {advice}")
     if template.order == "stop-first" and template.max_unavailable == Limit():
-        problem = "cannot stop the old replica first with max_unavailable = 0"
+        problem = "cannot stop the old copy first with max_unavailable = 0"
         advice = 'write order = "start-first", or a max_unavailable of 1'
         raise table.error("max_unavailable", f"{problem}: {advice}")
 
@@ -229,7 +232,7 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
     is_blue_green = strategies.get_strategy(template.strategy).has_two_sets
     for workload in workloads:
         if workload.reload and is_blue_green:
-            problem = f"cannot reload files of {workload.name} in a blue-green rollout"
+            problem = f"cannot reload files of {workload.name} in two sets of replicas (blue-green)"
             advice = 'old replicas would get the new files too; remove `reload`, or write "canary"'
             raise table.error("strategy", f"{problem}: {advice}")
         if workload.disk and workload.volumes and template.order == "start-first":
@@ -243,14 +246,14 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             problem = f"cannot start a new replica of {workload.name} beside the old one"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         if why and template.max_unavailable == Limit():
-            problem = f"cannot update {workload.name} with max_unavailable = 0"
+            problem = f"cannot replace {workload.name} when none may be unavailable"
             advice = "the old replica must stop first; write max_unavailable = 1"
             raise table.error("max_unavailable", f"{problem}: {why}, so {advice}")
 
 
 def _blue_green_error(workload: Workload, template: Rollout, why: str) -> tuple[str, str]:
     """Return the key and message for a workload that cannot run blue-green."""
-    problem = f"cannot run old and new replicas of {workload.name} side by side: {why}"
+    problem = f"cannot run two sets of {workload.name}: {why}"
     if template.order == "stop-first":
         advice = 'remove order = "stop-first", or write strategy = "rolling"'
         return "order", f"{problem}; {advice}"

@@ -114,7 +114,7 @@ def read_health_check(table: TomlTable) -> Health | None:
     inner = table.subtable("health", toml_keys_of_struct(Health) | HEALTH_KEY_HINTS)
     probes = [probe for probe in PROBE_KINDS if probe in inner]
     if len(probes) != 1 or inner.content[probes[0]] in ("", []):
-        raise inner.place.error("cannot use this health check: set one of http, tcp or command")
+        raise inner.place.error("cannot probe: write exactly one of http, tcp, command in `health`")
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
         raise inner.error(probes[0], f"{problem}: write health = {{ command = [ … ] }}")
@@ -242,7 +242,7 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
         problem = f"cannot serve {len(served)} ports: at most {converters.PORTS_MAX}"
         raise table.error("serves", problem)
     if listed and IP_LIKE_NAME_PATTERN.fullmatch(name):
-        problem = f"cannot use {name} as a service name: it looks like an IP address"
+        problem = f"cannot offer a service under the name {name}: it looks like an IP address"
         raise table.error("serves", f"{problem}; rename the workload")
     network = table.content.get("network", "bridge")
     if listed and network != "bridge":
@@ -260,7 +260,7 @@ def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
     """Return the additional DNS names of a service."""
     names = table.read_list("aliases", converters.parse_dns_alias)
     if names and not _has_port(table):
-        raise table.error("aliases", "cannot have aliases without a port: add serves = [ … ]")
+        raise table.error("aliases", "cannot have aliases without a port: write serves = [ … ]")
     if len(names) > ALIASES_MAX:
         raise table.error("aliases", f"cannot have more than {ALIASES_MAX} aliases")
     if name in names:
@@ -286,7 +286,7 @@ def read_allowed_ingress(table: TomlTable, deployment: str) -> tuple[str, ...]:
     """Return the workloads of other deployments that may connect to this workload."""
     callers = _workload_refs(table, "accepts", deployment)
     if callers and not _has_port(table):
-        raise table.error("accepts", "cannot accept connections without a port: add serves = [ … ]")
+        raise table.error("accepts", "cannot use `accepts` without a port: write serves = [ … ]")
     return callers
 
 
@@ -296,10 +296,12 @@ def read_port_publish_mode(table: TomlTable) -> Publish:
     if scope == "node":
         return scope
     if not table.content.get("ports"):
-        raise table.error("publish", 'cannot use `publish` without a port: add ports = ["8080:80"]')
+        raise table.error("publish", 'cannot publish without a port: write ports = ["8080:80"]')
     for index, port_range in enumerate(table.read_list("ports", converters.parse_port_range)):
         if any(each.address not in ports.WILDCARD_ADDRESSES for each in port_range):
-            problem = "cannot publish a port site-wide on one IP address: remove the address"
+            problem = (
+                "cannot publish site-wide on one IP address: write the port without an address"
+            )
             raise table.place.at("ports", index).error(problem)
     return scope
 
@@ -308,7 +310,7 @@ def read_service_visibility(table: TomlTable) -> Reach:
     """Return from where other workloads may connect to this one: its site or the whole fleet."""
     scope = table.read("reach", scalars.choice_parser(REACH_CHOICES), REACH_CHOICES[0])
     if scope != "site" and not _has_port(table):
-        raise table.error("reach", "cannot use `reach` without a service port: add serves = [ … ]")
+        raise table.error("reach", "cannot use `reach` without a port: write serves = [ … ]")
     return scope
 
 
@@ -326,6 +328,6 @@ def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ..
     refs = table.read_list(key, converters.parse_workload_ref)
     for index, ref in enumerate(refs):
         if deployment_of(ref) == deployment:
-            why = "workloads of one deployment can always call each other; remove this entry"
+            why = "all workloads of this deployment can always call each other; remove this entry"
             raise table.place.at(key, index).error(f"cannot list {ref} here: {why}")
     return refs

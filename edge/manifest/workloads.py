@@ -313,8 +313,8 @@ def _ulimits(table: TomlTable) -> dict[str, Ulimit]:
 
 def _sysctls(table: TomlTable) -> dict[str, str]:
     if table.content.get("sysctls") and table.content.get("network") == "host":
-        problem = 'cannot set sysctls with network = "host": they would affect the whole device'
-        raise table.error("sysctls", problem)
+        why = "they would change the kernel's network settings for the whole device"
+        raise table.error("sysctls", f'cannot set sysctls with network = "host": {why}')
     return table.read_map("sysctls", kernel.parse_sysctl_name, kernel.parse_sysctl_value, 32)
 
 
@@ -362,9 +362,9 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
     for name, target in workload.secrets.items():
         variable = target.removeprefix(mounts.SECRET_VARIABLE_PREFIX)
         if variable != target and variable in RESERVED_ENV | workload.env.keys():
-            problem = f"cannot keep a secret in variable {variable}: it is already set"
+            problem = f"cannot keep a secret in variable {variable}: it has another value already"
             place = table.place.at("secrets", name)
-            raise place.error(f"{problem}; remove the variable from `env`, or rename it")
+            raise place.error(f"{problem}; take it out of `env`, or rename it")
 
 
 def _round_trip(table: TomlTable, template: Workload) -> Workload:

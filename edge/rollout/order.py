@@ -24,9 +24,9 @@ def never_beside(workload: Workload, order: Order = "auto") -> str:
     Port conflicts are not checked.
     """
     if workload.failover == "strict":
-        return "an at-most-once (`strict`) replica never runs twice"
+        return "strict work never runs twice"
     if order == "stop-first":
-        return 'the manifest sets order = "stop-first"'
+        return "the manifest says so"
     return "" if order == "start-first" else _shared_resource(workload)
 
 
@@ -38,16 +38,16 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """
     holds_ports = workload.network == "bridge" and workload.ports
     if holds_ports and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is in use by the old replica"
+        return f"host port {workload.ports[0].host} is held by the one that runs"
     return never_beside(workload, order)
 
 
 def _shared_resource(workload: Workload) -> str:
     if workload.network == "host":
-        return "both replicas would listen on the host's network"
+        return "both would listen on the host's network"
     written = [each.source for each in workload.volumes if not each.read_only]
     if written:
-        return f"both replicas would write to volume {written[0]}"
+        return f"both would write to volume {written[0]}"
     if workload.devices:
-        return f"both replicas would use {workload.devices[0]}"
+        return f"both would use {workload.devices[0]}"
     return ""

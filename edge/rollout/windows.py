@@ -105,7 +105,8 @@ def malformed(window: Window) -> str:
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
         return f"a maintenance window must last from 60 s to 31 days, not {window.lasts:g} s"
     if window.spread >= window.lasts:  # some devices would never start
-        return f"spread ({window.spread:g} s) must be shorter than the window ({window.lasts:g} s)"
+        spread, lasts = f"{window.spread:g} s", f"{window.lasts:g} s"
+        return f"spread ({spread}) must be shorter than what the window lasts ({lasts})"
     return ""
 
 

@@ -32,11 +32,11 @@ def test_file_is_signed_unchanged_and_its_labels_are_recorded():
 @pytest.mark.parametrize(
     ("files", "content", "fragment"),
     [
-        (ONE, b"\xff\xfe\0", "not UTF-8 text"),
-        (ONE, b"x" * (FILE_MAX + 1), "is over 65536 bytes"),
+        (ONE, b"\xff\xfe\0", "no text in UTF-8"),
+        (ONE, b"x" * (FILE_MAX + 1), "more than 65536 bytes"),
         (f'{ONE}, "/a/b" = "b", "/a/c" = "c"', b"x" * 50_000, "150000 bytes of files"),
-        ('"/etc" = "a"', b"", "it is a system path"),
-        ('"/etc/hosts" = "a"', b"", "it is a system path"),
+        ('"/etc" = "a"', b"", "the container needs what is there"),
+        ('"/etc/hosts" = "a"', b"", "the container needs what is there"),
         ('"/a/b" = 1', b"", "files"),
         (ONE, b"@{fact.model}", "label that you gave"),
         (ONE, b"@{Not a label}", "label that you gave"),
@@ -54,7 +54,7 @@ def test_reload_needs_files():
     (draft,) = manifest.parse(f'{text}reload = "SIGHUP"').workloads
     assert draft.template.reload == "SIGHUP"
     without = "\n".join(line for line in text.splitlines() if "files" not in line)
-    with pytest.raises(ManifestError, match="`reload` without `files`"):
+    with pytest.raises(ManifestError, match="`reload` is for `files`"):
         manifest.parse(f'{without}\nreload = "HUP"')
 
 
@@ -71,5 +71,5 @@ def test_missing_file_is_named():
 def test_rejects_reload_with_blue_green():
     """The old replicas would get the new files before promotion."""
     text = f'{TEXT.format(files=ONE)}reload = "HUP"\n'
-    with pytest.raises(ManifestError, match="cannot reload files of web in a blue-green"):
+    with pytest.raises(ManifestError, match="cannot reload files of web in two sets"):
         manifest.parse(f'{text}[rollout]\nstrategy = "blue-green"\n')

@@ -26,10 +26,10 @@ def refusal(fields: str) -> ManifestError:
 @pytest.mark.parametrize(
     ("fields", "advice"),
     [
-        ('tmpfs = ["/dev/shm"]', "with `shm_size`"),
-        ('tmpfs = ["/proc/x"]', "a kernel file system"),
-        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "a tmpfs at /data"),
-        ('tmpfs = ["/a", "/a:exec"]', "a tmpfs at /a"),
+        ('tmpfs = ["/dev/shm"]', "write `shm_size`"),
+        ('tmpfs = ["/proc/x"]', "the kernel's own files"),
+        ('tmpfs = ["/data"]\nvolumes = ["data:/data"]', "two things at /data"),
+        ('tmpfs = ["/a", "/a:exec"]', "two things at /a"),
     ],
 )
 def test_rejects_a_tmpfs_at_a_used_or_reserved_path(fields: str, advice: str) -> None:
@@ -52,7 +52,7 @@ def test_rejects_a_guest_secret_in_a_system_folder(file: str) -> None:
 
 @pytest.mark.parametrize("file", ["token", "/run/secrets/", "/run/../x/y", ""])
 def test_secret_needs_an_absolute_path(file: str) -> None:
-    assert "absolute path" in refusal(f'secrets = {{ token = "{file}" }}').problem
+    assert "whole path" in refusal(f'secrets = {{ token = "{file}" }}').problem
 
 
 def test_rejects_two_secrets_in_one_file() -> None:
@@ -94,7 +94,7 @@ def test_rejects_two_volumes_at_one_path() -> None:
 
 @pytest.mark.parametrize("target", ["/proc", "/sys/fs", "/dev"])
 def test_rejects_a_mount_over_kernel_folders(target: str) -> None:
-    assert "a kernel file system" in refusal(f'volumes = ["v:{target}"]').problem
+    assert "the kernel's own files" in refusal(f'volumes = ["v:{target}"]').problem
 
 
 def test_rejects_an_invalid_secret_name() -> None:
@@ -111,9 +111,9 @@ def test_secret_may_be_a_variable() -> None:
     [
         ('secrets = { pw = "$1" }', "write a variable such as"),
         ('secrets = { pw = "$A-B" }', "write a variable such as"),
-        ('secrets = { a = "$A", b = "$A" }', "same variable, $A"),
-        ('secrets = { a = "$A" }\nenv = { A = "1" }', "remove the variable from `env`"),
-        ('secrets = { a = "$EDGE_NODE" }', "it is already set"),
+        ('secrets = { a = "$A", b = "$A" }', "two secrets in $A"),
+        ('secrets = { a = "$A" }\nenv = { A = "1" }', "take it out of `env`"),
+        ('secrets = { a = "$EDGE_NODE" }', "it has another value"),
     ],
 )
 def test_rejects_an_invalid_or_conflicting_secret_variable(fields: str, problem: str) -> None:

@@ -46,7 +46,7 @@ def test_requires_a_name() -> None:
 
 @pytest.mark.parametrize("text", ['name = "web"', 'name = "web"\nworkload = {}'])
 def test_requires_a_workload(text: str) -> None:
-    assert "with no workload" in refusal(text).problem
+    assert "no workload at all" in refusal(text).problem
 
 
 def test_rejects_an_invalid_name() -> None:
@@ -78,7 +78,7 @@ def test_rejects_an_unknown_table(key: str, advice: str) -> None:
 )
 def test_duplicate_key_has_the_line_of_the_second(text: str, line: int) -> None:
     error = refusal(text)
-    assert "cannot define a TOML key twice" in error.problem
+    assert "cannot use one name twice" in error.problem
     assert error.line == line
 
 
@@ -86,7 +86,7 @@ def test_syntax_error_has_its_line() -> None:
     error = refusal('name = "web"\nreplicas = three\n')
     assert (error.line, "column 12" in error.problem) == (2, True)
     copied = refusal("name = “web”")
-    assert copied.problem.endswith("'“' (U+201C) is a lookalike of an ASCII character: retype it")
+    assert copied.problem.endswith("'“' (U+201C) only looks right there: type it anew")
 
 
 @pytest.mark.parametrize("text", ["a = " + "[" * 5000, "a = " + "9" * 5000, "\ud800"])
@@ -135,11 +135,11 @@ def test_together_colocates_workloads() -> None:
     ("one", "other", "key", "fragment"),
     [
         ("", 'replicas = 2\nports = ["80:80"]', "ports", "2 times on one device"),
-        ('every = "site"', "", "every", '"" while workload db has "site"'),
-        ('failover = "none"', "", "failover", '"available" while workload db has "none"'),
+        ('every = "site"', "", "every", '"", where db has "site"'),
+        ('failover = "none"', "", "failover", '"available", where db has "none"'),
         ('rejoin = "keep_taker"', "", "rejoin", "keep_longest"),
-        ('sites = ["a"]', 'sites = ["b"]', "sites", "different sites from workload db"),
-        ('require = ["d=1"]', 'require = ["d=2"]', "require", "workload db requires 1"),
+        ('sites = ["a"]', 'sites = ["b"]', "sites", "other sites than db"),
+        ('require = ["d=1"]', 'require = ["d=2"]', "require", "where db asks for 1"),
         ('ports = ["80:80"]', 'ports = ["80:81"]', "ports", "port 80/tcp as db does"),
     ],
 )
@@ -175,8 +175,8 @@ def test_bound_pins_workloads_by_a_label() -> None:
 @pytest.mark.parametrize(
     ("field", "path", "fragment"),
     [
-        ('every = "site"', "workload.web.every", "it runs one for each site"),
-        ('require = ["node=n2"]', "workload.web.require", "it already requires node=n2"),
+        ('every = "site"', "workload.web.every", "it is one for each site"),
+        ('require = ["node=n2"]', "workload.web.require", "it asks for node=n2"),
     ],
 )
 def test_bound_rejects_a_workload_for_other_devices(field: str, path: str, fragment: str) -> None:

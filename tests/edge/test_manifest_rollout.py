@@ -87,14 +87,14 @@ def test_parses_every_field() -> None:
         ("[]", "waves", "the last wave is the whole fleet"),
         ('["1", "50%"]', "waves", 'end with "100%"'),
         ('["100%", "1"]', "waves", 'end with "100%"'),
-        ('["2", "1", "100%"]', "waves[1]", "must be larger"),
-        ('["site=a", "20%", "10%", "100%"]', "waves[2]", "must be larger"),
-        ('["10%", "3", "100%"]', "waves[1]", "list counts first"),
+        ('["2", "1", "100%"]', "waves[1]", "cannot shrink"),
+        ('["site=a", "20%", "10%", "100%"]', "waves[2]", "cannot shrink"),
+        ('["10%", "3", "100%"]', "waves[1]", "write counts first"),
         ('["1", "1", "100%"]', "waves[1]", 'cannot have "1" twice'),
         ('["0", "100%"]', "waves[0]", 'write a count "1", a share "10%"'),
         ('["half", "100%"]', "waves[0]", 'a label "site=lab"'),
-        ('["0%", "100%"]', "waves[0]", "a percentage must be from 0.01% to 100%"),
-        ('["101%", "100%"]', "waves[0]", "a percentage must be from 0.01% to 100%"),
+        ('["0%", "100%"]', "waves[0]", "a share is from 0.01% to 100%"),
+        ('["101%", "100%"]', "waves[0]", "a share is from 0.01% to 100%"),
         ('["Site lab=1", "100%"]', "waves[0]", "write a label such as"),
         ("[true]", "waves[0]", "write text in quotes"),
         ('"100%"', "waves", "write a list"),
@@ -111,7 +111,7 @@ def test_rejects_invalid_waves(waves: str, path: str, problem: str) -> None:
     ("field", "key", "problem"),
     [
         ('strategy = "waves"', "strategy", "write one of"),
-        ('keep_for = "1h"', "keep_for", "cannot use `keep_for` without"),
+        ('keep_for = "1h"', "keep_for", "only a blue-green rollout has one"),
         ("max_unavailable = -1", "max_unavailable", "must be from 0 to 10000"),
         ('max_unavailable = "1"', "max_unavailable", "write a count, 1, or a share"),
         ('max_unavailable = "0%"', "max_unavailable", "from 0.01% to 100%"),
@@ -156,11 +156,11 @@ def test_blue_green_defaults_and_keep_for() -> None:
 @pytest.mark.parametrize(
     ("field", "key", "problem"),
     [
-        ('waves = ["1", "100%"]', "waves", "switches all replicas at once"),
-        ("max_unavailable = 1", "max_unavailable", "in a blue-green rollout"),
-        ('group_by = "site"', "group_by", "in a blue-green rollout"),
+        ('waves = ["1", "100%"]', "waves", "one promote switches to all of it"),
+        ("max_unavailable = 1", "max_unavailable", "the old set serves until"),
+        ('group_by = "site"', "group_by", "the old set serves until the promote"),
         ('keep_for = "-1s"', "keep_for", "cannot "),
-        ('order = "stop-first"', "order", 'the manifest sets order = "stop-first"'),
+        ('order = "stop-first"', "order", "the manifest says so"),
     ],
 )
 def test_blue_green_rejects_limits(field: str, key: str, problem: str) -> None:
@@ -172,19 +172,16 @@ def test_blue_green_rejects_limits(field: str, key: str, problem: str) -> None:
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('failover = "strict"\n', "an at-most-once (`strict`) replica never runs twice"),
-        ('network = "host"\n', "both replicas would listen on the host's network"),
-        ('volumes = ["files:/data"]\n', "both replicas would write to volume files"),
-        ('devices = ["/dev/video0"]\n', "both replicas would use /dev/video0"),
+        ('failover = "strict"\n', "strict work never runs twice"),
+        ('network = "host"\n', "both would listen on the host's network"),
+        ('volumes = ["files:/data"]\n', "both would write to volume files"),
+        ('devices = ["/dev/video0"]\n', "both would use /dev/video0"),
     ],
 )
 def test_blue_green_rejects_exclusive_resources(workload: str, problem: str) -> None:
     error = refusal('strategy = "blue-green"', workload=workload)
     assert (error.path, error.line) == ("rollout.strategy", LINE + 1)
-    assert (
-        f"cannot run old and new replicas of web side by side: {problem}; write strategy"
-        in error.problem
-    )
+    assert f"cannot run two sets of web: {problem}; write strategy" in error.problem
     vouched = ('strategy = "blue-green"', 'order = "start-first"')
     if "strict" in workload:
         assert "strict" in refusal(*vouched, workload=workload).problem
@@ -195,7 +192,7 @@ def test_blue_green_rejects_exclusive_resources(workload: str, problem: str) -> 
 def test_canary_needs_its_own_wave() -> None:
     error = refusal('strategy = "canary"', 'waves = ["100%"]')
     assert error.problem == (
-        "cannot run a canary rollout with a single wave for the whole fleet; write"
+        "cannot try it on a canary: there is no wave before the whole fleet; write"
         ' waves = ["1", "100%"]'
     )
 
@@ -203,15 +200,15 @@ def test_canary_needs_its_own_wave() -> None:
 def test_rejects_stop_first_with_zero_max_unavailable() -> None:
     error = refusal('order = "stop-first"', "max_unavailable = 0")
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
-    assert "cannot stop the old replica first" in error.problem
+    assert "cannot stop the old copy first" in error.problem
     assert rollout("max_unavailable = 0").template.max_unavailable == Limit()
 
 
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('ports = ["8080:80"]\n', "host port 8080 is in use by the old replica"),
-        ('failover = "strict"\n', "an at-most-once (`strict`) replica never runs twice"),
+        ('ports = ["8080:80"]\n', "host port 8080 is held by the one that runs"),
+        ('failover = "strict"\n', "strict work never runs twice"),
     ],
 )
 def test_rejects_explicit_start_first_with_exclusive_resources(workload: str, problem: str) -> None:
@@ -225,8 +222,8 @@ def test_rejects_zero_max_unavailable_if_a_replica_must_stop_first() -> None:
     port = 'ports = ["8080:80"]\n'
     error = refusal("max_unavailable = 0", workload=port)
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
-    assert "cannot update web with max_unavailable = 0" in error.problem
-    assert "host port 8080 is in use by the old replica" in error.problem
+    assert "cannot replace web when none may be unavailable" in error.problem
+    assert "host port 8080 is held by the one that runs" in error.problem
 
 
 def test_window_needs_only_opens_and_lasts() -> None:
@@ -248,7 +245,7 @@ def test_window_needs_only_opens_and_lasts() -> None:
         (
             'opens = "0 2 * * *", lasts = "1h", spread = "1h"',
             ".spread",
-            "must be shorter than the window",
+            "must be shorter than what the window lasts",
         ),
         ('cron = "0 2 * * *"', ".cron", "write opens"),
     ],

@@ -107,7 +107,7 @@ def test_accepts_each_probe_kind(probe: str) -> None:
     "probes", ["", 'every = "1s"', 'tcp = ":80", command = ["x"]', 'tcp = ""', "command = []"]
 )
 def test_requires_exactly_one_probe(probes: str) -> None:
-    assert "set one of" in refusal(f"health = {{ {probes} }}").problem
+    assert "exactly one of" in refusal(f"health = {{ {probes} }}").problem
 
 
 def test_network_probe_needs_a_network() -> None:
@@ -140,20 +140,20 @@ def test_parses_service_fields() -> None:
     [
         ('serves = [80, "80/tcp"]', "serves[1]", '"80/tcp" twice'),
         ('calls = ["shop/db", "shop/db"]', "calls[1]", '"shop/db" twice'),
-        ('calls = ["shop/db", "app/db"]', "calls[1]", "workloads of one deployment"),
-        ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "workloads of one deployment"),
-        ('accepts = ["shop/db"]', "accepts", "add serves"),
+        ('calls = ["shop/db", "app/db"]', "calls[1]", "all workloads of this"),
+        ('serves = [1]\naccepts = ["app/db"]', "accepts[0]", "all workloads of this"),
+        ('accepts = ["shop/db"]', "accepts", "write serves"),
         ('serves = [80]\nnetwork = "host"', "serves", "no address of its own"),
         ('serves = [80]\nnetwork = "none"', "serves", 'with network = "none"'),
         ('calls = ["shop/db"]\nnetwork = "none"', "calls", 'with network = "none"'),
         (f"serves = {list(range(1, 130))}", "serves", "at most 128"),
-        ('publish = "site"', "publish", "add ports"),
-        ('reach = "fleet"', "reach", "add serves"),
+        ('publish = "site"', "publish", "write ports"),
+        ('reach = "fleet"', "reach", "write serves"),
         ('ports = ["80:80"]\npublish = "lan"', "publish", "node"),
         (
             'ports = ["81:81", "127.0.0.1:80:80"]\npublish = "site"',
             "ports[1]",
-            "remove the address",
+            "without an address",
         ),
         ("serve = [80]", "serve", "did you mean serves?"),
         ("accept = []", "accept", "did you mean accepts?"),
@@ -173,7 +173,7 @@ def test_host_network_workload_may_call_services() -> None:
 def test_name_like_an_address_cannot_serve(name) -> None:
     """Callers would connect to that address instead."""
     text = f'name = "app"\n[workload.{name}]\nimage = "h:1/app:1"\n'
-    with pytest.raises(ManifestError, match=f"{name} as a service name"):
+    with pytest.raises(ManifestError, match=f"under the name {name}"):
         manifest.parse(f"{text}serves = [80]\n")
     assert manifest.parse(text).workloads[0].name == name
 
@@ -189,14 +189,14 @@ def test_serves_accepts_exposed() -> None:
 @pytest.mark.parametrize(
     ("fields", "problem"),
     [
-        ('aliases = ["db"]', "add serves"),
+        ('aliases = ["db"]', "write serves"),
         ('serves = [1]\naliases = ["app"]', "the workload's name"),
-        ('serves = [1]\naliases = ["a b"]', "a DNS name"),
-        ('serves = [1]\naliases = ["17"]', "a DNS name"),
+        ('serves = [1]\naliases = ["a b"]', "a name that programs look up"),
+        ('serves = [1]\naliases = ["17"]', "a name that programs look up"),
         ('hosts = { "till" = "till.example" }', 'an address such as "192.0.2.10"'),
-        ('sysctls = { "vm.swappiness" = 1 }', "set other sysctls on the device"),
+        ('sysctls = { "vm.swappiness" = 1 }', "others are set on the device"),
         ('sysctls = { "net.core.somaxconn" = "1\\n2" }', 'such as 1 or "1024 65535"'),
-        ('network = "host"\nsysctls = { "net.a" = 1 }', "affect the whole device"),
+        ('network = "host"\nsysctls = { "net.a" = 1 }', "kernel's network"),
     ],
 )
 def test_rejects_invalid_aliases_hosts_and_sysctls(fields: str, problem: str) -> None:

@@ -18,16 +18,16 @@ def test_decodes_utf8_and_utf16_with_a_byte_order_mark(encoding):
 
 @pytest.mark.parametrize("content", ["a\ncafé".encode("latin-1"), "a\nb".encode("utf-16")[:-1]])
 def test_an_invalid_encoding_is_reported_with_its_line(content):
-    with pytest.raises(ValueError, match=r"not UTF-8 text in line 2; save the file as UTF-8"):
+    with pytest.raises(ValueError, match=r"not UTF-8 text in line 2; save it as UTF-8"):
         text_utils.decode_text(content)
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ("a = 1\nname = “web”", "'“' (U+201C) is a lookalike"),
-        ("a = 1\nname\xa0= 'web'", r"'\xa0' (U+00A0) is a lookalike"),
-        ("a = 1\nname = 'web'\u200b", r"'\u200b' (U+200B) is a lookalike"),
+        ("a = 1\nname = “web”", "'“' (U+201C) only looks right"),
+        ("a = 1\nname\xa0= 'web'", r"'\xa0' (U+00A0) only looks right"),
+        ("a = 1\nname = 'web'\u200b", r"'\u200b' (U+200B) only looks right"),
         ("```toml\nname = 'web'\n```", "remove the backticks of the code block"),
         ("a = {\n  b = 1,\n}", "write an inline table on one line"),
         ("a = { b = 1, }", "without a trailing comma"),

@@ -18,11 +18,11 @@ def test_workload_without_exclusive_resources_starts_first():
 @pytest.mark.parametrize(
     ("workload", "why"),
     [
-        (a.workload(failover="strict"), "an at-most-once (`strict`) replica never runs twice"),
-        (a.workload(ports=PORTS), "host port 8080 is in use by the old replica"),
-        (a.workload(network="host"), "both replicas would listen on the host's network"),
-        (a.workload(volumes=WRITABLE), "both replicas would write to volume files"),
-        (a.workload(devices=("/dev/video0",)), "both replicas would use /dev/video0"),
+        (a.workload(failover="strict"), "strict work never runs twice"),
+        (a.workload(ports=PORTS), "host port 8080 is held by the one that runs"),
+        (a.workload(network="host"), "both would listen on the host's network"),
+        (a.workload(volumes=WRITABLE), "both would write to volume files"),
+        (a.workload(devices=("/dev/video0",)), "both would use /dev/video0"),
     ],
 )
 def test_exclusive_resource_stops_first(workload: Workload, why: str):
@@ -34,7 +34,7 @@ def test_ports_without_a_bridge_do_not_conflict():
 
 
 def test_explicit_stop_first_wins():
-    assert stops_first(a.workload(), "stop-first") == 'the manifest sets order = "stop-first"'
+    assert stops_first(a.workload(), "stop-first") == "the manifest says so"
 
 
 @pytest.mark.parametrize("workload", [a.workload(volumes=WRITABLE), a.workload(network="host")])
@@ -52,7 +52,7 @@ def test_blue_green_ignores_ports_but_not_other_resources():
     assert clash(a.workload(ports=PORTS), rollout) == ""
     assert clash(a.workload(ports=PORTS), a.rollout()).startswith("host port 8080")
     written = a.workload(ports=PORTS, volumes=WRITABLE)
-    assert clash(written, rollout) == "both replicas would write to volume files"
+    assert clash(written, rollout) == "both would write to volume files"
     assert clash(a.workload(failover="strict"), rollout)
 
 

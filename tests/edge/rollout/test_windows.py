@@ -116,7 +116,7 @@ def test_unknown_zone_keeps_the_window_closed() -> None:
         ({"opens": "0 0 30 2 *"}, "the window '0 0 30 2 *' never opens: that date does not exist"),
         ({"lasts": 0.0}, "a maintenance window must last from 60 s to 31 days, not 0 s"),
         ({"lasts": 40 * DAY}, "a maintenance window must last from 60 s to 31 days"),
-        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than the window"),
+        ({"spread": 2 * HOUR}, "spread (7200 s) must be shorter than what the window lasts"),
     ],
 )
 def test_invalid_window_is_explained(changes: dict[str, Any], expected: str) -> None:
