@@ -28,10 +28,9 @@ SIGNATURES_MAX = 8  # bounds the work a forger can cause per envelope
 BUNDLE_MAX = 1024 * 1024  # one MQTT message or one request
 BUNDLE_COUNT_MAX = 512
 BUNDLE_SIGNATURES_MAX = 1024
-"""Two per document, as in a member document.
+"""The most signatures in one batch of documents: an average of two per document.
 
-A small board verifies that many in a second; eight per document would take four
-seconds.
+A small device verifies that many in a second; eight per document would take four seconds.
 """
 TYPE_PREFIX = "application/vnd.tutti."
 EXCERPT_MAX = 200  # characters of a peer's error that fit in a log line
@@ -64,7 +63,7 @@ class Envelope(
 
     @property
     def digest(self) -> str:
-        """Return the document's digest, which covers type and payload only."""
+        """Return the document's digest, which covers type and payload but not the signatures."""
         return digest(self.payload_type, self.body)
 
 
@@ -86,9 +85,8 @@ def sign(payload_type: str, payload: bytes, keys: Sequence[sealing.Signer]) -> b
     signatures = tuple(
         Signature(keyid=key.public, sig=sealing.to_text(key.sign(signed))) for key in keys
     )
-    return encode(
-        Envelope(payload_type=payload_type, payload=sealing.to_text(payload), signatures=signatures)
-    )
+    text = sealing.to_text(payload)
+    return encode(Envelope(payload_type=payload_type, payload=text, signatures=signatures))
 
 
 def encode(envelope: Envelope) -> bytes:
@@ -102,27 +100,27 @@ def decode(data: bytes) -> Envelope:
 
 
 def opened(data: bytes) -> tuple[str, bytes, frozenset[str]]:
-    """Decode and verify an envelope; return its type, payload and `signers`."""
+    """Decode a signed envelope; return its payload type, payload and valid signers' keys."""
     envelope, body = _decode(data)
     return envelope.payload_type, body, _signers(envelope, body)
 
 
 def _decode(data: bytes) -> tuple[Envelope, bytes]:
     if len(data) > ENVELOPE_MAX:
-        raise WireError(f"cannot read an envelope of {len(data)} bytes: too large")
+        raise WireError(f"cannot read a signed document of {len(data)} bytes: too large")
     try:
         envelope = msgspec.json.decode(data, type=Envelope)
         body = envelope.body
         is_canonical = encode(envelope) == data and len(body) <= PAYLOAD_MAX
     except (msgspec.MsgspecError, binascii.Error, RecursionError, ValueError) as error:
-        raise WireError(f"cannot read an envelope: {excerpt(error)}") from error
+        raise WireError(f"cannot read a signed document's envelope: {excerpt(error)}") from error
     if not is_canonical or len(envelope.signatures) > SIGNATURES_MAX:
-        raise WireError("cannot read an envelope: not canonically encoded")
+        raise WireError("cannot read a signed document: its envelope is not canonical JSON")
     return envelope, body
 
 
 def excerpt(error: Exception) -> str:
-    """Return an error's text, shortened and sanitised: a peer may have chosen it."""
+    """Return an error's text, shortened and sanitised because it may quote untrusted input."""
     return text_utils.replace_unprintable(str(error)[:EXCERPT_MAX])
 
 
@@ -133,11 +131,8 @@ def signers(envelope: Envelope) -> frozenset[str]:
 
 def _signers(envelope: Envelope, body: bytes) -> frozenset[str]:
     signed = pre_authentication(envelope.payload_type, body)
-    return frozenset(
-        signature.keyid
-        for signature in envelope.signatures
-        if sealing.is_signed(signature.keyid, signed, signature.sig)
-    )
+    valid = (sig for sig in envelope.signatures if sealing.is_signed(sig.keyid, signed, sig.sig))
+    return frozenset(signature.keyid for signature in valid)
 
 
 class Bundle(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -155,7 +150,7 @@ def bundle(envelopes: Iterable[bytes]) -> bytes:
 def unbundle(data: bytes) -> tuple[bytes, ...]:
     """Split a batch message into its signed documents; raise `WireError` if over a limit."""
     if len(data) > BUNDLE_MAX:
-        raise WireError(f"cannot read a bundle of {len(data)} bytes: too large")
+        raise WireError(f"cannot read a document bundle of {len(data)} bytes: too large")
     try:
         documents = msgspec.json.decode(data, type=Bundle).documents
     except (msgspec.MsgspecError, RecursionError) as error:

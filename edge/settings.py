@@ -49,7 +49,7 @@ class SettingsReader:
     def read_overrides(
         self, environment: Mapping[str, str], flags: Mapping[str, object]
     ) -> dict[str, Any]:
-        """Return the settings from variables and flags; a None flag is unset."""
+        """Return the settings from environment variables and flags; None flags are skipped."""
         settings: dict[str, Any] = {}
         for name in self.names:
             value = environment.get(self.prefix + name.upper())
@@ -98,4 +98,4 @@ def _unknown_variable_message(prefix: str, suffix: str, known: list[str]) -> str
     problem = f"cannot use the variable {prefix}{suffix}: no such setting"
     if suggestion:
         return f"{problem}; did you mean {prefix}{suggestion}? If not, unset it"
-    return f"{problem}; unset it, or write {prefix} and one of {', '.join(known)}"
+    return f"{problem}; unset it, or use {prefix} followed by one of {', '.join(known)}"

@@ -29,7 +29,7 @@ def payload_type(shape: type[Document], schema: int = schemas.FIRST_SCHEMA) -> s
 
 
 def type_of(document: Document) -> str:
-    """Return a document's payload type, with the lowest sufficient schema version."""
+    """Return a document's payload type, using the lowest schema version that can encode it."""
     return payload_type(type(document), schemas.required_schema(document)[0])
 
 
@@ -64,18 +64,19 @@ def _type_for_later_schema(payload_type: str) -> type[Document]:
     kind, _, number = payload_type.removesuffix("+json").rpartition(".v")
     shape = SHAPES.get(f"{kind}.v{schemas.FIRST_SCHEMA}+json")
     if shape is None or not number.isdecimal():
-        raise WireError(
-            f"cannot read {payload_type[:80]!r}: this version has no such document type"
-        )
+        raise WireError(f"cannot read a signed document of unknown type {payload_type[:80]!r}")
     if int(number[:9]) > schemas.newest_schema():
-        problem = f"cannot read a {kind_of(shape)} of schema {number[:9]}"
+        problem = f"cannot read a {kind_of(shape)} document with schema {number[:9]}"
         supported = f"this program reads up to {schemas.newest_schema()}"
         raise WireError(f"{problem}: {supported}; upgrade it")
     return shape
 
 
 def _parse_leniently(body: bytes, shape: type[Document], error: Exception) -> Document:
-    """Decode the known parts of a newer status report; else raise `WireError`."""
+    """Decode a status report from a newer release, skipping unknown fields.
+
+    Raises `WireError` for any other document.
+    """
     if shape in TOLD:
         try:
             return lenient.decode_known_fields(body, shape)

@@ -15,7 +15,7 @@ EVENT_BYTES_MAX = 2048
 """The largest event that a device may send to the hub; see docs/protocol.md."""
 KIND_MAX, SUBJECT_MAX = 64, 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
-"""Stream kinds whose second path segment is a deployment name."""
+"""The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""
 ShortText = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 
@@ -86,12 +86,8 @@ def parse_event_subject(subject: str) -> EventFields:
 
 def encode(event: DeviceEvent) -> bytes:
     """Encode an event for the hub, truncating it to the size limit."""
-    fitting = structs.replace(
-        event,
-        kind=event.kind[:KIND_MAX],
-        subject=event.subject[:SUBJECT_MAX],
-        cause=event.cause[:SUBJECT_MAX],
-    )
+    subject, cause = event.subject[:SUBJECT_MAX], event.cause[:SUBJECT_MAX]
+    fitting = structs.replace(event, kind=event.kind[:KIND_MAX], subject=subject, cause=cause)
     data = msgspec.json.encode(fitting)
     while len(data) > EVENT_BYTES_MAX and fitting.text:
         # A character takes at most six bytes, so this ends after a few rounds.

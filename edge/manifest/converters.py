@@ -58,7 +58,7 @@ def parse_name(value: object) -> str:
 
 
 def parse_port(value: object) -> Port:
-    """Return a published port; a bare number is both host and container port."""
+    """Parse a published port; a bare number is both the host and the container port."""
     if isinstance(value, int) and not isinstance(value, bool):
         number = _port_number(value, value)
         return Port(host=number, container=number)
@@ -95,7 +95,7 @@ def _range(first: str, last: str, value: object) -> range:
     if low > high:
         raise invalid_value_error(value, "a range must start with its lowest port")
     if high - low >= PORTS_MAX:
-        advice = f'at most {PORTS_MAX} ports; with network = "host" all are open'
+        advice = f'at most {PORTS_MAX} ports; network = "host" opens all ports'
         raise invalid_value_error(value, advice)
     return range(low, high + 1)
 
@@ -220,7 +220,7 @@ def parse_path(value: object) -> str:
 
 
 def parse_label(value: object) -> tuple[str, str]:
-    """Return key and value of ``"role=sensor"``; ``fact.`` keys are allowed."""
+    """Parse a label such as ``"role=sensor"`` into key and value; ``fact.*`` is allowed."""
     key, equals, label_text = scalars.parse_text(value).partition("=")
     is_valid = names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(label_text)
     if not equals or not is_valid:
@@ -249,7 +249,7 @@ def parse_user(value: object) -> str:
 
 
 def parse_env_name(value: object) -> str:
-    """Return the name of an environment variable."""
+    """Validate the name of an environment variable."""
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_VARIABLE, text):
         raise invalid_value_error(text, "use letters, digits and _, and do not start with a digit")
@@ -276,7 +276,7 @@ def parse_env_value(value: object) -> str:
 
 
 def parse_command_argument(value: object) -> str:
-    """Return one argument of a command."""
+    """Validate one argument of a container's command; it must be a string."""
     if isinstance(value, (bool, int, float)):
         raise invalid_value_error(value, f'arguments must be strings, write "{quote_value(value)}"')
     return scalars.parse_text(value)
@@ -290,7 +290,7 @@ def parse_device_file_path(value: object) -> str:
         if not re.fullmatch(_DEVICE, parse_path(device_path)):
             raise invalid_value_error(text, _DEVICE_ADVICE)
     if re.match(_BY_NUMBER, mapping.source):
-        raise invalid_value_error(text, "device numbers are not stable; use the device's name")
+        raise invalid_value_error(text, "numbers can change; write the device file's name")
     return device_files.format_mapping(mapping)
 
 

@@ -44,12 +44,11 @@ def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
     for index, mount in enumerate(mounts):
         place = table.place.at("tmpfs", index)
         if mount.target == SHM_PATH:
-            raise place.error(f"cannot mount over {SHM_PATH}: write `shm_size`")
+            raise place.error(f"cannot mount over {SHM_PATH}: to set its size, write `shm_size`")
         if _is_kernel_path(mount.target):
-            problem = f"cannot mount over {mount.target}: it holds the kernel's own files"
-            raise place.error(problem)
+            raise place.error(f"cannot mount over {mount.target}: it holds the kernel's own files")
         if mount.target in taken:
-            raise place.error(f"cannot mount two things at {mount.target}")
+            raise place.error(f"cannot mount two things at {mount.target}: choose another path")
         taken.append(mount.target)
     return mounts
 
@@ -64,7 +63,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
         if isinstance(value, str) and value.startswith(SECRET_VARIABLE_PREFIX):
             by_name[name] = convert_or_raise_at(value, converters.parse_secret_variable, place)
             if value in [*by_name.values()][:-1]:
-                raise place.error(f"cannot store two secrets in {value}")
+                raise place.error(f"cannot store two secrets in {value}: use two variables")
             continue
         file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:
@@ -76,7 +75,7 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
 
 
 def secret_folders(table: TomlTable) -> set[str]:
-    """Return the folders that a virtual machine's secrets are mounted over; none otherwise."""
+    """Return the folders in which a VM's secrets are mounted; empty for a container."""
     files = _file_targets(read_secrets(table)) if "disk" in table else ()
     return {_folder(each) for each in files}
 
@@ -86,7 +85,7 @@ def _file_targets(targets: Mapping[str, str]) -> list[str]:
 
 
 def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:
-    """Raise if the container or another mount needs the secret file's path."""
+    """Raise if a secret file's path is a system path or conflicts with another mount."""
     problem = f"cannot keep a secret in {file}"
     if is_system_path(file) or file in PODMAN_MANAGED_FILES:
         advice = "write a path such as /run/secrets/token"
@@ -104,7 +103,7 @@ def _check_file(file: str, files: list[str], targets: list[str], place: Place) -
 def _check_folder(file: str, place: Place) -> None:
     folder = _folder(file)
     if not folder or folder in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(folder):
-        problem = f"cannot keep a secret in {folder or '/'}: that would hide it"
+        problem = f"cannot keep a secret in {folder or '/'}: the mount would hide a system folder"
         raise place.error(f"{problem}; write a path such as /run/secrets/token")
 
 
@@ -113,9 +112,7 @@ def _check_neighbours(file: str, files: list[str], targets: list[str], place: Pl
     folder = _folder(file)
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):
-            raise place.error(
-                f"cannot nest the secret folders {folder} and {other}: use one folder for both"
-            )
+            raise place.error(f"cannot nest secret folders {folder} and {other}: use one folder")
     for target in targets:
         if target == folder or _is_inside(target, folder):
             raise place.error(f"cannot mount secrets in {folder}: {target} is a volume")

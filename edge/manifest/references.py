@@ -51,16 +51,13 @@ def reference(value: object) -> Reference:
     if match is None:
         raise invalid_value_error(text, _ADVICE)
     tag, digest = match["tag"] or "", match["digest"] or ""
-    return Reference(
-        registry=match["registry"],
-        repository=match["repository"],
-        tag=tag if tag or digest else DEFAULT_TAG,
-        digest=digest,
-    )
+    registry, repository = match["registry"], match["repository"]
+    tag = tag if tag or digest else DEFAULT_TAG
+    return Reference(registry=registry, repository=repository, tag=tag, digest=digest)
 
 
 def _docker_hub_hint(text: str) -> str:
-    """Return a hint for a name without registry; Docker would use Docker Hub."""
+    """Return a hint that suggests the Docker Hub form of an image name without a registry."""
     folder = "" if "/" in text else "library/"
     qualified = f"docker.io/{folder}{text}"
     if _REFERENCE.fullmatch(qualified) is None:

@@ -15,7 +15,7 @@ from edge.units import MIB
 from edge.virtual_machines import DATA_DISKS_FOLDER, QEMU_IMAGE
 
 MIN_VM_MEMORY_BYTES = 16 * MIB  # anything less is a unit mistake
-MAX_DISK_SERIAL_CHARS = 20  # characters; virtio's limit for a disk's serial number
+MAX_DISK_NAME_CHARS = 20  # characters; virtio's limit for a disk's serial number
 MAX_VM_DISKS = 16  # each takes one of the 32 slots of the guest's PCI bus
 _SET_BY_GUEST = "the VM's operating system controls this setting; remove this key"
 _NO_ENV = "environment variables cannot be passed to a VM"
@@ -27,7 +27,7 @@ UNSUPPORTED_KEYS = {
     "devices": "hardware cannot be passed through to a VM; remove this key",
     "env": f"{_NO_ENV}; write `files`",
     "reload": "a VM reboots when its files change; remove this key",
-    "run": "a VM has no exit code; write `hours`, or use a container",
+    "run": "a VM cannot be a job; schedule it with `hours`, or use a container",
     "stop_signal": "a VM is stopped with its virtual power button; remove this key",
     "telemetry": "a VM cannot reach the telemetry socket; remove this key",
 }
@@ -48,7 +48,7 @@ def images(table: TomlTable) -> tuple[str, str]:
 
 
 def read_disks(table: TomlTable) -> tuple[Volume, ...]:
-    """Return a guest's data disks; each is stored in a volume of the same name."""
+    """Return a VM's data disks; each is stored in a volume of the same name."""
     disks = table.read_list("volumes", _parse_disk)
     if len(disks) > MAX_VM_DISKS:
         problem = f"cannot give a VM {len(disks)} disks: at most {MAX_VM_DISKS}"
@@ -66,27 +66,25 @@ def _parse_disk(value: object) -> Volume:
         raise scalars.invalid_value_error(value, 'a VM needs a disk size: write "data:20GiB"')
     if not names.is_name(name):
         raise scalars.invalid_value_error(value, f"a disk's name is {names.NAME_RULE}")
-    if len(name) > MAX_DISK_SERIAL_CHARS:
-        raise scalars.invalid_value_error(
-            value, f"a disk's name has at most {MAX_DISK_SERIAL_CHARS} characters"
-        )
+    if len(name) > MAX_DISK_NAME_CHARS:
+        advice = f"a disk's name has at most {MAX_DISK_NAME_CHARS} characters"
+        raise scalars.invalid_value_error(value, advice)
     rounded = -(-scalars.size_parser(MIB)(size) // MIB) * MIB
     return Volume(source=name, target=f"{DATA_DISKS_FOLDER}/{name}", size=rounded)
 
 
 def check_vm_settings(table: TomlTable, workload: Workload) -> None:
-    """Raise for a value that is valid for a container but not for a guest."""
+    """Raise for a setting that is valid for a container but not for a virtual machine."""
     at = table.place.at
     if workload.resources.memory < MIN_VM_MEMORY_BYTES:
         problem = f"cannot boot a VM with less than {MIN_VM_MEMORY_BYTES // MIB}MiB of memory"
         advice = 'write resources = { memory = "512MiB" }'
         raise at("resources", "memory").error(f"{problem}: {advice}")
     if workload.network == "host":
-        problem = "cannot use the host network for a VM"
-        raise at("network").error(f"{problem}: remove it and write `ports`")
+        raise at("network").error("cannot use the host network for a VM: publish `ports` instead")
     if workload.health and not workload.health.http:
         key = next(each for each in sections.PROBE_KINDS if getattr(workload.health, each))
-        problem = f"cannot probe a VM by {key}: that would only check QEMU"
+        problem = f"cannot use a {key} health check for a VM: it would only check QEMU"
         raise at("health", key).error(f'{problem}; write http = "http://:80/"')
     for name, target in workload.secrets.items():
         if not target.startswith("/"):
@@ -95,16 +93,16 @@ def check_vm_settings(table: TomlTable, workload: Workload) -> None:
 
 
 def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together: bool) -> None:
-    """Raise if two guests would use the same disk on one device; QEMU locks it.
+    """Raise if two VMs would use the same disk on one device, because QEMU locks the disk.
 
-    The same disk name on two devices means two disks, and guests with ``hours`` may run
-    at different times.
+    The same disk name on two devices means two disks. VMs with ``hours`` are allowed, since they
+    may run at different times.
     """
     with_disks = [(e, at) for e, at in guests if e.volumes and (e.every or e.replicas)]
     for index, (guest, place) in enumerate(with_disks):
         count = guest.scale.max if guest.scale else guest.replicas
         if count > 1 and (is_together or NODE_LABEL in guest.require):
-            problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
+            problem = f"cannot give disk {guest.volumes[0].source} to {count} VMs"
             advice = "give each VM its own workload and disk"
             raise place.at("replicas").error(f"{problem} on one device: {advice}")
         for other, _ in with_disks[:index]:
@@ -117,7 +115,7 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
 
 
 def _share_devices(first: Workload, second: Workload) -> bool:
-    """Return whether two workloads are bound to the same devices."""
+    """Return whether two workloads are always scheduled on the same devices."""
     if NODE_LABEL in first.require:
         return first.require[NODE_LABEL] == second.require.get(NODE_LABEL)
     ours, theirs = ((each.every, each.require, each.sites) for each in (first, second))

@@ -46,7 +46,7 @@ QUEUED_EVENTS_MAX = 64  # connection events queued for a slow consumer
 QUEUED_MESSAGES_MAX = 1024
 
 PreConnectCheck = Callable[[], Awaitable[None]]
-"""Runs before each connection attempt; an exception from it stops the client."""
+"""A function called before each connection attempt; if it raises, the client stops."""
 _Delivered = tuple[MqttConnection, ReceivedPacket]
 
 
@@ -96,7 +96,7 @@ class MqttClient:
         return self
 
     async def __anext__(self) -> MqttEvent:
-        """Return the next event, and acknowledge the message returned before."""
+        """Acknowledge the previously returned message, and return the next event."""
         if self._unacknowledged is not None:
             connection, received = self._unacknowledged
             self._unacknowledged = None
@@ -178,9 +178,8 @@ class MqttClient:
                 pause = self._settings.retry_first
             await self._sleep(pause * self._rng.uniform(0.5, 1.0))
             settings = self._settings
-            pause = min(
-                pause * 2, settings.retry_refused if end.is_refusal else settings.retry_last
-            )
+            pause_max = settings.retry_refused if end.is_refusal else settings.retry_last
+            pause = min(pause * 2, pause_max)
 
     async def _session(self) -> Disconnected:
         """Connect, wait until the connection ends, and return the reason."""

@@ -36,7 +36,10 @@ class DialTarget(NamedTuple):
     mark: int = 0
     """The firewall mark (SO_MARK) of the connection; 0 for none."""
     route: Callable[[str, int], tuple[str, int]] | None = None
-    """Maps each resolved address to the one to connect to, or raises `TrustError`."""
+    """A function that maps each resolved address to the address to connect to.
+
+    It raises `TrustError` to deny the connection.
+    """
 
 
 class ReadSizeLimitedSocket:
@@ -56,7 +59,7 @@ class ReadSizeLimitedSocket:
     def recv(self, size: int, /) -> bytes:
         """Receive up to ``size`` bytes; raise `ConnectionError` if that is too many."""
         if size > self._read_max:
-            self.failure = f"a packet of {size} bytes, {self._read_max} are allowed"
+            self.failure = f"a packet of {size} bytes exceeds the limit of {self._read_max}"
             raise ConnectionError(self.failure)
         try:
             content = self._inner.recv(size)
@@ -75,7 +78,7 @@ class ReadSizeLimitedSocket:
         return sent
 
     def pending(self) -> int:
-        """Return how many bytes TLS has read ahead, unseen by ``select``."""
+        """Return how many bytes the TLS layer has buffered, which ``select`` cannot see."""
         return self._inner.pending() if isinstance(self._inner, ssl.SSLSocket) else 0
 
     def fileno(self) -> int:

@@ -20,18 +20,18 @@ COMMON_DEVICE_PATTERN = re.compile(
     r"/dev/(video[0-9]+|tty(USB|ACM|AMA)[0-9]+|i2c-[0-9]+|spidev[0-9.]+"
     r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
 )
-"""Names that a report lists in full, since the first release."""
+"""The /dev file names that a device's status report lists in full, not as hashes."""
 ALWAYS_PRESENT_DEVICE_PATTERN = re.compile(
     r"/dev/(null|zero|full|u?random|kmsg|mem|port|console|ptmx|tty[0-9]*|vcs[au]?[0-9]*"
     r"|std(in|out|err))"
 )
-"""Names that every Linux machine has, and that are therefore not reported."""
-DEVICE_NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
+"""The /dev file names that every Linux machine has, which are therefore not reported."""
+NAME_HASH_LENGTH = 3  # base64 characters: 18 bits
 DEVICE_NAME_HASHES_MAX = 1024
-"""The most hashes in a report; only large machines have more device files."""
-HASH_OVERFLOW_MARKER = "*"
-"""Reported instead of hashes by a machine with more than `DEVICE_NAME_HASHES_MAX` names."""
-FULL_DEVICE_PERMISSIONS = "rwm"
+"""The most hashes of /dev file names in one status report; only large machines exceed it."""
+TOO_MANY_HASHES = "*"
+"""The value that a machine reports instead of hashes if it has too many files in /dev."""
+FULL_ACCESS = "rwm"
 _ENTRY = re.compile(r"(?P<source>/.+?)(?::(?P<inside>/[^:]*))?(?::(?P<access>[rwm]{1,3}))?")
 
 
@@ -39,66 +39,58 @@ class DeviceMapping(msgspec.Struct, frozen=True):
     """A device file, or a folder of them, that a manifest passes to a container."""
 
     source: str
-    """Its path on the host."""
+    """The device file's path on the host."""
     inside: str
-    """Its path in the container."""
+    """The device file's path in the container."""
     access: str
-    """Letters as in ``docker run --device``: read, write, mknod."""
+    """Permissions as in ``docker run --device``: ``r`` (read), ``w`` (write), ``m`` (mknod)."""
 
 
 def parse_mapping(entry: str) -> DeviceMapping:
     """Parse one entry of a workload's ``devices``."""
     match = _ENTRY.fullmatch(entry)
     if match is None:
-        return DeviceMapping(entry, entry, FULL_DEVICE_PERMISSIONS)
+        return DeviceMapping(entry, entry, FULL_ACCESS)
     source = match["source"]
-    return DeviceMapping(
-        source, match["inside"] or source, match["access"] or FULL_DEVICE_PERMISSIONS
-    )
+    return DeviceMapping(source, match["inside"] or source, match["access"] or FULL_ACCESS)
 
 
 def format_mapping(device: DeviceMapping) -> str:
-    """Return the shortest ``devices`` entry for a mapping."""
+    """Format a device file mapping as a manifest's ``devices`` entry, omitting defaults."""
     inside = f":{device.inside}" if device.inside != device.source else ""
-    access = f":{device.access}" if set(device.access) != set(FULL_DEVICE_PERMISSIONS) else ""
+    access = f":{device.access}" if set(device.access) != set(FULL_ACCESS) else ""
     return f"{device.source}{inside}{access}"
 
 
 def hash_device_file_names(names: Iterable[str]) -> str:
     """Return short hashes of /dev file names, concatenated for a device's status report."""
     hashes = sorted({_hash(each) for each in names})
-    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else HASH_OVERFLOW_MARKER
+    return "".join(hashes) if len(hashes) <= DEVICE_NAME_HASHES_MAX else TOO_MANY_HASHES
 
 
 def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
-    """Return why a machine cannot provide a ``devices`` entry, or None if it can.
+    """Return why a machine lacks the device file of a ``devices`` entry, or None if it has it.
 
-    ``listed`` are the names that it reports in full, ``hashes`` those of all others.
+    ``listed`` holds the /dev names that the machine reports in full, and ``hashes`` the hashes of
+    the rest.
     """
     name = parse_mapping(entry).source
-    if (
-        name in listed
-        or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name)
-        or hashes == HASH_OVERFLOW_MARKER
-    ):
+    if name in listed or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
         return None
     if not hashes and not COMMON_DEVICE_PATTERN.fullmatch(name):
-        return f"does not report whether it has {name}: upgrade its edge-node"
-    reported = (
-        hashes[i : i + DEVICE_NAME_HASH_LENGTH]
-        for i in range(0, len(hashes), DEVICE_NAME_HASH_LENGTH)
-    )
+        return f"does not report whether it has {name}: upgrade edge-node on this device"
+    reported = (hashes[i : i + NAME_HASH_LENGTH] for i in range(0, len(hashes), NAME_HASH_LENGTH))
     return None if _hash(name) in reported else f"has no {name}"
 
 
 def available_device_paths(
     entries: Iterable[str], listed: Collection[str], hashes: str
 ) -> tuple[str, ...]:
-    """Return the sorted host paths of the entries that a machine can provide."""
+    """Return the sorted host paths of the requested device files that a machine has."""
     names = {parse_mapping(each).source for each in entries if not reason(each, listed, hashes)}
     return tuple(sorted(names))
 
 
 def _hash(name: str) -> str:
     digest = hashlib.sha256(name.encode()).digest()
-    return base64.urlsafe_b64encode(digest)[:DEVICE_NAME_HASH_LENGTH].decode()
+    return base64.urlsafe_b64encode(digest)[:NAME_HASH_LENGTH].decode()

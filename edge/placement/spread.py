@@ -26,11 +26,10 @@ def spread_replicas(
     loads: Mapping[NodeName, Load],
     occupied: Iterable[NodeName],
 ) -> dict[Slot, NodeName]:
-    """Choose a device for as many replicas as fit, and reserve them in ``loads``.
+    """Choose a device for as many replicas as fit, and reserve their resources in ``loads``.
 
-    Co-located replicas are added to ``loads`` too, but are not part of the result.
-    ``occupied`` names the device of each replica that is already placed. If one does
-    not fit, neither do those after it.
+    ``occupied`` lists the device of each replica that is already scheduled. Co-located replicas are
+    reserved too, but not returned. Scheduling stops at the first replica that does not fit.
     """
     counts = Counter(occupied)
     sites: dict[SiteName, list[NodeSortKey]] = {}  # a heap of eligible devices per site
@@ -63,9 +62,6 @@ def spread_replicas(
 
 def _rank(ask: Ask, node: NodeView, load: Load, count: int) -> NodeSortKey:
     """Return a device's sort key; the smallest is the best."""
-    preferred = sum(
-        node.labels.get(key) == value
-        for each in (ask, *ask.beside)
-        for key, value in each.workload.prefer.items()
-    )
+    wanted = (label for each in (ask, *ask.beside) for label in each.workload.prefer.items())
+    preferred = sum(node.labels.get(key) == value for key, value in wanted)
     return count, load.replicas, -preferred, -free_memory(node, load), node.name

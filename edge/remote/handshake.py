@@ -17,7 +17,10 @@ from edge.sealing import PairKey, Signer
 KEY_BYTES = 32
 SIGNATURE_BYTES = 64
 DEVICE_HELLO_PAYLOAD_TYPE = f"{envelope.TYPE_PREFIX}introduction.v1"
-"""A payload type of its own, so that no document signature can be used in its place."""
+"""The payload type that a device signs in a remote call's handshake.
+
+No document has this type, so a document's signature cannot be reused for a handshake.
+"""
 
 
 class EphemeralKey:
@@ -46,14 +49,12 @@ def decode_operator_hello(content: bytes) -> str:
     """Return the operator's ephemeral key; raise `TrustError` if it is invalid."""
     public = sealing.to_text(content)
     if len(content) != KEY_BYTES or not sealing.can_seal(public):
-        raise TrustError(
-            "malformed", "cannot accept the remote call: its handshake has no valid key"
-        )
+        raise TrustError("malformed", "remote call rejected: its handshake has no valid key")
     return public
 
 
 def encode_device_hello(call: bytes, peer_key: str, own_key: EphemeralKey, signer: Signer) -> bytes:
-    """Return the device's handshake reply: its ephemeral key, signed for this session."""
+    """Return the device's handshake reply: its ephemeral key, signed for this remote call."""
     signature = signer.sign(_transcript(call, peer_key, own_key.public))
     return sealing.from_text(own_key.public) + signature
 
@@ -65,7 +66,9 @@ def verify_device_hello(call: bytes, own_key: EphemeralKey, content: bytes, devi
     is_complete = len(content) == KEY_BYTES + SIGNATURE_BYTES
     signed = _transcript(call, own_key.public, peer_key)
     if not is_complete or not sealing.is_signed(device, signed, signature):
-        raise TrustError("wrong-device", "cannot call the device: the response is not signed by it")
+        raise TrustError(
+            "wrong-device", "cannot call the device: the response is not signed by its key"
+        )
     return peer_key
 
 

@@ -29,13 +29,13 @@ class Crontab(NamedTuple):
     """A parsed cron expression: the values that each field allows."""
 
     times: tuple[int, ...]
-    """Minutes since midnight, ascending."""
+    """The scheduled times of day in minutes since midnight, ascending."""
     days: frozenset[int]
     months: frozenset[int]
     weekdays: frozenset[int]
-    """1 is Monday, as in ISO 8601."""
+    """The scheduled days of the week, from 1 (Monday) to 7 (Sunday)."""
     is_either: bool
-    """Whether a day needs to match only one of the two day fields."""
+    """Whether matching either the day of the month or the day of the week is enough."""
     is_hourly: bool = False
     """Whether the hour field is an interval (``*``, ``*/2``), not fixed times."""
 
@@ -62,12 +62,11 @@ def read(text: str) -> Crontab:
     words = text.split()
     if len(words) != len(FIELDS):
         names = " ".join(name for name, _, _ in FIELDS)
-        problem = f"cannot read {text!r}: it has {len(words)} fields"
+        problem = f"cannot read cron expression {text!r}: it has {len(words)} fields"
         raise ValueError(f"{problem}, write five: {names}")
     pairs = zip(words, FIELDS, strict=True)
-    minutes, hours, days, months, weekdays = (
-        frozenset(_numbers(word, *field)) for word, field in pairs
-    )
+    numbers = (frozenset(_numbers(word, *field)) for word, field in pairs)
+    minutes, hours, days, months, weekdays = numbers
     return Crontab(
         times=tuple(
             hour * MINUTES_OF_HOUR + minute for hour in sorted(hours) for minute in sorted(minutes)
@@ -88,14 +87,11 @@ def _numbers(word: str, name: str, low: int, high: int) -> Iterator[int]:
             raise ValueError(f"cannot read the {name} {part!r}: {advice}")
         first, last = _range(match, low, high)
         if not low <= first <= last <= high:
-            problem = (
-                f"must rise from {low} to {high}; write a range within "
-                "these limits, lowest number first"
-            )
+            problem = f"numbers must be from {low} to {high}, with the lowest first in a range"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         step = int(match["step"] or 1)
         if not step or (match["step"] and first == last):
-            problem = "a step needs a range, and is at least 1"
+            problem = "a step must follow a range or *, and must be at least 1"
             raise ValueError(f"cannot use the {name} {part!r}: {problem}")
         yield from range(first, last + 1, step)
 

@@ -23,7 +23,10 @@ from edge.units import DAY
 LASTS_MIN = 60.0  # crontab counts minutes
 LASTS_MAX = 31 * DAY
 YEARS_MAX = 41
-"""29 February falls on a given weekday again after 40 years at most."""
+"""How many years ahead to search for a cron match.
+
+The rarest date, 29 February on a given weekday, recurs within 40 years.
+"""
 
 
 def is_open(window: Window, at: float, node: str) -> bool:
@@ -33,7 +36,7 @@ def is_open(window: Window, at: float, node: str) -> bool:
 
 
 def own_delay(window: Window, node: str) -> float:
-    """Return how many seconds after the window opens this device may start."""
+    """Return the device's delay (jitter), in seconds, after a maintenance window opens."""
     return window.spread * lot(window.opens, node) / WHOLE
 
 
@@ -54,9 +57,8 @@ def began_at(window: Window, at: float) -> float | None:
 
 def opens_next(window: Window, after: float) -> float | None:
     """Return when the maintenance window next opens after ``after``, None for never."""
-    return next_occurrence(
-        after, window.zone, lambda day: _openings(window.opens, window.zone, day)
-    )
+    zone = window.zone
+    return next_occurrence(after, zone, lambda day: _openings(window.opens, zone, day))
 
 
 def next_occurrence(
@@ -84,46 +86,39 @@ def is_zone(name: str) -> bool:
 
 
 def problem(window: Window) -> str:
-    """Return why the window cannot be used on this machine, or ""."""
+    """Return why a maintenance window is invalid or its time zone unknown here, else ""."""
     if reason := malformed(window):
         return reason
     if not is_zone(window.zone):
-        advice = "write an IANA time zone such as Europe/Berlin"
-        return f"nobody here knows the zone {window.zone!r}; {advice}"
+        return f"unknown time zone {window.zone!r}; write an IANA time zone such as Europe/Berlin"
     return ""
 
 
 def malformed(window: Window) -> str:
-    """Return why the window is invalid on any machine, or ""."""
+    """Return why a maintenance window is invalid, or ""; the time zone is not checked."""
     try:
         schedule = crontab.read(window.opens)
     except ValueError as error:
         return str(error)
     if schedule.is_never:
-        return f"{window.opens!r} never opens: no year has such a day"
+        return f"the window {window.opens!r} never opens: that date does not exist"
     if not LASTS_MIN <= window.lasts <= LASTS_MAX:
-        return f"a window lasts from 60 s to 31 days, not {window.lasts:g} s"
-    if window.spread >= window.lasts:
-        return (
-            f"spread ({window.spread:g} s) must be shorter than what the window lasts "
-            f"({window.lasts:g} s), or some devices never start"
-        )
+        return f"a maintenance window must last from 60 s to 31 days, not {window.lasts:g} s"
+    if window.spread >= window.lasts:  # some devices would never start
+        spread, lasts = f"{window.spread:g} s", f"{window.lasts:g} s"
+        return f"spread ({spread}) must be shorter than what the window lasts ({lasts})"
     return ""
 
 
 @lru_cache(maxsize=256)
 def _openings(opens: str, zone: str, day: date) -> tuple[float, ...]:
-    """Return the opening times of one day, ascending."""
+    """Return the times at which a maintenance window opens on one day, ascending."""
     schedule, known = crontab.read(opens), load_zone(zone)
     if known is None or not schedule.holds(day):
         return ()
     times = (divmod(minutes, 60) for minutes in schedule.times)
-    return tuple(
-        sorted(
-            datetime(day.year, day.month, day.day, *time, tzinfo=known).timestamp()
-            for time in times
-        )
-    )
+    openings = (datetime(day.year, day.month, day.day, *time, tzinfo=known) for time in times)
+    return tuple(sorted(opening.timestamp() for opening in openings))
 
 
 def load_zone(name: str) -> tzinfo | None:

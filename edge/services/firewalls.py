@@ -7,14 +7,17 @@ Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
 import re
 
 CONTAINER_NETWORK = "240.0.0.0/7"
-"""Container and service addresses. A table that mentions them has a rule for them."""
+"""The address range of containers and services.
+
+An nftables table that mentions this range is assumed to allow their traffic.
+"""
 FIREWALLD = "firewalld"
-FIREWALL_IDENTIFYING_CHAINS = {
+CHAIN_BY_FIREWALL = {
     "Docker": "DOCKER-USER",
     "ufw": "ufw-user-forward",
     FIREWALLD: "filter_FORWARD_ZONES",
 }
-"""Firewall → a chain that only it has."""
+"""Firewall name → an nftables chain that identifies that firewall."""
 ALLOW_CONTAINERS_COMMANDS = {
     "Docker": (
         "iptables -I DOCKER-USER -s {} -j ACCEPT",
@@ -27,11 +30,11 @@ ALLOW_CONTAINERS_COMMANDS = {
     ),
 }
 """Firewall → the commands that allow container traffic."""
-TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
-CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
+NFT_TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
+NFT_CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
 DROP_POLICY_PATTERN = re.compile(r"type filter hook forward [^;]*; policy drop;")
 NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
-"""The name of an unrecognised firewall: family, table and chain."""
+"""Matches ``FAMILY TABLE CHAIN``, which is how an unrecognised firewall is named."""
 ACCEPT_RULE_PATTERN = re.compile(
     r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b", re.MULTILINE
 )
@@ -44,11 +47,11 @@ def blocking_firewall(ruleset: str) -> str:
     ``ruleset`` is the output of ``nft list ruleset``. An unrecognised firewall is named
     by its chain, as in ``inet filter forward``.
     """
-    for family, name, rules in TABLE_PATTERN.findall(ruleset):
-        chains = dict(CHAIN_PATTERN.findall(rules))
+    for family, name, rules in NFT_TABLE_PATTERN.findall(ruleset):
+        chains = dict(NFT_CHAIN_PATTERN.findall(rules))
         if CONTAINER_NETWORK in rules:
             continue
-        known = [each for each, chain in FIREWALL_IDENTIFYING_CHAINS.items() if chain in chains]
+        known = [each for each, chain in CHAIN_BY_FIREWALL.items() if chain in chains]
         drops = [each for each, body in chains.items() if DROP_POLICY_PATTERN.search(body)]
         if known == [FIREWALLD]:
             if _firewalld_blocks(chains):

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 Aggregation = Literal["last", "extremes", "mean", "drop"]
 MetricKind = Literal["gauge", "counter"]
-"""A counter only increases, until it resets to 0."""
+"""A metric's type: a gauge, or a counter, which only increases until it resets to 0."""
 MetricScope = Literal["device", "workload"]
 DEVICE_AND_WORKLOAD: tuple[MetricScope, ...] = ("device", "workload")
 DEVICE_ONLY: tuple[MetricScope, ...] = ("device",)
@@ -37,7 +37,7 @@ AGGREGATION_BY_SUFFIX: Mapping[str, Aggregation] = {
     "_mean": "mean",
     "_now": "drop",
 }
-"""Suffix of a custom metric → its aggregation; all others keep extremes."""
+"""Name suffix of a custom metric → how its samples are aggregated (default: ``extremes``)."""
 
 
 class MetricDefinition(Struct, frozen=True):
@@ -90,7 +90,7 @@ METRICS = (
     MetricDefinition(
         "net_rx_bytes",
         "bytes",
-        "bytes received from the network since the start",
+        "total bytes received from the network",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -98,7 +98,7 @@ METRICS = (
     MetricDefinition(
         "net_tx_bytes",
         "bytes",
-        "bytes sent to the network since the start",
+        "total bytes sent to the network",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,
@@ -106,7 +106,7 @@ METRICS = (
     MetricDefinition(
         "disk_written_bytes",
         "bytes",
-        "bytes written to disks since the start; writes wear out flash",
+        "total bytes written to disks; writes wear out flash storage",
         "last",
         "counter",
         DEVICE_AND_WORKLOAD,

@@ -29,7 +29,7 @@ PROTECTED_FOLDERS = (
 """The default locations of Tutti's and Podman's own data."""
 _RUN = re.compile(r"/var/run(?=/|$)")  # a link to /run since 2011
 _PROCESS = re.compile(r"/proc/(?:\d+|self|thread-self)/(?:task|root|cwd|exe|fd|map_files)(?:/|$)")
-"""Links in /proc into a process's view, through which any file can be reached."""
+"""Matches the symlinks in /proc through which any file of another process can be reached."""
 PROC_FOLDER = "/proc"
 PATH_DISPLAY_LENGTH_MAX = 64  # characters of a path in a message
 ProtectedFolderLookup = Callable[[str], str]
@@ -63,9 +63,9 @@ def is_host_path(source: str) -> bool:
 
 
 def overreach(document: Deployment, scopes: Iterable[Scope]) -> Refused | None:
-    """Return why the signers may not give a deployment access to the host, or None.
+    """Reject a deployment that needs host access unless one of its signers may grant it.
 
-    One signer whose permission scope has host access is enough.
+    A mount of Tutti's or Podman's own folders is always rejected.
     """
     refused = check_protected_mounts(document)
     if refused is not None or any(has_host_access(each) for each in scopes):
@@ -82,10 +82,8 @@ def has_host_access(scope: Scope) -> bool:
 def host_access_problem(workload: Workload) -> str:
     """Return the error for a workload that needs host access, else ""."""
     request = next(_host_requests(workload), "")
-    return (
-        request
-        and f"{request}, which needs host access, beyond the scope of the operator; {_ADVICE}"
-    )
+    why = "which needs host access and is beyond the scope of this operator"
+    return request and f"{request}, {why}; {_ADVICE}"
 
 
 def check_protected_mounts(
@@ -102,7 +100,7 @@ def check_protected_mounts(
 
 
 def _explain(workload: str, source: str, folder: str) -> str:
-    location = "leads into other processes" if folder == PROC_FOLDER else f"is in {folder}"
+    location = "exposes other processes" if folder == PROC_FOLDER else f"is in {folder}"
     subject = f"workload.{workload}.volumes asks for {_short(source)}, which {location}"
     return f"{subject}: no container may mount Tutti's or Podman's own folders; remove this volume"
 

@@ -26,9 +26,9 @@ class HubKeys:
     """The private keys that make up a hub's identity."""
 
     sign: bytes = field(repr=False)
-    """The seed of its signing key."""
+    """The seed of the hub's private signing key."""
     ca: bytes = field(repr=False)
-    """The private scalar of its CA key, on curve P-256."""
+    """The private key of the hub's CA, as a scalar on curve P-256."""
 
     @property
     def public(self) -> str:
@@ -89,5 +89,5 @@ def _split(content: bytes) -> HubKeys:
 
 
 def _unusable() -> TrustError:
-    problem = "cannot use the hub's keys: they are damaged, or sealed to another root key"
+    problem = "cannot use the hub's keys: the backup is damaged or sealed to another root key"
     return TrustError("not-sealed-to-us", problem)

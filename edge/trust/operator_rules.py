@@ -25,7 +25,7 @@ from edge.model import Workload
 from edge.names import is_label
 from edge.rollout import waves, windows
 from edge.trust import authority, host_access
-from edge.trust.authority import OperatorScopeCheck
+from edge.trust.authority import ScopeCheck
 from edge.trust.ledger import Enrolled
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Refused
@@ -67,9 +67,9 @@ def verify_join_token(context: VerificationInput) -> Refused | None:
 def verify_device_approval(context: VerificationInput) -> Refused | None:
     """Verify an operator's approval and labels for an enrolled device.
 
-    The operator's scope must cover the device both before *and* after the change, or an operator
-    could take over another scope's devices. A device sees only the newest document
-    about a neighbour, so there the scope must cover only the new state.
+    The operator's permission scope must cover the device both before *and* after the change, or an
+    operator could take over another scope's devices. Devices check only the new state of a
+    neighbour, since they may not have seen the old one.
     """
     document = cast("Node", context.document)
     reach = _node_scope_check(context, document)
@@ -160,7 +160,7 @@ def verify_monitoring_integration(context: VerificationInput) -> Refused | None:
 
 
 def _host_problem(
-    context: VerificationInput, reach: OperatorScopeCheck, workload: Workload
+    context: VerificationInput, reach: ScopeCheck, workload: Workload
 ) -> Refused | None:
     """Reject a workload that needs host access which its signers do not have."""
     problem = "" if context.is_held else host_access.host_access_problem(workload)
@@ -187,15 +187,14 @@ def _check_voters_site(context: VerificationInput, document: Voters) -> Refused 
     ledger = context.ledger
     if not ledger.me or document.site == ledger.site_of(ledger.me):
         return None
-    return Refused(
-        reason="wrong-recipient", problem=f"the document is for site {document.site}, not this one"
-    )
+    problem = f"the signed document is for another site, {document.site}"
+    return Refused(reason="wrong-recipient", problem=problem)
 
 
 def _check_voter_changes(context: VerificationInput, document: Voters) -> Refused | None:
-    """Reject a change so large that the old and new majorities might not overlap.
+    """Reject a change of lease quorum members whose old and new majorities might not overlap.
 
-    A reader that missed versions allows one change for each of them.
+    One member may change per version, including any versions that were missed.
     """
     named, before = set(document.voters), context.ledger.voters.get(document.site)
     if len(named) < len(document.voters):
@@ -209,7 +208,7 @@ def _check_voter_changes(context: VerificationInput, document: Voters) -> Refuse
     return Refused(reason="out-of-limits", problem=problem)
 
 
-def _node_scope_check(context: VerificationInput, document: Node) -> OperatorScopeCheck:
+def _node_scope_check(context: VerificationInput, document: Node) -> ScopeCheck:
     after = (document.site, document.labels)
     if context.ledger.me not in {"", document.device}:
         return _devices_check(document.scope, after)
@@ -224,9 +223,8 @@ def _wrong_member(context: VerificationInput, document: Node) -> Refused | None:
     if enrolled is None:
         return Refused(reason="unknown-device", problem=f"no member {document.device}")
     if enrolled.member.name != document.name or not _approves_member(context, document, enrolled):
-        return Refused(
-            reason="wrong-member", problem="the approval is for a different enrolment of the device"
-        )
+        problem = "the approval is for a different enrolment of the device"
+        return Refused(reason="wrong-member", problem=problem)
     return None
 
 
@@ -240,19 +238,19 @@ def _approves_member(context: VerificationInput, document: Node, enrolled: Enrol
     return enrolled.digest == document.member or is_later
 
 
-def _devices_check(name: str, *devices: SiteAndLabels) -> OperatorScopeCheck:
-    """Return the check that a scope may sign as ``name`` and covers all these devices."""
+def _devices_check(name: str, *devices: SiteAndLabels) -> ScopeCheck:
+    """Return a check that an operator may sign for scope ``name`` and manage these devices."""
     may_sign = partial(authority.may_sign_for_scope, owner=None, name=name)
     return _both(
         may_sign, lambda scope: all(authority.scope_covers_device(scope, *e) for e in devices)
     )
 
 
-def _owns(context: VerificationInput, stream: str, name: str) -> OperatorScopeCheck:
+def _owns(context: VerificationInput, stream: str, name: str) -> ScopeCheck:
     return partial(authority.may_sign_for_scope, owner=context.ledger.owner(stream), name=name)
 
 
-def _both(first: OperatorScopeCheck, second: OperatorScopeCheck) -> OperatorScopeCheck:
+def _both(first: ScopeCheck, second: ScopeCheck) -> ScopeCheck:
     return lambda scope: first(scope) and second(scope)
 
 
@@ -269,7 +267,7 @@ def _device_scope_problem(site: str) -> str:
 
 
 def _ownership_problem(stream: str) -> str:
-    return f"{stream} belongs to another scope"
+    return f"{stream} belongs to another scope (group of operators)"
 
 
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(

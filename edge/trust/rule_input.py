@@ -18,10 +18,10 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
     ledger: Ledger
     now: float | None
     is_held: bool = False
-    """Whether it was accepted elsewhere before, when its host access was checked."""
+    """Whether the sender accepted the document earlier, so host access is not checked again."""
 
     @property
-    def is_reloaded_from_storage(self) -> bool:
+    def is_from_storage(self) -> bool:
         """Return whether this document was accepted before and is read from storage."""
         return self.now is None
 
@@ -34,7 +34,7 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def was_accepted(self) -> bool:
         """Return whether this same document was accepted before."""
-        return self.is_reloaded_from_storage or self.matches_newest_accepted
+        return self.is_from_storage or self.matches_newest_accepted
 
     @property
     def time(self) -> float:
@@ -50,11 +50,11 @@ class VerificationInput(msgspec.Struct, frozen=True, kw_only=True):
         return float(getattr(self.document, "issued_at", 0.0))
 
     @property
-    def key_expiry_check_time(self) -> float | None:
-        """Return the time at which to check key expiry, or None if already checked.
+    def expiry_check_at(self) -> float | None:
+        """Return the time at which to check key expiry, or None if it was checked earlier.
 
-        A key cannot have signed after it expired, whatever the local clock shows. That
-        also limits how far an operator's wrong clock can advance the earliest trusted time.
+        The time is never before the document's signing date, so a key cannot sign a document dated
+        after its expiry, whatever the local clock shows.
         """
         return None if self.was_accepted else max(self.time, self.issued_at)
 

@@ -14,10 +14,10 @@ from edge.trust.verdict import Refused
 
 
 def doubt(ledger: Ledger, device: str) -> Refused | None:
-    """Return why a device must not be trusted, even if approved; else None.
+    """Return why a device must not receive secrets even if it is approved, or None.
 
-    A sender may withhold the newest revocation list or device approval. The store remembers
-    their versions, so that is detected.
+    The device may be revoked, or the newest version of a document that could revoke it may be
+    missing.
     """
     enrolled = ledger.members.get(device)
     if enrolled is None:
@@ -40,52 +40,41 @@ def approvers(ledger: Ledger, device: str) -> frozenset[str]:
     enrolled, approval = ledger.members.get(device), ledger.approvals.get(device)
     if enrolled is None or approval is None or approval.member != enrolled.digest:
         return frozenset()
-    return frozenset(
-        word.scope
-        for word in approval.words
-        if authority.are_current_operators(ledger, word.signers)
-    )
+    current = (e for e in approval.words if authority.are_current_operators(ledger, e.signers))
+    return frozenset(each.scope for each in current)
 
 
 def withheld(ledger: Ledger, name: str, device: str) -> Refused | None:
     """Return why secret ``name`` must not be sent to a device, or None if it may.
 
-    A join token only makes a device a member. Secrets need an approval of exactly these
-    keys, by an operator who could deploy under the same name. Otherwise a narrower
-    scope could use labels to attract the secrets of a wider one.
+    Joining the fleet is not enough: an operator who may deploy the secret's deployment must have
+    approved the device's current keys. Otherwise an operator with narrower permissions could obtain
+    the secret by labelling a device.
     """
     if refused := doubt(ledger, device):
         return refused
     node, scopes = ledger.members[device].member.name, approvers(ledger, device)
     if not scopes:
-        problem = f"no current operator approved {node} with these keys"
+        problem = f"no current operator has approved the keys of device {node}"
         return Refused(reason="wrong-member", problem=problem)
     if not scopes & {"", ledger.owner(_deployment_stream(name))}:
-        problem = (
-            f"{node} was approved by scope {min(scopes)!r} alone, which does not own the secret"
-        )
+        problem = f"{node} is approved only for operator scope {min(scopes)!r}, not the secret's"
         return Refused(reason="out-of-scope", problem=problem)
     return None
 
 
 def open_secret(secret: Secret, key: sealing.Opener, ledger: Ledger) -> bytes:
-    """Decrypt and verify a secret; raise `TrustError` unless it is meant for us."""
+    """Decrypt and verify a secret; raise `TrustError` if it is invalid or for another key."""
     owner = ledger.owner(_deployment_stream(secret.name))
     if secret.scope and owner is not None and secret.scope != owner:
-        raise _unusable(
-            secret,
-            "out-of-scope",
-            "the secret and its deployment belong to different operator scopes",
-        )
+        raise _unusable(secret, "out-of-scope", "its deployment belongs to another operator scope")
     try:
         sealed = envelope.decode(key.open(sealing.from_text(secret.box)))
         if not envelope.signers(sealed) & ledger.operators.keys():
             raise _unusable(secret, "not-authorised", "no operator signed the secret's value")
         value = documents.parse(sealed.payload_type, sealed.body)
         if not isinstance(value, SecretValue) or _addressing(value) != _addressing(secret):
-            raise _unusable(
-                secret, "re-wrapped", "the encrypted value is for another secret or recipient"
-            )
+            raise _unusable(secret, "re-wrapped", "the value is for another secret or recipient")
         return sealing.from_text(value.value)
     except (WireError, ValueError) as error:
         raise _unusable(secret, "malformed", "the secret's value is damaged") from error
@@ -102,9 +91,7 @@ def readers(trust: Trust, scope: str, now: float) -> tuple[Operator, ...]:
     one scope's key cannot decrypt the whole fleet's secrets. ``now`` is in epoch
     seconds.
     """
-    return tuple(
-        each for each in trust.operators if each.scope.name in {"", scope} and each.expires_at > now
-    )
+    return tuple(e for e in trust.operators if e.scope.name in {"", scope} and e.expires_at > now)
 
 
 def _deployment_stream(name: str) -> str:

@@ -46,7 +46,7 @@ def test_secrets_may_share_a_folder() -> None:
 def test_rejects_a_guest_secret_in_a_system_folder(file: str) -> None:
     """The whole folder is replaced, so the guest would lose /etc."""
     error = refusal(f'secrets = {{ token = "{file}" }}\n{GUEST}')
-    assert "that would hide it" in error.problem
+    assert "would hide a system folder" in error.problem
     assert (error.path, error.line) == ("workload.app.secrets.token", 4)
 
 
@@ -64,7 +64,7 @@ def test_rejects_two_secrets_in_one_file() -> None:
 def test_rejects_nested_secret_folders_for_a_guest(a: str, b: str) -> None:
     """The inner one could not be mounted into a read-only outer one."""
     error = refusal(f'secrets = {{ a = "{a}", b = "{b}" }}\n{GUEST}')
-    assert "use one folder for both" in error.problem
+    assert "use one folder" in error.problem
 
 
 NEIGHBOURS = """

@@ -322,4 +322,4 @@ async def test_flooding_broker_is_disconnected_at_the_queue_limit(size, taken):
         assert len(await messages(client, taken)) == taken
         end = await until(client, Disconnected)
         assert isinstance(end, Disconnected)
-        assert "more messages than allowed" in end.reason
+        assert "too many messages at once" in end.reason

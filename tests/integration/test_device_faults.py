@@ -118,7 +118,7 @@ def test_rejects_a_used_up_token(fleet):
         wait(device.is_ready, "the first device to join")
     code, output = failed_join(fleet, "second", join)
     assert code == NOT_ALLOWED
-    assert "the join token was limited to 1 device" in output
+    assert "the join token is used up: it was limited to 1 device" in output
 
 
 def test_replaces_a_broken_device_as_documented(fleet):
@@ -147,7 +147,7 @@ def test_rejects_a_forged_token_before_contacting_the_hub(fleet):
     join.write_text("\n".join(seed if x.startswith("seed") else x for x in lines))
     code, output = failed_join(fleet, "forger", join)
     assert code == 1
-    assert "its voucher belongs to another seed; create a new one" in output
+    assert "was issued for another seed (private key); create a new join file" in output
     assert not (fleet.machine("n2") / "forger" / "keys.json").exists()
 
 

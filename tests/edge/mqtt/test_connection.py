@@ -246,7 +246,7 @@ async def test_acknowledges_a_message_only_on_request(link):
 
 async def test_too_many_messages_end_the_connection(link):
     link.broker.send(b"".join(publish(b"", packet=n) for n in range(1, 60)))
-    assert "more messages than allowed" in await until_ended(link)
+    assert "too many messages at once" in await until_ended(link)
     assert len(link.received) == 10
 
 
@@ -254,7 +254,7 @@ async def test_a_message_before_connack_ends_the_connection():
     link = open_link(SETTINGS)
     link.broker.send(publish(b"early"))
     assert await link.connection.connect() is None
-    assert "more messages than allowed" in await until_ended(link)
+    assert "too many messages at once" in await until_ended(link)
     assert link.received == []
     link.broker.close()
 
@@ -267,7 +267,7 @@ async def test_qos_2_ends_the_connection(link):
 
 async def test_an_oversized_packet_ends_the_connection_unread(link):
     link.broker.send(b"\x30\xff\xff\xff\x7f" + b"x" * 100)
-    assert "a packet of 268435455 bytes, 1000 are allowed" in await until_ended(link)
+    assert "a packet of 268435455 bytes exceeds the limit of 1000" in await until_ended(link)
 
 
 async def test_a_second_connack_ends_the_connection(link):

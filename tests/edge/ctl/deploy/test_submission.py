@@ -100,7 +100,7 @@ def test_prints_warnings_and_failover_without_a_terminal(capsys):
     assert capsys.readouterr().err.splitlines() == [
         "warning: cannot place web/web.2",
         "web: stays",
-        "warning: web: may make every system call, seccomp is off",
+        "warning: web: may make any system call, because seccomp is off",
     ]
 
 
