@@ -64,7 +64,9 @@ def _type_for_later_schema(payload_type: str) -> type[Document]:
     kind, _, number = payload_type.removesuffix("+json").rpartition(".v")
     shape = SHAPES.get(f"{kind}.v{schemas.FIRST_SCHEMA}+json")
     if shape is None or not number.isdecimal():
-        raise WireError(f"cannot read a signed document of unknown type {payload_type[:80]!r}")
+        raise WireError(
+            f"cannot read {payload_type[:80]!r}: this version has no such document type"
+        )
     if int(number[:9]) > schemas.newest_schema():
         problem = f"cannot read a {kind_of(shape)} document with schema {number[:9]}"
         supported = f"this program reads up to {schemas.newest_schema()}"

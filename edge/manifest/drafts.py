@@ -123,7 +123,7 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
     for draft in manifest.workloads:
         for name in filter(None, (draft.image, draft.disk)):
             if name not in images:
-                problem = f'cannot run "{name}": the image was not resolved to a digest'
+                problem = f'cannot run "{name}": nobody resolved it to a digest'
                 raise image_error(manifest, name, problem)
     return tuple(
         msgspec.structs.replace(

@@ -112,7 +112,9 @@ def _check_neighbours(file: str, files: list[str], targets: list[str], place: Pl
     folder = _folder(file)
     for other in {_folder(other) for other in files} - {folder}:
         if _is_inside(folder, other) or _is_inside(other, folder):
-            raise place.error(f"cannot nest secret folders {folder} and {other}: use one folder")
+            raise place.error(
+                f"cannot nest secret folders {folder} and {other}: use one folder for both"
+            )
     for target in targets:
         if target == folder or _is_inside(target, folder):
             raise place.error(f"cannot mount secrets in {folder}: {target} is a volume")

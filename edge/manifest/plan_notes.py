@@ -58,8 +58,8 @@ def _process(workload: Workload) -> list[str]:
     if workload.user.partition(":")[0] in ROOT_USERS:
         warnings.append("runs as root in the container, overriding the image's user")
     if workload.secrets and workload.takers > DEFAULT_STANDBY_DEVICES:
-        limit = f"{workload.takers} (default: {DEFAULT_STANDBY_DEVICES})"
-        warnings.append(f"raises the number of standby devices that hold its secrets to {limit}")
+        standbys = f"{workload.takers} stand-ins (standby devices)"
+        warnings.append(f"up to {standbys} hold its secrets (default: {DEFAULT_STANDBY_DEVICES})")
     return warnings
 
 
@@ -68,7 +68,7 @@ def notes(workload: Workload) -> tuple[str, ...]:
     texts = []
     volumes = sorted({volume.source for volume in workload.volumes})
     if workload.failover != "none" and volumes:
-        texts.append(f"on failover, the data in {', '.join(volumes)} stays on the old device")
+        texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
     if not workload.every and not workload.replicas:
         texts.append("has replicas = 0 and runs nowhere")
     if workload.scale:
@@ -76,7 +76,7 @@ def notes(workload: Workload) -> tuple[str, ...]:
         texts.append(f"scales up to {workload.scale.max} replicas while {load}")
     if _probes_device(workload):
         advice = 'omit "localhost": "http://:80/", ":80"'
-        texts.append(f"its health check probes the device, not the container; {advice}")
+        texts.append(f"its health check asks the device, not the container; {advice}")
     return tuple(texts)
 
 

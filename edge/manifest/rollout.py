@@ -237,7 +237,7 @@ def _check_side_by_side(table: TomlTable, template: Rollout, workloads: Iterable
             raise table.error("strategy", f"{problem}: {advice}")
         if workload.disk and workload.volumes and template.order == "start-first":
             problem = f"cannot start a new VM of {workload.name} beside the old one"
-            why = f"the old VM has disk {workload.volumes[0].source} attached"
+            why = f"the VM that has disk {workload.volumes[0].source} attached must stop first"
             raise table.error("order", f'{problem}: {why}; write order = "auto"')
         why = order.clash(workload, template)
         if why and is_blue_green:

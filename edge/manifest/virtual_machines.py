@@ -102,7 +102,7 @@ def check_shared_disks(guests: Sequence[tuple[Workload, Place]], *, is_together:
     for index, (guest, place) in enumerate(with_disks):
         count = guest.scale.max if guest.scale else guest.replicas
         if count > 1 and (is_together or NODE_LABEL in guest.require):
-            problem = f"cannot give disk {guest.volumes[0].source} to {count} VMs"
+            problem = f"cannot give disk {guest.volumes[0].source} to {count} guests"
             advice = "give each VM its own workload and disk"
             raise place.at("replicas").error(f"{problem} on one device: {advice}")
         for other, _ in with_disks[:index]:

@@ -211,9 +211,9 @@ def _scale(table: TomlTable) -> Scale | None:
     if minimum > maximum:
         raise inner.error("min", f"cannot set `min` above `max`: write {maximum} or less")
     if "run" in table:
-        raise inner.place.error("cannot autoscale a job: write a fixed replica count")
+        raise inner.place.error("cannot use autoscaling for a job: write a number of replicas")
     if _failover(table) == "strict":
-        raise inner.place.error('cannot autoscale with failover = "strict": write a fixed count')
+        raise inner.place.error('cannot autoscale with failover = "strict": write a number')
     if not sections.read_resources(table).cpus:
         advice = "write resources = { cpus = 0.5 }"
         raise inner.place.error(f"cannot autoscale without a CPU limit: {advice}")
@@ -259,7 +259,7 @@ def _require(table: TomlTable) -> dict[str, str]:
     if has_label and labels.get(key, word) != word:
         is_list = isinstance(table.content["require"], list)
         place = table.place.at("require", list(labels).index(key) if is_list else key)
-        problem = f"cannot require label {key}={labels[key]} with every = {quote_value(every)}"
+        problem = f"cannot ask for {key}={labels[key]} where every = {quote_value(every)}"
         raise place.error(f"{problem}: no device has two values of one label")
     return labels
 
@@ -277,7 +277,7 @@ def _labels(table: TomlTable, key: str) -> dict[str, str]:
 
 def _label(name: str, value: object, place: Place) -> tuple[str, str]:
     if isinstance(value, dict):
-        raise place.error('cannot read a label key with unquoted dots: write "fact.arch"')
+        raise place.error('cannot read a label key with dots: quote it: "fact.arch"')
     text = f"{name}={convert_or_raise_at(value, scalars.parse_text, place)}"
     return convert_or_raise_at(text, converters.parse_label, place)
 
@@ -329,7 +329,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
     if network != "bridge" and not all(ports.is_http_trigger_port(e, http) for e in published):
         why = "all ports are already open" if network == "host" else "the container has no network"
         problem = f"cannot publish ports with network = {quote_value(network)}: {why}"
-        raise table.error("ports", f"{problem}; remove `ports`")
+        raise table.error("ports", f"{problem}; leave `ports` out")
     earlier: tuple[Port, ...] = ()
     for index, item in enumerate(items):
         for port in item:
@@ -353,7 +353,7 @@ def _check_secret_selectors(table: TomlTable, workload: Workload) -> None:
         for label in labels:
             if label.startswith(FACT_PREFIX):
                 problem = "cannot select devices by a `fact.*` label for a workload with secrets"
-                advice = "a device could forge that label; use a label set by an operator"
+                advice = "a device could forge that label; use a label you gave it"
                 raise table.error(key, f"{problem}: {advice}")
 
 

@@ -166,7 +166,7 @@ def _supports_platform(label: str, image: Image, node: NodeView) -> str | None:
         return f"{label} has no {node.architecture}" if node.is_known else None
     needs_image_id = 0 < node.schema < platforms.UNRESOLVED_IMAGE_ID_SCHEMA
     if needs_image_id and platforms.lacks_image_id(platform):
-        images = f"images that were deployed before the fleet had {node.architecture} devices"
+        images = f"images signed before the fleet had {node.architecture}"
         return f"edge-node on this device is too old for {images}: upgrade it"
     is_old = 0 < node.schema < platforms.CPU_VARIANT_FALLBACK_SCHEMA
     if platform.architecture == node.architecture or not is_old:
@@ -204,7 +204,7 @@ def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
 def _holds_secrets(ask: Ask, node: NodeView, _load: Load) -> str | None:
     for name in sorted(ask.workload.secrets):
         if f"{ask.deployment}/{name}" not in node.sealed:
-            return f"secret {ask.deployment}/{name} is not encrypted for this device"
+            return f"secret {ask.deployment}/{name} is not sealed to it"
     return None
 
 
@@ -223,7 +223,7 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
         is_busy = any(ports.ports_conflict(port, busy) for busy in node.ports)
         is_own = port in own or any(ports.ports_conflict(port, each) for each in function_ports)
         if is_busy and not is_own:
-            return f"port {ports.format_port(port)} is taken by another program on the device"
+            return f"port {ports.format_port(port)} is taken by a program of the device"
     return None
 
 

@@ -127,7 +127,7 @@ def test_rejects_a_payload_without_its_type_field(document):
 
 @pytest.mark.parametrize("reserved", documents.RESERVED)
 def test_rejects_reserved_kinds(reserved):
-    with pytest.raises(WireError, match="unknown type"):
+    with pytest.raises(WireError, match="no such document type"):
         documents.parse(f"{envelope.TYPE_PREFIX}{reserved}.v1+json", b"{}")
 
 

@@ -34,7 +34,7 @@ def test_resolve_fills_in_only_the_image() -> None:
 
 
 def test_rejects_an_unresolved_image() -> None:
-    with pytest.raises(ManifestError, match="was not resolved") as caught:
+    with pytest.raises(ManifestError, match="nobody resolved it") as caught:
         manifest.resolve(SHOP, {"h:1/app:1": APP})
     error = caught.value
     assert (error.path, error.file, error.line) == ("workload.web.image", "shop.toml", 5)

@@ -21,7 +21,7 @@ WEAKER: dict[str, dict[str, Any]] = {
     "without an init": {"init": False},
     "raise its own priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
     "runs as root": {"user": "0:0"},
-    "hold its secrets to 9": {"takers": 9, "secrets": {"a": "/run/s/a"}},
+    "9 stand-ins": {"takers": 9, "secrets": {"a": "/run/s/a"}},
 }
 
 
@@ -69,7 +69,7 @@ def test_failover_none_has_no_note() -> None:
 def test_notes_data_that_stays_behind_on_failover() -> None:
     volumes = (Volume(source="data", target="/x"),)
     moving = builders.workload(failover="available", volumes=volumes)
-    assert "the data in data stays" in manifest.notes(moving)[-1]
+    assert "what is in data stays" in manifest.notes(moving)[-1]
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_notes_data_that_stays_behind_on_failover() -> None:
 def test_notes_a_probe_of_localhost(health: Health, is_noted: bool) -> None:
     """In other tools localhost is the container; here it is the device."""
     notes = manifest.notes(builders.workload(health=health))
-    assert ["probes the device" in each for each in notes] == [True] * is_noted
+    assert ["asks the device" in each for each in notes] == [True] * is_noted
     beside = builders.workload(health=health, network="host")
     assert not manifest.notes(beside)
 

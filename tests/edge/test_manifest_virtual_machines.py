@@ -99,8 +99,8 @@ BOUND = 'require = ["node=n1"]\n'
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        (TOGETHER + WITH_DISK + "replicas = 2", "disk data to 2 VMs"),
-        (WITH_DISK + BOUND + "replicas = 2", "disk data to 2 VMs"),
+        (TOGETHER + WITH_DISK + "replicas = 2", "disk data to 2 guests"),
+        (WITH_DISK + BOUND + "replicas = 2", "disk data to 2 guests"),
         (TOGETHER + WITH_DISK + OTHER, "share disk data with till"),
         (WITH_DISK + EVERY + OTHER + EVERY, "share disk data with till"),
         (WITH_DISK + BOUND + OTHER + BOUND, "share disk data with till"),
@@ -117,5 +117,5 @@ def test_same_disk_name_is_allowed_on_different_devices():
     manifest.parse(WITH_DISK + OTHER)
     manifest.parse(TOGETHER + WITH_DISK + OTHER.replace("data:", "more:"))
     text = WITH_DISK + "replicas = 2"
-    with pytest.raises(ManifestError, match="disk data to 2 VMs"):
+    with pytest.raises(ManifestError, match="disk data to 2 guests"):
         manifest.bound(manifest.parse(text), "n1", text)

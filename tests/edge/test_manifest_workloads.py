@@ -140,7 +140,7 @@ def test_rejects_two_values_of_one_label() -> None:
 def test_rejects_require_that_contradicts_every(require, path, line) -> None:
     error = refusal(f'every = "a=1"\nrequire = {require}')
     assert (error.path, error.line) == (path, line)
-    assert 'cannot require label a=2 with every = "a=1"' in error.problem
+    assert 'cannot ask for a=2 where every = "a=1"' in error.problem
 
 
 @pytest.mark.parametrize("every", ["a=1", "*"])
@@ -151,7 +151,7 @@ def test_every_and_require_may_agree(every) -> None:
 
 def test_unquoted_dot_in_a_label_gets_advice() -> None:
     """TOML reads it as a nested table."""
-    assert "unquoted dots" in refusal('require = { fact.arch = "arm64" }').problem
+    assert "quote it" in refusal('require = { fact.arch = "arm64" }').problem
 
 
 @pytest.mark.parametrize("text", ["{ role = 1 }", '{ "Role" = "x" }', '{ "a=b" = "c" }'])
@@ -203,7 +203,7 @@ def test_rejects_too_many_ports() -> None:
 @pytest.mark.parametrize("network", ["host", "none"])
 def test_ports_need_the_bridge_network(network: str) -> None:
     error = refusal(f'network = "{network}"\nports = [80]')
-    assert "remove `ports`" in error.problem
+    assert "leave `ports` out" in error.problem
 
 
 @pytest.mark.parametrize("second", ["8080:81", "10.0.0.1:8080:80"])
@@ -222,7 +222,7 @@ def test_port_may_be_both_udp_and_tcp() -> None:
 def test_rejects_selecting_secret_holders_by_a_fact(choice: str) -> None:
     """A stolen device could claim the same fact."""
     error = refusal(f'{choice}\nsecrets = {{ token = "/run/secrets/token" }}')
-    assert "use a label set by an operator" in error.problem
+    assert "use a label you gave it" in error.problem
 
 
 def test_preferred_fact_is_allowed_with_secrets() -> None:
@@ -269,8 +269,8 @@ def test_replicas_may_be_a_range() -> None:
         ("{ max = 4 }", "write resources = { cpus"),
         ("{ min = 2 }", "write max = 4"),
         ("{ min = 5, max = 4 }", "write 4 or less"),
-        ('{ max = 4 }\nfailover = "strict"', '"strict": write a fixed count'),
-        ("{ max = 4 }\nrun = {}", "autoscale a job"),
+        ('{ max = 4 }\nfailover = "strict"', '"strict": write a number'),
+        ("{ max = 4 }\nrun = {}", "for a job"),
         ("{ max = 4, cpu = 0.7 }\nresources.cpus = 1", '"1%" to "99%"'),
         ('{ max = 4, memory = "70%" }', "only `cpu`"),
     ],

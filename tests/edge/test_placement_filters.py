@@ -54,11 +54,11 @@ REJECTED: list[tuple[dict[str, Any], dict[str, Any], str]] = [
     ),
     ({"resources": Resources(cpus=4.5)}, {}, "needs 4.5 cpus, has 4"),
     ({"devices": ("/dev/video0",)}, {}, "has no /dev/video0"),
-    ({"secrets": {"key": "/run/s/key"}}, {}, "secret app/key is not encrypted for this device"),
+    ({"secrets": {"key": "/run/s/key"}}, {}, "secret app/key is not sealed to it"),
     (
         {"ports": (HTTP,)},
         {"ports": (HTTP,)},
-        "port 8080/tcp is taken by another program on the device",
+        "port 8080/tcp is taken by a program of the device",
     ),
     ({"resources": Resources(memory=1000 * MIB)}, {}, "needs 1000 MiB, has 960 MiB free"),
 ]
@@ -109,7 +109,7 @@ def test_an_old_device_needs_a_resolved_image_id() -> None:
     assert not reason(workload, node(architecture="arm64", schema=4))
     why = reason(workload, node(architecture="arm64", schema=3))
     assert why
-    assert "deployed before the fleet had arm64 devices: upgrade it" in why
+    assert "signed before the fleet had arm64: upgrade it" in why
 
 
 @pytest.mark.parametrize(("needs", "state"), ACCEPTED)

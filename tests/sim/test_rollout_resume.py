@@ -142,6 +142,6 @@ def test_a_revision_that_failed_everywhere_can_only_be_aborted() -> None:
     operator.paused()
     for action in ("resume", "promote"):
         refused = operator.say(action)  # type: ignore[arg-type]
-        assert "it failed everywhere; `edgectl rollout abort web`" in refused
+        assert "run `edgectl rollout abort web`" in refused
     assert operator.say("abort") == ""
     operator.shop.until(lambda: operator.shop.phase() == "aborted")

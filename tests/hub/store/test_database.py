@@ -281,7 +281,9 @@ def test_database_of_a_newer_release_is_refused_unchanged(path: Path) -> None:
     with closing(sqlite3.connect(path)) as raw, raw:
         raw.execute("UPDATE alembic_version SET version_num = '9999'")
     before = path.read_bytes()
-    with pytest.raises(StoreError, match=rf"{path}: .* 9999, this edge-hub .* {SCHEMA_REVISION}"):
+    with pytest.raises(
+        StoreError, match=rf"{path}: .* 9999, but this edge-hub .* {SCHEMA_REVISION}"
+    ):
         Database(path)
     assert [each.read_bytes() for each in path.parent.iterdir()] == [before]
 

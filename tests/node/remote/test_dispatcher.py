@@ -220,7 +220,7 @@ async def test_rejected_command_returns_its_reason(target, dispatcher, changes, 
     caller = await start_call(target, dispatcher, **changes)
     end = await caller.wait_for_end()
     assert end.reason == reason
-    assert end.problem.startswith("cannot" if reason == "failed" else "call rejected: ")
+    assert end.problem.startswith("cannot" if reason == "failed" else "remote call rejected: ")
     assert target.stops == []
 
 
