@@ -99,7 +99,7 @@ PARTS = {
     "debian-12": Part(25, "the package on Debian 12", ("debian-test -k bookworm",)),
     "debian-13": Part(25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)),
     "debian-install": Part(
-        30, "docs/install.md on bare Debian machines", integration("bare_debian")
+        30, "docs/start/install.md on bare Debian machines", integration("bare_debian")
     ),
     "image-build": Part(
         20,

@@ -1,4 +1,4 @@
-"""The claims, numbers and limits in docs/failover.md are backed by tests."""
+"""The claims, numbers and limits in docs/concepts/failover.md are backed by tests."""
 
 import importlib
 import re
@@ -10,15 +10,16 @@ import pytest
 from edge.model import Workload
 from node.lease.protocol import LeaseDenied, LeaseGranted, LeaseHolder, LeaseRequest, Voter
 from tests.claims import check
+from tests.support import manual
 
 ROOT = Path(__file__).parent.parent
-PAGE = (ROOT / "docs/failover.md").read_text()
+PAGE = (ROOT / "docs/concepts/failover.md").read_text()
 CONSTANT_ROW = re.compile(r"\| (?P<value>\d+\.\d) \| `(?P<module>[\w.]+)\.(?P<name>[A-Z_]+)` \|")
 SLOT = "till/till.1"
 
 
 def test_each_claim_names_an_existing_section_and_test():
-    assert check.problems("failover") == []
+    assert check.problems("concepts/failover.md") == []
 
 
 @pytest.mark.parametrize(("value", "module", "name"), CONSTANT_ROW.findall(PAGE))
@@ -28,7 +29,8 @@ def test_each_documented_number_matches_its_constant(value, module, name):
 
 def test_the_pattern_finds_every_documented_constant():
     """Otherwise the test above would pass vacuously."""
-    assert len(CONSTANT_ROW.findall(PAGE)) == PAGE.count("` |\n") - _modes()
+    table = manual.sections(PAGE)["timing-constants"]
+    assert len(CONSTANT_ROW.findall(table)) == table.count("` |\n") > 0
 
 
 def test_the_documented_lease_matches_the_default():
@@ -65,8 +67,3 @@ def _request_lease(holder, all_voters, voters, now):
         answer = voter.receive(request, holder.me, now)
         assert isinstance(answer, LeaseGranted | LeaseDenied)
         holder.receive(answer, voter.me, voters, now)
-
-
-def _modes():
-    """Count the table rows that end in code but are not constants."""
-    return len(re.findall(r"[^A-Z_]` \|\n", PAGE))

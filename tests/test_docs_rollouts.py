@@ -1,4 +1,4 @@
-"""The claims and examples in docs/rollouts.md are backed by tests."""
+"""The claims and examples in docs/guides/rollouts.md are backed by tests."""
 
 import re
 import tomllib
@@ -10,13 +10,13 @@ from edge import manifest
 from tests.claims import check
 
 ROOT = Path(__file__).parent.parent
-PAGE = (ROOT / "docs/rollouts.md").read_text()
+PAGE = (ROOT / "docs/guides/rollouts.md").read_text()
 EXAMPLE = re.compile(r"```toml\n(?P<text>.*?)```", re.DOTALL)
 WORKLOAD = 'name = "web"\n[workload.web]\nimage = "registry.example:5000/web:2"\n'
 
 
 def test_each_claim_names_an_existing_section_and_test():
-    assert check.problems("rollouts") == []
+    assert check.problems("guides/rollouts.md") == []
 
 
 @pytest.mark.parametrize("text", EXAMPLE.findall(PAGE))

@@ -16,7 +16,8 @@ from hub import settings
 from hub.alerts.notifications import receivers
 
 ROOT = Path(__file__).parent.parent
-PAGES = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(ROOT.glob("docs/*.md")))
+MANUAL = set(ROOT.glob("docs/**/*.md")) - set(ROOT.glob("docs/adr/*.md"))
+PAGES = (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted(MANUAL))
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`((?:edgectl|edge-hub|edge-node) [^`]+)`")
 OURS = ("edgectl", "edge-hub", "edge-node")
@@ -84,7 +85,8 @@ def test_each_documented_command_and_option_exists(place: str, words: tuple[str,
         assert given <= options_of_edgectl(rest)
         return
     parser = (hub.cli if program == "edge-hub" else node.cli).parser()
-    assert parser.parse_known_args([*rest, "x"])[1] in ([], ["x"])
+    arguments = [*rest, "x", "x"]  # prose may leave out up to two required arguments
+    assert set(parser.parse_known_args(arguments)[1]) <= {"x"}
 
 
 def options_of_edgectl(words: list[str]) -> set[str]:

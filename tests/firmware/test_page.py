@@ -1,4 +1,4 @@
-"""Build and boot an image with the exact commands from docs/firmware.md."""
+"""Build and boot an image with the exact commands from docs/guides/firmware.md."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Each manifest of docs/images.md, deployed verbatim on a lab.
+"""Each manifest of docs/guides/common-images.md, deployed verbatim on a lab.
 
 The lab's registry mirrors the real registries with stub images.
 """

@@ -1,4 +1,4 @@
-"""Each workload of docs/images.md: a start, a kill and a second start.
+"""Each workload of docs/guides/common-images.md: a start, a kill and a second start.
 
 They run on stub images, without the hardware that some ask for.
 """
@@ -25,7 +25,7 @@ from tests.support.podman_device import Device, signed
 from tests.support.replicas import a_replica
 
 __all__ = ["stick"]
-PAGE = (Path(__file__).parents[2] / "docs/images.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/guides/common-images.md").read_text()
 CONF = b"""
 listener 1883
 allow_anonymous true

@@ -124,8 +124,8 @@ def test_rejects_a_used_up_token(fleet):
 def test_replaces_a_broken_device_as_documented(fleet):
     """The replacement has the same name, site and labels."""
     fleet.edgectl("node", "label", BROKEN, "shelf=3")
-    heading = "Replace a device"
-    (revoke,), after = recipes.lines(heading), recipes.lines(heading, 1)
+    section = "guides/devices.md#replace-a-device"
+    (revoke,), after = recipes.lines(section), recipes.lines(section, 1)
     fleet.edgectl(*revoke.split()[1:], "--yes")
     join = fleet.folder / "join.toml"
     with manual_node.manual_device(fleet, "n3", BROKEN, join) as device:

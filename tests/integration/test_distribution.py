@@ -20,7 +20,8 @@ from tests.test_pages import BLOCK
 
 pytestmark = pytest.mark.long
 FIRST_RELEASE = "b0045ad"
-PAGE = "docs/operations.md"
+FIRST_RELEASE_PAGE = "docs/operations.md"
+PAGE = "docs/guides/upgrade.md"
 PACKAGES = ("edge", "hub", "netmesh", "node")
 COMMANDS = ["edgectl", "edge-hub", "edge-node"]
 
@@ -93,7 +94,10 @@ def machine(wheels: Path, tmp_path: Path) -> Machine:
     machine = Machine(shutil.copytree(wheels, tmp_path / "opt"))
     git = ("git", "-c", "safe.directory=*", "-C", ROOT)
     page = subprocess.run(
-        [*git, "show", f"{FIRST_RELEASE}:{PAGE}"], capture_output=True, text=True, check=True
+        [*git, "show", f"{FIRST_RELEASE}:{FIRST_RELEASE_PAGE}"],
+        capture_output=True,
+        text=True,
+        check=True,
     )
     machine.type(block(page.stdout, "-m venv"))
     return machine

@@ -68,7 +68,7 @@ async def test_restored_hub_recovers_lost_documents_from_devices(hub):
 def run_documented_steps(hub: RealHub, number: int) -> None:
     """Run a backup procedure from the manual, with the test acting as systemd."""
     systemd = {"stop": hub.site.stop, "start": hub.site.start}
-    for line in recipes.lines("Backup and restore", number):
+    for line in recipes.lines("guides/backup.md#back-up-and-restore-the-hub", number):
         if line.startswith("systemctl "):
             systemd[line.split()[1]]()
             continue
@@ -91,7 +91,7 @@ async def test_devices_follow_a_hub_that_moved(hub, tmp_path):
         here = line.replace("/root", str(tmp_path)).replace("8443", str(old.port))
         return here.replace("10.0.0.7", new_address).split()[1:]
 
-    _, backup, restore, _, pass_on, _ = recipes.lines("Move the hub")
+    _, backup, restore, _, pass_on, _ = recipes.lines("guides/backup.md#move-the-hub")
     async with probe(hub, N1, certificate) as device:
         await device.report()
         hub.until("n1 reports", lambda: nodes(hub) == {"n1": "ready"})

@@ -1,4 +1,4 @@
-"""Failures of hubs, brokers and the database in a lab: the table in docs/hubs.md."""
+"""Failures of hubs, brokers and the database, as in docs/guides/high-availability.md."""
 
 import json
 import os
@@ -367,14 +367,14 @@ def test_documented_migration_from_sqlite_to_two_hubs_and_back(up: HubsLab) -> N
     assert [up.peers(each, BROKER_PORT) for each in NODES] == [["hub"], ["hub"]]
     assert operator.status("hub")["url"] == f"https://{up.address('hub')}:8443"
 
-    operator.follow("From SQLite to PostgreSQL", *["db"] * 2)
+    operator.follow("migrate-from-sqlite-to-postgresql", *["db"] * 2)
     state = lab.machine("hub") / "state"
     os.chown(state, UNITS_USER, UNITS_USER)
-    operator.follow("From SQLite to PostgreSQL", *["hub"] * 6, number=1)
+    operator.follow("migrate-from-sqlite-to-postgresql", *["hub"] * 6, number=1)
     assert (state / "pgpass").stat().st_uid == UNITS_USER
     operator.name("hub")
-    operator.follow("A name for the hub", "hub", "hub", "hub", "operator")
-    operator.follow("A second hub", "hub", "hub2", "hub2", "hub2")
+    operator.follow("give-the-hub-a-dns-name", "hub", "hub", "hub", "operator")
+    operator.follow("add-a-second-hub", "hub", "hub2", "hub2", "hub2")
     operator.name(*HUBS)
     assert up.both() == [*HUBS]
     assert postgres.execute_sql(up.database, RIGHTS) == [("tutti", False, False)]
@@ -386,7 +386,7 @@ def test_documented_migration_from_sqlite_to_two_hubs_and_back(up: HubsLab) -> N
     up.deploy()
 
     operator.name("hub2")
-    operator.follow("Back to one hub with SQLite", *["hub2"] * 3)
+    operator.follow("return-to-one-hub-with-sqlite", *["hub2"] * 3)
     lab.lab("kill", "db")
     up.deploy()
     assert up.containers("steady") == containers

@@ -139,7 +139,7 @@ def create_fleet(fleet: Fleet, hub: Hub) -> str:
 
 def move(fleet: Fleet, old: Hub, new: Hub) -> None:
     """Run the documented steps, with the test acting as systemd."""
-    stop, backup, restore, start, pass_on, adopt = recipes.lines("Move the hub")
+    stop, backup, restore, start, pass_on, adopt = recipes.lines("guides/backup.md#move-the-hub")
     assert stop == "systemctl stop edge-hub"
     old.stop()
     fleet.said(OLD, *manual_args(fleet, backup), *old.state)

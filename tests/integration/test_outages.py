@@ -281,7 +281,7 @@ def test_lost_hub_is_rebuilt_without_a_backup(fleet):
     told_before = (folder / "hub.toml").read_text()
     fleet.lab("kill", "hub")
     shutil.rmtree(folder)
-    init, _, restore = recipes.lines("A hub that was lost without a backup")
+    init, _, restore = recipes.lines("guides/backup.md#recover-a-hub-without-a-backup")
     words = (*manual_args(fleet, init), "--state", str(folder), "-o", "json")
     programs.run(programs.HUB, words, environment=labs.python_environment(), folder=fleet.folder)
     (folder / "hub.toml").write_text(told_before)

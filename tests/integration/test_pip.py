@@ -1,4 +1,4 @@
-"""Installation with pip as in docs/install.md, with one extra per role.
+"""Installation with pip as in docs/start/install.md, with one extra per role.
 
 It uses a wheel or a git URL, on a machine that has nothing of this checkout on its path.
 """
@@ -22,7 +22,7 @@ from tests.test_layout import FILES
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
-PAGE = (ROOT / "docs/install.md").read_text()
+PAGE = (ROOT / "docs/start/install.md").read_text()
 HOMES = {"node": "/opt/tutti", "hub": "/opt/hub", "cli": "/opt/cli"}
 EDGECTL, HUB, NODE = "/opt/cli/bin/edgectl", "/opt/hub/bin/edge-hub", "edge-node"
 URL, REGISTRY = "https://127.0.0.1:8443", "127.0.0.1:5000"

@@ -18,7 +18,7 @@ FLOWS = "/api/config/config_entries/flow"
 
 @pytest.fixture(scope="module")
 def home(lab, desk) -> Iterator[Assistant]:
-    """Home Assistant with its MQTT integration set up as in docs/observability.md."""
+    """Home Assistant with its MQTT integration set up as in docs/guides/monitoring.md."""
     with assistant(desk, lab.folder / "assistant") as instance:
         add_mqtt(instance, lab, lab.folder / "for-assistant")
         yield instance

@@ -19,7 +19,7 @@ from edge.lab import processes, state
 from edge.lab.network import guests
 from tests.support.labs import ROOT, Lab, lab, wait
 
-PAGE = ROOT / "docs" / "firmware.md"
+PAGE = ROOT / "docs/guides/firmware.md"
 RECIPE = os.environ.get("TUTTI_RECIPE", "debian-amd64")
 ARCHITECTURE: Architecture = "arm64" if RECIPE.endswith("arm64") else "amd64"
 SITE = "shop"
@@ -155,7 +155,7 @@ def wait_for_answer(url: str, within: float = JOINS_WITHIN) -> None:
 
 @contextmanager
 def boot_as_documented(lab: Lab) -> Iterator[str]:
-    """Build and boot an image with the commands of docs/firmware.md; yield its address."""
+    """Build and boot an image with the commands of docs/guides/firmware.md; yield its address."""
     block = PAGE.read_text().split("```")[1]
     token, build, run, *_ = (each.partition(" #")[0] for each in block.splitlines()[1:])
     folder = lab.folder / "page"

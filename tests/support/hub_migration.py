@@ -1,4 +1,4 @@
-"""Migrates a fleet to PostgreSQL and two hubs with the commands of docs/operations.md.
+"""Migrates a fleet to PostgreSQL and two hubs, as in docs/guides/high-availability.md.
 
 The lab has no systemd, no DNS and a single file system. This module emulates the first two, and
 substitutes the lab's paths and addresses into each command.
@@ -70,9 +70,10 @@ class Operator:
     def status(self, hub: str) -> dict[str, Any]:
         return json.loads(self.fleet.lab.run(hub, "edge-hub status -o json"))
 
-    def follow(self, heading: str, *machines: str, number: int = 0) -> None:
+    def follow(self, anchor: str, *machines: str, number: int = 0) -> None:
         """Run a documented procedure, one line per machine; then wait for the devices."""
-        for machine, line in zip(machines, recipes.lines(heading, number), strict=True):
+        lines = recipes.lines(f"guides/high-availability.md#{anchor}", number)
+        for machine, line in zip(machines, lines, strict=True):
             if line in STOPS:
                 self.fleet.machines.stop_process(machine, "edge-hub")
             if line in STARTS:

@@ -1,7 +1,7 @@
 """Images that imitate the entrypoints of popular ones: user switching, PID 1 and so on.
 
 The first four come in two variants with the same start script: a small one with busybox, and a full
-one with the real program from Debian. None is the official image, as docs/images.md states.
+one with the real program from Debian. None is the official image, as the manual states.
 """
 
 import io
@@ -127,7 +127,7 @@ IMAGE_PROFILES: Mapping[str, ImageProfile] = {
         script=FIRST, port=8384, data="/config", user="abc", number=1000, start=OWNS
     ),
 }
-"""By the workload's name in docs/images.md."""
+"""By the workload's name in docs/guides/common-images.md."""
 
 WHOLE = {
     "postgres": r"""export PATH=/usr/lib/postgresql/15/bin:$PATH
