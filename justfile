@@ -35,7 +35,7 @@ fmt:
     ruff format .
     ruff check --fix-only --quiet .
     python -m tests.asyncapi
-    python -m tests.telemetry_keys
+    python -m tests.references
     python -m tests.surface
 
 [private]

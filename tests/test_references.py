@@ -1,0 +1,28 @@
+"""The reference pages match the code."""
+
+import re
+from typing import get_args
+
+import pytest
+
+from hub.alerts.models import AlertKind
+from tests import references
+
+TEXTS = {path.name: path.read_text(encoding="utf-8") for path in references.PAGES}
+
+
+def test_each_generator_has_one_place_in_the_manual():
+    names = [part[2] for text in TEXTS.values() for part in references.GENERATED.finditer(text)]
+    assert sorted(names) == sorted(references.GENERATORS)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", TEXTS)
+def test_the_generated_parts_are_current(name):
+    """`./dev fmt` rewrites them."""
+    assert TEXTS[name] == references.regenerate(TEXTS[name])
+
+
+def test_each_alert_kind_has_a_documented_condition():
+    by_hand = references.GENERATED.sub("", TEXTS["alerts.md"])
+    assert set(re.findall(r"^\| `([a-z-]+)` \|", by_hand, re.MULTILINE)) == set(get_args(AlertKind))
