@@ -19,7 +19,7 @@ default:
 demo:
     {{ root }} python -m edge.lab.demo
 
-# Run what CI runs: style, types, import rules, unit, simulation and integration tests
+# Run what CI runs: style, types, import rules, manual, unit, simulation and integration tests
 test:
     @python -m tests.everything
 
@@ -41,6 +41,11 @@ fmt:
 [private]
 _format:
     ruff format --check .
+
+# Build the manual as an offline site in .dev/site; a broken link or anchor fails the build
+docs:
+    NO_MKDOCS_2_WARNING=1 mkdocs build
+    @echo "open file://$PWD/.dev/site/index.html"
 
 # Check style and common errors; the rules are in pyproject.toml
 lint:
@@ -114,7 +119,7 @@ sim-rollouts SEEDS="100" *ARGS:
 sim-quiet SEEDS="10" *ARGS:
     python -m tests.sim.campaign quiet --seeds {{ SEEDS }} {{ ARGS }}
 
-# Build the image of docs/firmware.md and boot it in QEMU, as root
+# Build the image of docs/guides/firmware.md and boot it in QEMU, as root
 image-smoke *ARGS:
     {{ root }} pytest -p no:cacheprovider -s -m "not long" {{ ARGS }} \
         tests/firmware/test_page.py tests/firmware/test_arm64.py
@@ -174,7 +179,7 @@ pictures:
     cp .dev/pictures/*.png docs/images
     pngquant --force --ext .png --strip --speed 1 128 docs/images/*.png
 
-# Run one benchmark of docs/benchmarks.md; without NAME, list them
+# Run one benchmark of docs/reference/benchmarks.md; without NAME, list them
 bench NAME="" *ARGS:
     {{ root }} python -m tests.bench {{ NAME }} {{ ARGS }}
 

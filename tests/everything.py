@@ -22,7 +22,7 @@ from tests import night
 UNIT = "unit --hypothesis-profile=repeatable --timeout=180"
 """The timeout is raised because the labs can keep this step waiting for the CPU."""
 FOREGROUND = ("integration", "types", "_sim")
-BACKGROUND = ("_format", "lint", "arch", UNIT)
+BACKGROUND = ("_format", "lint", "arch", "docs", UNIT)
 """These run at low priority, on the CPU time that the labs leave while they wait."""
 LOW_PRIORITY = ("nice", "-n", "5")
 RETRIED_RECIPES = ("unit", "integration")

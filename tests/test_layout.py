@@ -23,6 +23,7 @@ TOP_LEVEL = {
     "pyproject.toml",
     "requirements.lock",
     "justfile",
+    "mkdocs.yml",
     "dev",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
