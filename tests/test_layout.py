@@ -21,12 +21,14 @@ TOP_LEVEL = {
     "pyproject.toml",
     "requirements.lock",
     "justfile",
+    "mkdocs.yml",
     "dev",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "LICENSE",
     "README.md",
+    "SECURITY.md",
     "STYLE.md",
 }
 

@@ -13,7 +13,7 @@ BROKER_CHECKS_TIMEOUT = 240.0
 class BrokerCheck(Struct, frozen=True, kw_only=True):
     """The result of one broker check."""
 
-    name: Annotated[str, doc("check name; see docs/brokers.md")]
+    name: Annotated[str, doc("check name; see docs/guides/external-broker.md")]
     level: Annotated[str, doc("`ok`, `warning` or `problem`")]
     text: str
     advice: Annotated[str, doc("the broker setting that fixes the failed check")] = ""

@@ -110,7 +110,7 @@ class Event(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     id: Annotated[Counter, doc("the event's sequence number")] = 0
     at: Annotated[float, doc("when the hub received the event, in seconds since the epoch")]
-    kind: Annotated[str, doc("the event type; see docs/observability.md")]
+    kind: Annotated[str, doc("the event type; see docs/reference/events.md")]
     subject: str
     text: str
     happened_at: Annotated[

@@ -12,7 +12,7 @@ from msgspec import Meta, structs
 from edge.names import SLOT, Counter, Seconds, deployment_of, is_name
 
 EVENT_BYTES_MAX = 2048
-"""The largest event that a device may send to the hub; see docs/protocol.md."""
+"""The largest event that a device may send to the hub; see docs/reference/protocol.md."""
 KIND_MAX, SUBJECT_MAX = 64, 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
 """The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""

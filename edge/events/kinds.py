@@ -1,4 +1,4 @@
-"""All event kinds and their meanings; docs/observability.md mirrors the table.
+"""All event kinds and their meanings; docs/reference/events.md is generated from them.
 
 Programs match on kinds, so a kind is never renamed and never changes its meaning.
 """

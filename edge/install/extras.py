@@ -61,7 +61,7 @@ def _install_advice(name: str, extra: str) -> str:
     problem, spec = f"cannot find the Python package {name}", f"'tutti-edge[{extra}]'"
     if find_spec("pip") is not None:
         return f"{problem}; install it with: {sys.executable} -m pip install {spec}"
-    advice = "create a virtual environment as in docs/install.md, then run"
+    advice = "create a virtual environment as in docs/start/install.md, then run"
     return f"{problem}; {advice}: pip install {spec}"
 
 

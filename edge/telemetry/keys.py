@@ -1,7 +1,7 @@
 """The table of metrics: the meaning of each key, and how its samples are aggregated.
 
 `METRICS` lists what devices report about themselves and their workloads; the table in
-docs/observability.md is generated from it. A workload's custom metrics begin with
+docs/reference/metrics.md is generated from it. A workload's custom metrics begin with
 ``app_``, so they never collide with new built-in keys, and their suffix selects the
 aggregation.
 
@@ -53,7 +53,11 @@ class MetricDefinition(Struct, frozen=True):
 
 METRICS = (
     MetricDefinition(
-        "cpu_percent", "%", "CPU usage; 100 means all cores", "mean", subjects=DEVICE_AND_WORKLOAD
+        "cpu_percent",
+        "%",
+        "CPU usage, as a share of all cores",
+        "mean",
+        subjects=DEVICE_AND_WORKLOAD,
     ),
     MetricDefinition("load_1m", "processes", "load average over one minute", "drop"),
     MetricDefinition(

@@ -1,8 +1,8 @@
 """The handlers of the hub's API: one endpoint accepts signed documents, the rest are views.
 
-`hub.api.openapi.ROUTES` lists the routes with their handlers, and docs/protocol.md explains them.
-This module decides nothing: `hub.intake.writer` verifies posted documents and `hub.api.rows` builds
-the responses.
+`hub.api.openapi.ROUTES` lists the routes with their handlers, and docs/reference/protocol.md
+explains them. This module decides nothing: `hub.intake.writer` verifies posted documents and
+`hub.api.rows` builds the responses.
 
 - Every body is size-limited before it is read, and every error has a reason code.
 - Writing needs no login, because documents are signed. Each rejected request uses a token of the

@@ -59,7 +59,7 @@ STOP_TIMEOUT_MARGIN = 30.0
 MAX_STOP_TIMEOUT = 3600.0 + STOP_TIMEOUT_MARGIN  # `Workload.stop_after` allows an hour
 LAYER_SIZE_TIMEOUT = 600.0
 """Seconds to wait for Podman to measure a container's size, which is slow on an SD card."""
-PODMAN_WAKE_INTERVAL = 3.0
+ACTIVATION_PING_INTERVAL = 3.0
 """Minimum seconds between pings that start Podman's service, which stays up at least as long."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
@@ -117,7 +117,7 @@ class PodmanRuntime:
         Starting takes 0.1 s on an idle device, about as long as verifying and storing a deployment.
         """
         now = asyncio.get_running_loop().time()
-        if now - self._woken_at > PODMAN_WAKE_INTERVAL:
+        if now - self._woken_at > ACTIVATION_PING_INTERVAL:
             self._woken_at = now
             Thread(target=self._ping, name="wake", daemon=True).start()
 

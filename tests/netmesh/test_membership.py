@@ -1,4 +1,4 @@
-"""Membership on a simulated network; asserts the timings of docs/failover.md in virtual time."""
+"""Membership on a simulated network: the timings of docs/concepts/failover.md, in virtual time."""
 
 import statistics
 from collections.abc import Callable

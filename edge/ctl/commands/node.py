@@ -223,7 +223,7 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.print_message(f"{device.name}: not approved yet; skipped (label it by name)")
+            terminal.print_message(f"{device.name}: skipped, because it is not approved yet")
     return tuple(device for device in at_site if device.node is not None)
 
 

@@ -1,6 +1,6 @@
 """The exit codes of edgectl, and which error maps to which.
 
-The numbers are a stable interface (docs/edgectl.md) that scripts depend on.
+The numbers are a stable interface (docs/reference/cli.md) that scripts depend on.
 """
 
 import enum

@@ -30,7 +30,7 @@ PHASE_LABELS: Mapping[str, str] = {
     "aborted": "aborted, rolled back",
 }
 ROLLBACK_PHASES = frozenset({"going-back", "failed", "aborted"})
-IMAGES_DOC_PATH = "docs/images.md"
+IMAGES_DOC_PATH = "docs/guides/common-images.md"
 """The manual page with tested settings for popular images."""
 
 _REFUSED = r"(?:operation not permitted|permission denied)"

@@ -2,7 +2,7 @@
 
 An entry's file name holds its remaining boot attempts, as in ``tutti-a+3.conf``. The
 boot loader counts them down, and the device removes the counter after a successful boot
-(docs/firmware.md).
+(docs/guides/firmware.md).
 """
 
 LOADER_PATHS = {"amd64": "EFI/BOOT/BOOTX64.EFI", "arm64": "EFI/BOOT/BOOTAA64.EFI"}

@@ -1,6 +1,6 @@
 """Run Debian's PostgreSQL in the foreground, with its own data directory.
 
-Hubs connect as an unprivileged user that owns one database, as in docs/operations.md.
+Hubs connect as an unprivileged user that owns one database, as in docs/guides/high-availability.md.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""The table of event kinds matches the code that emits events, and the documentation."""
+"""The table of event kinds matches the code that emits events."""
 
 import ast
 from collections.abc import Iterator
@@ -9,7 +9,6 @@ from edge.events.kinds import EVENT_KINDS
 from netmesh.view import PeerState
 
 ROOT = Path(__file__).parents[3]
-PAGE = ROOT / "docs/observability.md"
 EMITTERS = {"emit_event", "emit", "_emit", "add_event", "_node_event"}
 EVENT_TYPES = {"Event", "FailoverEvent", "JobEvent", "PendingEvent"}
 UNREPORTED_STATES = {"suspect"}  # most suspicions are refuted, so they cause no event
@@ -45,14 +44,3 @@ def test_the_table_lists_exactly_the_kinds_that_each_program_emits():
     for source, emitted in {"device": by_device, "hub": emitted_kinds("hub")}.items():
         listed = {kind for kind, row in EVENT_KINDS.items() if row.source in {source, "both"}}
         assert emitted == listed, source
-
-
-def test_the_documentation_has_the_same_table():
-    """If it does not, the failure shows the table to copy."""
-    sources = {"device": "device", "hub": "hub", "both": "device, hub"}
-    rows = (
-        f"| `{name}` | {sources[kind.source]} | {kind.text} |"
-        for name, kind in sorted(EVENT_KINDS.items())
-    )
-    table = "\n".join(("| kind | source | what happened |", "|---|---|---|", *rows))
-    assert table in PAGE.read_text()

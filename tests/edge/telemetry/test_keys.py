@@ -6,7 +6,6 @@ import pytest
 
 from edge.telemetry import keys
 from edge.telemetry.keys import METRICS_BY_NAME
-from tests import telemetry_keys
 
 FIRST_RELEASE = (
     *("cpu_percent", "load_1m", "mem_used_bytes", "mem_total_bytes"),
@@ -50,10 +49,3 @@ def test_distinguishes_counters_from_gauges():
 def test_rejects_invalid_metric_names(name):
     """They would end up in pages, queries and file names."""
     assert not keys.is_metric_name(name)
-
-
-@pytest.mark.long
-def test_the_documentation_has_the_current_table():
-    """`./dev python -m tests.telemetry_keys` writes it."""
-    manual = telemetry_keys.MANUAL.read_text(encoding="utf-8")
-    assert manual == telemetry_keys.written(manual)

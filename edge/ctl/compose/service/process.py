@@ -119,7 +119,7 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField(("run", "retries"), retries, place)
         yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
         if policy == "on-failure" and service.name not in service.project.awaited_jobs:
-            notice = f"the service runs as a job that others wait for, limited to {JOB_TIMEOUT}"
+            notice = f"the service runs as a one-time job, with a timeout of {JOB_TIMEOUT}"
             yield Notice(f"{notice}; for a server write `restart: always`", place)
     yield from _needs(service)
 

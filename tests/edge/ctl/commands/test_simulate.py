@@ -154,14 +154,14 @@ def test_warns_that_rollouts_are_not_simulated(tmp_path):
 
 
 def test_docs_list_exactly_the_options():
-    manual = (Path(__file__).parents[4] / "docs/simulator.md").read_text()
+    manual = (Path(__file__).parents[4] / "docs/guides/simulator.md").read_text()
     known = {each.opts[0] for each in simulate.params} - {"--context", "--log-level"}
     named = set(re.findall(r"^\| `(--?[a-z]+)", manual, re.MULTILINE))
     assert named == {"-o" if name == "--output" else name for name in known} - {"file"}
 
 
 def test_docs_example_matches_the_output(tmp_path):
-    manual = (Path(__file__).parents[4] / "docs/simulator.md").read_text()
+    manual = (Path(__file__).parents[4] / "docs/guides/simulator.md").read_text()
     command, output, *_ = re.findall(r"^```\n(.*?)^```", manual, re.MULTILINE | re.DOTALL)
     file = tmp_path / "web.toml"
     file.write_text(WEB.replace('failover = "available"\n', ""))
