@@ -150,7 +150,7 @@ def test_plan_shows_download_sizes_and_downtime(scenario):
     plan = scenario.rows("plan", manifest)
     size = len(b"web 2 amd64")
     assert [(c["pull"], c["order"]) for c in plan["changes"]] == [(size, "stop-first")] * 3
-    assert plan["pulls"] == ["0.0 MiB on 3 devices, at most 0.0 MiB on one"]
+    assert plan["pulls"] == ["0.0 MiB on 3 devices, up to 0.0 MiB per device"]
     assert "the manifest has no [rollout]" in plan["losses"][0]
 
 
