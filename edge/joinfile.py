@@ -136,7 +136,7 @@ def _root(value: object) -> str:
 
 def _hubs(value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or len(value) > HUBS_MAX:
-        raise _unusable(f"'hubs' must be a list of at most {HUBS_MAX} addresses")
+        raise _unusable(f"'hubs' is no list, or has more than {HUBS_MAX} addresses")
     return tuple(_hub(each) for each in value)
 
 

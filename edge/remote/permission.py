@@ -61,9 +61,9 @@ def verify_signed_command(
     )
     signed = authority.verified_signing_operators(ledger, signers, context.expiry_check_at)
     if isinstance(signed, Refused):
-        raise TrustError(signed.reason, f"call rejected: {signed.problem}")
+        raise TrustError(signed.reason, f"remote call rejected: {signed.problem}")
     if not isinstance(document, Command):
-        raise TrustError("wrong-kind", "call rejected: the signed document is not a command")
+        raise TrustError("wrong-kind", "remote call rejected: the signed document is not a command")
     addressed_to = (document.fleet, document.device, document.nonce, document.key)
     if addressed_to != (ledger.fleet, ledger.me, nonce, key):
         raise TrustError("wrong-recipient", "remote call rejected: it was signed for another call")
@@ -84,7 +84,7 @@ def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | 
         problem += ", or needs host access" if subject.needs_host_access else ""
     refused = authority.authorise_document(permission.context, covers, problem)
     if refused is not None:
-        raise TrustError(refused.reason, f"call rejected: {refused.problem}")
+        raise TrustError(refused.reason, f"remote call rejected: {refused.problem}")
 
 
 def is_authorised(permission: VerifiedCommand, subject: RemoteCallTarget) -> bool:

@@ -78,7 +78,7 @@ def test_new_revision_that_needs_a_used_port_is_unplaced() -> None:
     newer = builders.deployment(version=2, workloads=(needs,))
     hub_state.add_document(judge(signed(newer), hub_state.ledger, NOW))
     (why,) = decide_and_apply(hub_state).placement.unplaced
-    assert "taken by another program on the device" in why.reasons["n1"]
+    assert "taken by a program of the device" in why.reasons["n1"]
 
 
 def test_replica_stays_placed_when_its_host_device_is_unplugged() -> None:
