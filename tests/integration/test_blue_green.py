@@ -193,7 +193,7 @@ def test_rejects_a_port_of_the_serving_set_before_signing(device):
     assert f"{path}:6: workload.web.ports: cannot run beside revision 7" in output
     other = device.manifest("beside", text.replace("8080:80", "8081:80"))
     shown = device.edgectl("plan", other).stdout
-    assert "old replicas run until promotion and 10m after it" in shown
+    assert "old replicas run until 10m after promotion" in shown
     assert "no downtime" in shown
 
 

@@ -141,7 +141,7 @@ def test_pin_promotes_the_image_that_worked_in_staging(lab: Lab, tmp_path: Path)
     push = ("image", str(tmp_path), "docker.io/library/busybox:stable", "--command=sh")
     lab.lab(*push)
     assert "edgectl pin" in lab.edgectl("apply", "production", code=1).stderr
-    assert "pinned" in lab.edgectl("deploy", "production/menu.toml", code=1).stderr
+    assert "pins images" in lab.edgectl("deploy", "production/menu.toml", code=1).stderr
     lab.edgectl("pin", "production", code=3)
     lab.edgectl("apply", "staging")
     (tmp_path / "bin/sh").unlink()
