@@ -255,5 +255,5 @@ class RolloutManager(Struct, kw_only=True):
                 self.emit_event("promoted", slot, f"revision {blue.beside}: {text}")
 
     def _emit_failed(self, failure: Failure) -> None:
-        text = f"revision {failure.version} failed its health checks: {failure.reason}"
+        text = f"revision {failure.version} failed: {failure.reason}"
         self.emit_event("bad", failure.slot, text)

@@ -397,7 +397,7 @@ class JobScheduler(Struct, kw_only=True):
             content = checksum.read_and_verify(path, at_most=MAX_JOB_RECORD_BYTES)
             return record.decode_job_record(content) if content else JobRecord()
         except (StoreError, WireError) as error:
-            self.emit_event("damaged", slot, f"{error}; rebuilding the job's run history")
+            self.emit_event("damaged", slot, f"{error}; the job's run history is lost")
             with suppress(OSError):  # otherwise it is reported again
                 path.replace(path.with_name(f"{path.name}{DAMAGED_FILE_SUFFIX}"))
             return JobRecord()

@@ -223,7 +223,8 @@ def _approved_at_site(fleet: Fleet, site: str) -> tuple[EnrolledDevice, ...]:
         raise not_found(f"cannot find a device at site {site!r}; sites: {known}")
     for device in at_site:
         if device.node is None:
-            terminal.print_message(f"{device.name}: skipped, because it is not approved yet")
+            advice = f"run `edgectl node approve {device.name}` first"
+            terminal.print_message(f"{device.name}: skipped, not approved yet; {advice}")
     return tuple(device for device in at_site if device.node is not None)
 
 

@@ -57,7 +57,8 @@ def check_context_name_available(name: str, home: Path | None = None) -> None:
     folder = contexts.context_folder(name, home)
     if name in contexts.load(home).contexts or folder.exists():
         advice = "choose another name with --context, or run `edgectl context remove`"
-        raise ConfigError(f"cannot create context {name!r}: {folder} already exists; {advice}")
+        problem = f"cannot create context {name!r}: it already exists in {folder}"
+        raise ConfigError(f"{problem}; {advice}")
 
 
 def _write_files(folder: Path, settings: NewFleetSettings, now: float) -> Context:

@@ -50,7 +50,9 @@ def split_secret_name(name: str) -> tuple[str, str]:
 def check_secret_size(content: bytes) -> bytes:
     """Return a secret's value unchanged; raise `ConfigError` if it is empty or too large."""
     if not content:
-        raise ConfigError("cannot set an empty secret; to remove a secret, run `edgectl delete`")
+        raise ConfigError(
+            "cannot set an empty secret; to stop using it, remove it from the manifest"
+        )
     if len(content) > MAX_SECRET_BYTES:
         raise ConfigError(
             f"cannot set a secret of {len(content)} bytes: at most {MAX_SECRET_BYTES}"
