@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import get_args
 
-from edge.manifest import converters, scalars
+from edge.manifest import converters, cron, scalars
 from edge.manifest.drafts import RolloutDraft, WaveDraft
 from edge.manifest.fields import TomlTable, toml_keys_of_struct
 from edge.manifest.scalars import invalid_value_error
@@ -197,10 +197,10 @@ def _window(table: TomlTable) -> Window | None:
 
 
 def _opens(value: object) -> str:
-    """Return a cron expression with normalised whitespace."""
-    text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
+    """Return a cron expression in its numeric form."""
+    text = cron.to_numeric(value)
     if crontab.read(text).is_never:
-        raise invalid_value_error(text, "the window never opens: that date does not exist")
+        raise invalid_value_error(value, "the window never opens: that date does not exist")
     return text
 
 

@@ -3,7 +3,7 @@
 import re
 
 from edge import virtual_machines
-from edge.manifest import converters, kernel, rollout, scalars
+from edge.manifest import converters, cron, kernel, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
 from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
 from edge.names import deployment_of, is_name
@@ -211,10 +211,10 @@ def _topic(value: object) -> str:
 
 
 def _parse_cron(value: object) -> str:
-    """Return a cron expression with normalised whitespace."""
-    text = " ".join(scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS).split())
+    """Return a cron expression in its numeric form."""
+    text = cron.to_numeric(value)
     if crontab.read(text).is_never:
-        raise scalars.invalid_value_error(text, "the schedule names a date that does not exist")
+        raise scalars.invalid_value_error(value, "the schedule names a date that does not exist")
     return text
 
 
