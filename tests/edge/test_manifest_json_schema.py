@@ -1,0 +1,93 @@
+"""The manifest's JSON Schema agrees with the parser and with the manual."""
+
+import re
+import textwrap
+from pathlib import Path
+
+import pytest
+import tomli
+from jsonschema import Draft7Validator
+
+from edge import manifest
+from edge.manifest import json_schema
+from edge.manifest.fields import TomlTable
+
+ROOT = Path(__file__).parents[2]
+SCHEMA = json_schema.manifest_schema()
+VALIDATOR = Draft7Validator(SCHEMA)
+EVERY_TABLE = """
+name = "a"
+[workload.service]
+image = "registry.example/a:1"
+replicas = { max = 2 }
+resources = { cpus = 1 }
+health = { tcp = ":80" }
+hours = { opens = "@daily", lasts = 60 }
+ulimits = { nofile = { soft = 1 } }
+[workload.job]
+image = "registry.example/a:1"
+run = {}
+[rollout]
+window = { opens = "@daily", lasts = "1h" }
+"""
+
+
+def tables(schema, path=()):
+    """Yield the path and properties of each table with fixed keys; "*" is any name."""
+    if "properties" in schema:
+        yield path, schema["properties"]
+    for key, inner in schema.get("properties", {}).items():
+        yield from tables(inner, (*path, key))
+    for inner in schema.get("anyOf", ()):
+        yield from tables(inner, path)
+    if inner := schema.get("additionalProperties"):
+        yield from tables(inner, (*path, "*"))
+
+
+def documented_manifests():
+    for path in sorted((ROOT / "docs").rglob("*.toml")):
+        yield path.name, path.read_text()
+    for path in sorted([ROOT / "README.md", *(ROOT / "docs").rglob("*.md")]):
+        for block in re.findall(r"```toml[^\n]*\n(.*?)```", path.read_text(), re.DOTALL):
+            yield path.name, textwrap.dedent(block)
+
+
+def test_is_a_valid_schema_that_describes_every_key():
+    Draft7Validator.check_schema(SCHEMA)
+    assert all(key["description"] for _, keys in tables(SCHEMA) for key in keys.values())
+
+
+def test_has_the_same_keys_as_the_parser(monkeypatch):
+    accepted = {}
+
+    def record(table, known):
+        path = tuple("*" if e in {"service", "job", "nofile"} else e for e in table.place.path)
+        accepted[path] = {key for key, hint in known.items() if not hint}
+
+    monkeypatch.setattr(TomlTable, "check_keys", record)
+    manifest.parse(EVERY_TABLE)
+    assert {path: set(keys) for path, keys in tables(SCHEMA)} == accepted
+    VALIDATOR.validate(tomli.loads(EVERY_TABLE))
+
+
+def test_accepts_every_manifest_in_the_manual():
+    """An excerpt gets the required keys that it leaves out."""
+    checked = 0
+    for page, text in documented_manifests():
+        if not re.search(r"^\[(workload\.|rollout\])", text, re.MULTILINE):
+            continue
+        content = {"name": "a", "workload": {"a": {}}, **tomli.loads(text)}
+        for workload in content["workload"].values():
+            if "disk" not in workload:
+                workload.setdefault("image", "registry.example/a:1")
+        assert [error.message for error in VALIDATOR.iter_errors(content)] == [], page
+        checked += 1
+    assert checked > 30
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["replica = 1", 'replicas = "2"', 'failover = "no"', 'shm_size = "5k"', 'disk = "a.b/c"'],
+)
+def test_rejects_common_mistakes(line):
+    assert not VALIDATOR.is_valid(tomli.loads(f'name = "a"\n[workload.a]\nimage = "a.b/c"\n{line}'))
