@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl.apply import fleet_file, pins
 from edge.ctl.apply.fleet_file import FleetFile
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy import kubernetes, manifests
 from edge.ctl.home import contexts
 from edge.errors import ManifestError
 from edge.manifest import Manifest
@@ -73,6 +73,8 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
     if len(paths) > MANIFESTS_MAX:
         problem = f"cannot read {len(paths)} manifests: the limit is {MANIFESTS_MAX}"
         raise ManifestError(f"{problem}; use several folders", file=str(path))
+    if not paths and any(kubernetes.is_kubernetes(_read(file)) for file in others):
+        raise kubernetes.refusal(str(path))
     if not paths:
         problem = "cannot use this folder: there is no manifest in it"
         hint = "*.toml or Compose files; subfolders are not read"

@@ -2,18 +2,19 @@
 
 import re
 import sys
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import msgspec
 from msgspec.structs import replace
 
-from edge import manifest, trust
+from edge import envelope, manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import images, planner, wave_resolution
+from edge.ctl.deploy import images, kubernetes, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
@@ -45,6 +46,11 @@ YAML_SUFFIXES = frozenset({".yaml", ".yml"})
 def load_manifest(path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS) -> Manifest:
     """Load a manifest or Compose file; the path ``-`` means stdin."""
     text, file = _text(path)
+    with _explain_kubernetes(text, file):
+        return _parse(text, file, options)
+
+
+def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
     if is_compose(file, text):
         from edge.ctl.compose import loader  # imports the YAML parser: 50 ms
 
@@ -62,7 +68,27 @@ def convert_compose(path: Path, options: ComposeOptions) -> "ConversionResult":
     from edge.ctl.compose import loader
 
     text, file = _text(path)
-    return loader.convert_and_validate(text, file, ProjectFolder(file, Path()), options)
+    with _explain_kubernetes(text, file):
+        return loader.convert_and_validate(text, file, ProjectFolder(file, Path()), options)
+
+
+@contextmanager
+def _explain_kubernetes(text: str, file: str) -> Iterator[None]:
+    """Replace a parse error in this block with a clearer one if the file is for Kubernetes."""
+    try:
+        yield
+    except ManifestError as error:
+        if kubernetes.is_kubernetes(text):
+            raise kubernetes.refusal(file) from error
+        raise
+
+
+def check_size(parsed: Manifest) -> None:
+    """Raise if the workloads and their files alone are too large to be signed."""
+    size = len(msgspec.json.encode([each.template for each in parsed.workloads]))
+    if size > envelope.PAYLOAD_MAX:
+        problem = f"cannot deploy {size} bytes: a deployment holds at most {envelope.PAYLOAD_MAX}"
+        raise ManifestError(f"{problem}; put large files into an image", file=parsed.file)
 
 
 def is_compose(file: str, text: str) -> bool:
