@@ -91,7 +91,10 @@ def _edgectl(command: click.Command, path: str) -> Iterator[str]:
         for name in each.opts if isinstance(each, click.Option) else ():
             yield f"{path} {name}"
         if isinstance(each, click.Argument):
-            yield f"{path} {each.make_metavar(click.Context(command))}"
+            metavar = each.make_metavar(click.Context(command))
+            yield f"{path} {metavar}"
+            if metavar == "[FILE]":  # still accepts the calls from when it was required
+                yield f"{path} FILE"
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from edge.ctl import options
+from edge.ctl.deploy import default_file
 from edge.ctl.fleet import prefetch
 from edge.ctl.hub import paths
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=click.Path(path_type=Path), required=False)
 @click.option(
     "--timeout",
     type=DURATION_PARAM,
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 def deploy(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
-    file: Path,
+    file: Path | None,
     compose: "ComposeOptions",
     timeout: float | None,
     yes: bool,
@@ -43,13 +44,15 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
 ) -> None:
     """Deploy FILE, and watch until every replica is healthy.
 
-    FILE is a manifest or a Compose file.
+    FILE is a manifest or a Compose file. It defaults to tutti.toml or the Compose file
+    in the current folder.
 
     Exit codes: 0 if all replicas are healthy, or a blue-green rollout is ready to
     promote; 6 if a replica failed or cannot be scheduled, or the rollout was rolled
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
+    file = file or default_file.find()
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 

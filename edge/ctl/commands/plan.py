@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.deploy import default_file
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import GlobalOptions, compose_options, global_options
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 EXIT_CODE_CHANGED = 2
 """The exit code with ``--exit-code`` when a deploy would change something."""
-FILE_ARGUMENT = click.argument("file", type=click.Path(path_type=Path))
+FILE_ARGUMENT = click.argument("file", type=click.Path(path_type=Path), required=False)
 EXIT_CODE_OPTION = click.option(
     "--exit-code", is_flag=True, help="Exit with 0 for no changes, 2 for changes, 1 for an error."
 )
@@ -32,11 +33,16 @@ EXIT_CODE_OPTION = click.option(
 @EXIT_CODE_OPTION
 @compose_options
 @global_options
-def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
+def plan(
+    opts: GlobalOptions, file: Path | None, *, compose: ComposeOptions, exit_code: bool
+) -> None:
     """Show what deploying FILE would change, and any problems.
 
+    FILE defaults to tutti.toml or the Compose file in the current folder.
     If FILE is a folder, show this for each manifest that `edgectl apply` would deploy.
     """
+    with errors_exit_as_failure(exit_code=exit_code):
+        file = file or default_file.find()
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
@@ -55,8 +61,15 @@ def plan(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code:
 @EXIT_CODE_OPTION
 @compose_options
 @global_options
-def diff(opts: GlobalOptions, file: Path, *, compose: ComposeOptions, exit_code: bool) -> None:
-    """Show how the manifest FILE, or a folder of manifests, differs from what is deployed."""
+def diff(
+    opts: GlobalOptions, file: Path | None, *, compose: ComposeOptions, exit_code: bool
+) -> None:
+    """Show how the manifest FILE, or a folder of manifests, differs from what is deployed.
+
+    FILE defaults to tutti.toml or the Compose file in the current folder.
+    """
+    with errors_exit_as_failure(exit_code=exit_code):
+        file = file or default_file.find()
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import plan_text
 
