@@ -4,12 +4,13 @@ The tests run in order, from `fleet init` on. test_fleet.py covers real containe
 """
 
 import json
+import os
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support import fake_devices, hubs, registries
+from tests.support import fake_devices, hubs, programs, registries
 
 NODES = ("n1", "n2", "n3")
 VALUE = b"correct-horse-battery-staple"
@@ -412,6 +413,39 @@ def test_detects_a_hub_that_lost_documents(scenario):
     heads.write_text(json.dumps(kept))
     done = scenario.ec("get", "deployments")
     assert "the hub no longer has deployment/gone" in done.stderr
+
+
+def test_deploys_what_init_writes_without_naming_the_file(scenario, tmp_path):
+    folder = tmp_path / "My Café_2"
+    folder.mkdir()
+
+    def run(*words, code=0, home=scenario.site.home):
+        environment = {**os.environ, "EDGE_HOME": str(home)}
+        done = programs.run(programs.EDGECTL, words, environment=environment, folder=folder)
+        assert done.returncode == code, done.stderr
+        return done
+
+    scenario.registry.image(
+        "odd_db",
+        "1",
+        ExposedPorts={"22/tcp": {}, "53/udp": {}, "9/sctp": {}},
+        Volumes={"/a/data/": {}, "/b/data": {}},
+        Healthcheck={"Test": ["CMD-SHELL", "true"], "Interval": 1},
+    )
+    run("init", f"{scenario.registry.name}/odd_db:2", code=1)
+    assert not any(folder.iterdir())
+    run("init", f"{scenario.registry.name}/odd_db:1", home=tmp_path / "no-fleet")
+    written = (folder / "tutti.toml").read_text()
+    assert tomllib.loads(written)["workload"]["odd-db"]["ports"] == ["8022:22", "8053:53/udp"]
+    (folder / "tutti.toml").unlink()
+    run("init", f"{scenario.registry.name}/odd_db:1")
+    assert (folder / "tutti.toml").read_text() == written
+    run("plan", "--exit-code", code=2)
+    done = run("deploy", "-o", "json")
+    assert "tutti.toml" in done.stderr
+    assert json.loads(done.stdout)["name"] == "my-cafe-2"
+    run("diff", "--exit-code")
+    run("delete", "my-cafe-2")
 
 
 def test_revocation_is_permanent_and_lists_secrets_to_rotate(scenario):

@@ -5,13 +5,14 @@ The devices are fakes. test_pulls.py covers how real devices use a login.
 
 import base64
 import json
+import os
 import ssl
 
 import pytest
 
 from edge.registry import access
 from edge.registry.access import RegistryAccess
-from tests.support import fake_devices, hubs, registries
+from tests.support import fake_devices, hubs, programs, registries
 from tests.support.scripted_registry import create_private_ca
 
 NAME, PASSWORD = registries.LOGIN
@@ -107,6 +108,14 @@ def test_deploy_sends_the_login_to_the_devices_that_need_it(shop):
     assert (login.username, login.password) == (NAME, PASSWORD)
     assert login.ca == (shop.site.folder / "ca.pem").read_text()
     assert "sealed" not in shop.ec("deploy", shop.manifest()).stderr
+
+
+def test_init_uses_the_fleet_login(shop, tmp_path):
+    environment = {**os.environ, "EDGE_HOME": str(shop.site.home), **shop.site.extra}
+    words = ("init", f"{shop.host}/till:1")
+    done = programs.run(programs.EDGECTL, words, environment=environment, folder=tmp_path)
+    assert done.returncode == 0, done.stderr
+    shop.ec("validate", str(tmp_path / "tutti.toml"))
 
 
 def test_disk_push_uses_the_fleet_login(shop):

@@ -46,13 +46,15 @@ class Registry:
     folder: Path
     process: subprocess.Popen[bytes]
 
-    def image(self, repository: str, tag: str, architecture: str = "amd64") -> Pushed:
-        """Push an image of one architecture."""
+    def image(
+        self, repository: str, tag: str, architecture: str = "amd64", **settings: object
+    ) -> Pushed:
+        """Push an image of one architecture; ``settings`` are those of its config, like `Cmd`."""
         layer = f"{repository} {tag} {architecture}".encode()
         # With its layers in it, as any builder writes them: another image, another ID.
         content = {"rootfs": {"type": "layers", "diff_ids": [digest(layer)]}}
         described = {"architecture": architecture, "os": "linux", **content}
-        config = json.dumps(described).encode()
+        config = json.dumps(described | ({"config": settings} if settings else {})).encode()
         self._blob(repository, config)
         self._blob(repository, layer)
         body = json.dumps(

@@ -88,6 +88,37 @@ class OciImageConfig(_RegistryJson, frozen=True):
     config: OciRuntimeConfig | None = None
 
 
+class OciHealthcheck(_RegistryJson, frozen=True, rename="pascal"):
+    """An image's `HEALTHCHECK`. Durations are nanoseconds, and 0 stands for the default."""
+
+    test: tuple[str, ...] | None = None
+    interval: int | None = None
+    timeout: int | None = None
+    start_period: int | None = None
+    retries: int | None = None
+
+
+class OciStartupConfig(OciRuntimeConfig, frozen=True, rename="pascal"):
+    """The runtime settings that `edgectl init` reads.
+
+    They are separate from `OciRuntimeConfig`, so that a malformed one cannot fail a deploy.
+    """
+
+    healthcheck: OciHealthcheck | None = None
+    shell: tuple[str, ...] | None = None
+    entrypoint: tuple[str, ...] | None = None
+    cmd: tuple[str, ...] | None = None
+
+
+class _StartupImageConfig(_RegistryJson, frozen=True):
+    config: OciStartupConfig | None = None
+
+
+def startup_config(body: bytes) -> OciStartupConfig:
+    """Return the ports, volumes, health check and command in an image's configuration."""
+    return decode_response(body, _StartupImageConfig).config or OciStartupConfig()
+
+
 def with_exposed_ports(known: Iterable[Serve], names: Iterable[str]) -> tuple[Serve, ...]:
     """Add an image's `EXPOSE` ports to a workload's service ports, up to the limit of 128."""
     ports = dict.fromkeys(known)

@@ -121,6 +121,12 @@ class ImageLookup:
         body = self._query(name, lambda repo: repo.blob(image_id))
         return indexes.declared_volume_paths(body)
 
+    def startup_config(self, reference: Reference) -> indexes.OciStartupConfig:
+        """Return an image's runtime settings, from the first common architecture that it has."""
+        image = self.resolve_reference(reference, indexes.DEFAULT_ARCHITECTURES)
+        image_id = next(e.image_id for e in image.platforms if not platforms.lacks_image_id(e))
+        return indexes.startup_config(self._query(reference.name, lambda repo: repo.blob(image_id)))
+
     def has_no_vm_disk(self, name: str, digest: str) -> bool:
         """Return whether an image's layers are known to contain no virtual machine disk."""
         return self._query(name, lambda repo: repo.lacks_disk(digest))

@@ -126,6 +126,10 @@ class ImageResolver:
             fleet, lambda lookup: {each: lookup.exposed_ports(name, each) for name, each in pairs}
         ).result()
 
+    def startup_config(self, reference: Reference, fleet: Logins) -> indexes.OciStartupConfig:
+        """Return an image's ports, volumes, health check and command."""
+        return self._start(fleet, lambda lookup: lookup.startup_config(reference)).result()
+
     def cached_image_volume_paths(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
         paths = {}

@@ -1,0 +1,111 @@
+"""`init`, `validate`, `schema` and the default file, on a machine without a context."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from edge.ctl import main
+
+COMPOSE = "name: shop\nservices:\n  web:\n    image: registry.example/web:1\n"
+POD = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: web\n"
+GLOSSARY = "docs/concepts/glossary.md"
+
+
+@pytest.fixture
+def edgectl(tmp_path, monkeypatch, capsys):
+    """Run a command in an empty folder, check its exit code, and return its output."""
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path / "home"))
+    monkeypatch.delenv("EDGE_CONTEXT", raising=False)
+
+    def run(*words, code=0):
+        result = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
+        output = capsys.readouterr()
+        assert result == code, output.err
+        return output
+
+    return run
+
+
+def test_init_writes_a_valid_manifest(edgectl):
+    assert json.loads(edgectl("init", "-o", "json").out)["file"] == "tutti.toml"
+    result = json.loads(edgectl("validate", "-o", "json").out)
+    assert result == {"file": "tutti.toml", "name": "project", "workloads": ["web"]}
+    assert json.loads(edgectl("validate", ".", "-o", "json").out) == [result]
+
+
+def test_init_never_overwrites(edgectl):
+    Path("tutti.toml").symlink_to("other")
+    edgectl("init", code=1)
+    assert not Path("other").exists()
+    Path("other").write_text("mine")
+    edgectl("init", code=1)
+    assert Path("other").read_text() == "mine"
+
+
+def test_init_writes_nothing_for_a_bad_image_or_context(edgectl):
+    assert "docker.io/library/nginx" in edgectl("init", "nginx", code=1).err
+    edgectl("init", "registry.example/web:1", "--context", "unknown", code=3)
+    assert not any(Path().iterdir())
+
+
+def test_a_manifest_is_preferred_to_a_compose_file(edgectl):
+    Path("docker-compose.yml").write_text(COMPOSE)
+    assert json.loads(edgectl("validate", "-o", "json").out)["name"] == "shop"
+    assert "docker-compose.yml" in edgectl("init").err
+    output = edgectl("validate", "-o", "json")
+    assert json.loads(output.out)["name"] == "project"
+    assert "tutti.toml" in output.err
+
+
+@pytest.mark.parametrize("command", ["deploy", "plan", "diff", "validate"])
+def test_no_default_file_exits_with_3(edgectl, command):
+    assert "edgectl init" in edgectl(command, code=3).err
+
+
+def test_no_default_file_is_a_plain_failure_with_exit_code(edgectl):
+    edgectl("diff", "--exit-code", code=1)
+
+
+def test_validate_reports_missing_invalid_and_oversized_files(edgectl):
+    edgectl("validate", "a.toml", code=3)
+    workload = 'image = "registry.example/a:1"\nfiles = { "/a" = "big" }\n'
+    tables = "".join(f"[workload.w{number}]\n{workload}" for number in range(5))
+    Path("a.toml").write_text(f'name = "a"\n{tables}')
+    assert "a.toml:4" in edgectl("validate", "a.toml", code=1).err
+    Path("big").write_text("x" * 60_000)
+    edgectl("validate", "a.toml", code=1)
+    Path("big").write_text("x")
+    edgectl("validate", "a.toml")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("pod.yaml", POD),
+        ("all.yml", f"# Source: chart\n---\n---\n{POD}---\n{POD}".replace("\n", "\r\n")),
+        ("helm.yaml", f"{{{{- if .Values.on }}}}\n{POD}{{{{- end }}}}\n"),
+        ("pod.json", '{"kind":"Pod","apiVersion":"v1"}'),
+        ("pod", POD),
+    ],
+)
+@pytest.mark.parametrize("command", ["validate", "convert"])
+def test_kubernetes_files_point_to_the_glossary(edgectl, command, name, text):
+    Path(name).write_text(text)
+    assert GLOSSARY in edgectl(command, name, code=1).err
+
+
+def test_a_folder_of_kubernetes_files_points_to_the_glossary(edgectl):
+    Path("all.yaml").write_text(f"{POD}---\n{POD}")
+    assert GLOSSARY in edgectl("validate", ".", code=1).err
+
+
+def test_an_embedded_kubernetes_object_does_not_hide_the_real_error(edgectl):
+    Path("a.toml").write_text(f'name = "a"\n[workload.a]\nenv.A = """\n{POD}"""\n')
+    assert GLOSSARY not in edgectl("validate", "a.toml", code=1).err
+
+
+def test_schema_prints_json(edgectl):
+    assert "workload" in json.loads(edgectl("schema").out)["properties"]
