@@ -385,6 +385,51 @@ def test_another_operator_deploys_from_another_machine(scenario):
     assert web["version"] == scenario.rows("plan", scenario.manifest("web"))["version"] - 1
 
 
+def test_another_operator_starts_what_was_scaled_and_stopped(scenario):
+    assert len(scenario.rows("scale", "web", "3")["replicas"]) == 3
+    assert scenario.rows("stop", "web/w")["replicas"] == []
+    started = scenario.other.rows("start", "web")
+    assert [row["state"] for row in started["replicas"]] == ["running"] * 3
+
+
+def test_plan_warns_that_a_deploy_ends_an_override(scenario):
+    plan = scenario.rows("plan", scenario.manifest("web", "web:2", replicas=2))
+    assert ["edgectl scale" in each for each in plan["warnings"]] == [True]
+    assert [field["path"] for field in plan["parts"][0]["fields"]] == ["replicas"]
+
+
+def test_scaling_an_unknown_name_exits_with_3(scenario):
+    scenario.ec("stop", "nothing", code=3)
+    scenario.ec("scale", "web/nothing", "1", code=3)
+
+
+@pytest.mark.long
+def test_a_per_device_workload_stops_and_starts_but_does_not_scale(scenario):
+    scenario.ec("deploy", scenario.manifest("agent", every='"role=sensor"'))
+    before = {row["replica"] for row in scenario.rows("ps", "agent")}
+    version = scenario.rows("stop", "agent")["version"]
+    assert scenario.rows("stop", "agent")["version"] == version
+    listed = {row["name"]: row["stopped"] for row in scenario.rows("get", "deployments")}
+    assert listed["agent"] == ["w"]
+    scenario.ec("scale", "agent", "2", code=1)
+    assert {row["replica"] for row in scenario.rows("start", "agent")["replicas"]} == before
+    scenario.ec("delete", "agent")
+
+
+@pytest.mark.long
+def test_stop_and_start_do_not_promote_an_unfinished_rollout(scenario):
+    rollout = '{ A = "1" }\n[rollout]\nstrategy = "blue-green"'
+    scenario.ec("deploy", scenario.manifest("staged", env=rollout))
+    second = scenario.manifest("staged", "web:2", env=rollout)
+    scenario.ec("deploy", second, "--timeout", "1s", code=7)
+    scenario.ec("scale", "staged", "2", code=1)
+    scenario.ec("stop", "staged")
+    scenario.ec("start", "staged")
+    images = {row["name"]: row["images"] for row in scenario.rows("get", "deployments")}
+    assert images["staged"] == [f"{scenario.registry.name}/web:1"]
+    scenario.ec("delete", "staged")
+
+
 def test_superseded_deploy_exits_with_8(scenario):
     for name in NODES:
         scenario.device(name).mood = lambda _: {"state": "pulling"}
@@ -438,6 +483,8 @@ def test_unreachable_hub_exits_with_5(scenario):
     scenario.site.stop()
     for words in (("ps",), ("get", "nodes"), ("token", "create", "--site", "x")):
         assert "cannot reach https://127.0.0.1" in scenario.ec(*words, code=5).stderr
+    for words in (("scale", "web", "1"), ("stop", "web"), ("start", "web")):
+        scenario.ec(*words, code=5)
     (finding,) = [
         each
         for each in json.loads(scenario.ec("doctor", "-o", "json", code=1).stdout)

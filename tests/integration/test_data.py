@@ -147,6 +147,17 @@ def test_rows_survive_scaling_to_zero_and_back(lab: Lab, shared: Database) -> No
     assert shared.rows() == ROWS
 
 
+@pytest.mark.long
+def test_rows_survive_a_stop_with_a_secret_rotation(lab: Lab, shared: Database) -> None:
+    node = shared.replica["node"]
+    lab.edgectl("stop", "db")
+    assert lab.containers(node, "db") == []
+    shared.set_password("third")
+    with crowded(lab, node):
+        lab.edgectl("start", "db")
+    assert shared.rows() == ROWS
+
+
 def test_the_volume_is_listed_copied_and_not_removable(lab: Lab, shared: Database):
     (volume,) = shared.volumes()
     assert (volume["state"], volume["used_by"]) == ("in-use", ["db/postgres.1"])

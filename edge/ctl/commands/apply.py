@@ -4,12 +4,13 @@ import shlex
 from pathlib import Path
 
 import click
+from msgspec.structs import replace
 
 from edge import files
 from edge.ctl.apply import changeset, export, promotion
 from edge.ctl.apply.folder import read_manifest_folder
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
-from edge.ctl.deploy import data_warnings, evictions, submission
+from edge.ctl.deploy import data_warnings, evictions, overrides, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
@@ -102,7 +103,11 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
         deployment = fleet.ledger.deployments.get(name)
     if deployment is None:
         raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
-    exported = export.export_manifest(deployment)
+    for workload in deployment.workloads:
+        if override := overrides.describe_override(workload):
+            terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")
+    workloads = tuple(map(overrides.without_overrides, deployment.workloads))
+    exported = export.export_manifest(replace(deployment, workloads=workloads))
     if into is None:
         terminal.print_data(exported.text.rstrip())
         for file_name in exported.files:

@@ -10,6 +10,7 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl import listing
 from edge.ctl.commands import maintenance
+from edge.ctl.deploy import overrides
 from edge.ctl.fleet import device_verification, prefetch
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.listing import ListCommand
@@ -98,6 +99,8 @@ def ps(opts: GlobalOptions, deployment: str, *, labels: LabelSelectors, is_watch
             rows, etag = fleet.hub.list_replicas_if_changed(deployment, since, wait)
             if deployment and not rows and not since:
                 _warn_unknown(fleet, deployment)
+            if (deployment or not rows) and not since and not opts.is_json:
+                _print_stopped(fleet, deployment)
             if rows and labels:
                 nodes = {row.name for row in filter_by_labels(fleet.hub.nodes(), labels)}
                 rows = tuple(row for row in rows if row.node in nodes)
@@ -159,6 +162,17 @@ def _warn_unknown(fleet: Fleet, deployment: str) -> None:
         terminal.print_message(str(error))
 
 
+def _print_stopped(fleet: Fleet, name: str) -> None:
+    """Print the stopped workloads of one deployment or of all, because they have no replicas."""
+    fleet.refresh_keys_and_documents(f"deployment/{name}")
+    for _, deployment in sorted(fleet.ledger.deployments.items()):
+        stopped = [each.name for each in deployment.workloads if overrides.is_stopped(each)]
+        if stopped and name in {"", deployment.name}:
+            advice = f"run `edgectl start {deployment.name}` to resume"
+            subject = ", ".join(f"{deployment.name}/{each}" for each in stopped)
+            terminal.print_message(f"stopped: {subject} ({advice})")
+
+
 def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
     """Return the verified deployments, with the hub's health counts."""
     fleet.refresh_keys_and_documents("deployment/")
@@ -177,6 +191,7 @@ def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, 
         "healthy": row.healthy if row else 0,
         "replicas": row.expected + row.unplaced if row else 0,
         "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
+        "stopped": [each.name for each in signed.workloads if overrides.is_stopped(each)],
     }
 
 
@@ -186,9 +201,11 @@ def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str
         (
             row["name"],
             str(row["version"]),
-            f"{row['healthy']}/{row['replicas']}",
+            "stopped"
+            if row["stopped"] == row["workloads"]
+            else f"{row['healthy']}/{row['replicas']}",
             tables.format_time(row["issued_at"]),
-            ", ".join(row["workloads"]),
+            ", ".join(f"{e} (stopped)" if e in row["stopped"] else e for e in row["workloads"]),
             *([", ".join(row["images"])] if is_wide else ()),
         )
         for row in rows

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from edge import manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import images, planner, wave_resolution
+from edge.ctl.deploy import images, overrides, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
@@ -153,7 +153,10 @@ def prepare_from_request(
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
-    return replace(draft, changed_secrets=_changed_secrets(opened, request, is_dry=is_dry))
+    replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
+    plan = replace(draft.plan, warnings=(*replaced, *draft.plan.warnings))
+    changed_secrets = _changed_secrets(opened, request, is_dry=is_dry)
+    return replace(draft, plan=plan, changed_secrets=changed_secrets)
 
 
 def build_request(

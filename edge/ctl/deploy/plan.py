@@ -14,7 +14,7 @@ from typing import Literal
 import msgspec
 
 from edge import manifest, placement, revision_diff
-from edge.ctl.deploy import wave_resolution
+from edge.ctl.deploy import overrides, wave_resolution
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, slot_order, workload_of
@@ -117,7 +117,9 @@ def make_deploy_plan(
         weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
         new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
         notes=_grouped_by_text(after.workloads, manifest.notes),
-        parts=revision_diff.diff_revisions(before, after),
+        parts=revision_diff.diff_revisions(
+            overrides.without_records(before) if before else None, overrides.without_records(after)
+        ),
     )
 
 

@@ -20,6 +20,7 @@ from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
 from edge.documents import Deployment
 from edge.errors import RequestError, Unreachable
 from edge.model import Workload
+from edge.placement import slot_kinds
 from edge.text_utils import join_truncated
 
 LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
@@ -169,6 +170,34 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
             return
         raise
     raise _timed_out(f"the deletion of {name}", timeout, lines)
+
+
+def wait_until_scaled_down(hub: HubClient, deployment: Deployment, timeout: float) -> Status:
+    """Wait until no online device runs a replica that the revision no longer has."""
+    name, version = deployment.name, deployment.version
+    watch, log = LongPoller(partial(hub.status, name), timeout), PlainTextProgressView()
+    lines: tuple[str, ...] = ()
+    while watch.seconds_left > 0:
+        status = watch.poll(LONG_POLL_SECONDS)
+        if status is None or status.version < version:
+            continue
+        if status.version > version:
+            late = f"revision {status.version} was deployed meanwhile"
+            problem = f"cannot finish revision {version} of {name}: {late}"
+            raise CommandExit(ExitCode.OVERTAKEN, problem)
+        surplus = [
+            row
+            for row in status.replicas
+            if not any(slot_kinds.workload_has_replica(e, row.slot) for e in deployment.workloads)
+        ]
+        if drain_status.is_fully_deleted(surplus):
+            for row in surplus:
+                problem = f"{row.node} is offline and may run {row.replica} until it reconnects"
+                terminal.print_message(f"warning: {problem}")
+            return status
+        lines = drain_status.format_replicas(surplus)
+        log.show((), lines)
+    raise _timed_out(f"revision {version} of {name}", timeout, lines)
 
 
 def wait_until_drained(

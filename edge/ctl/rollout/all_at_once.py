@@ -27,7 +27,7 @@ collect the last log lines.
 def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> RolloutView:
     """Derive the newest revision's rollout progress from the status of its replicas."""
     failing = {(each.slot, each.node): each for each in status.failures}
-    jobs = _awaited_jobs(workloads)
+    jobs = awaited_jobs(workloads)
     rows = (row for row in status.replicas if row.wanted)
     replicas = tuple(_unit(r, status.version, failing, is_job=r.workload in jobs) for r in rows)
     # The hub explains unscheduled replicas; they are not waited for.
@@ -43,7 +43,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     )
 
 
-def _awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
+def awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
     jobs = (each.name for each in workloads if each.run)

@@ -1,0 +1,284 @@
+"""`edgectl scale`, `stop` and `start`: sign the current revision again with other replica counts.
+
+The new revision has no rollback target, so it applies at once, without waves or update windows.
+"""
+
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from typing import NoReturn
+
+import click
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import manifest
+from edge.ctl.apply import export
+from edge.ctl.deploy import overrides, planner, submission, watch
+from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.rollout import all_at_once, old_revisions, outcome
+from edge.documents import Deployment
+from edge.errors import ManifestError
+from edge.manifest.workloads import REPLICAS_MAX
+from edge.model import Workload
+from edge.placement import locality
+from edge.text_utils import join_truncated
+
+NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+TIMEOUT_OPTION = click.option(
+    "--timeout",
+    type=DURATION_PARAM,
+    default=watch.DEFAULT_WATCH_TIMEOUT,
+    help="How long to wait (default: 120s).",
+)
+YES_OPTION = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+ALLOW_UNPLACED_OPTION = click.option(
+    "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
+)
+
+
+class ScaleRequest(Struct, frozen=True, kw_only=True):
+    """One call of `scale`, `stop` or `start`."""
+
+    verb: str
+    target: str
+    """A deployment, or ``deployment/workload``."""
+    change: Callable[[Workload], Workload]
+    is_stop: bool
+    timeout: float
+    is_yes: bool
+    allow_unplaced: bool = True
+
+    def refuse(self, problem: str) -> NoReturn:
+        """Fail the command before anything is signed."""
+        raise CommandExit(ExitCode.FAILURE, f"cannot {self.verb} {self.target}: {problem}")
+
+
+@click.command()
+@NAME_ARGUMENT
+@click.argument("count", metavar="N", type=click.IntRange(0, REPLICAS_MAX))
+@TIMEOUT_OPTION
+@YES_OPTION
+@ALLOW_UNPLACED_OPTION
+@global_options
+def scale(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions, name: str, count: int, *, timeout: float, yes: bool, allow_unplaced: bool
+) -> None:
+    """Run N replicas of NAME until the next deploy.
+
+    NAME is a workload (shop/web), or a deployment that has only one. Scaling to 0 is the same as
+    `edgectl stop`. Exit codes are those of `edgectl deploy`.
+    """
+    request = ScaleRequest(
+        verb="scale",
+        target=name,
+        change=lambda workload: overrides.scale_workload(workload, count),
+        is_stop=count == 0,
+        timeout=timeout,
+        is_yes=yes,
+        allow_unplaced=allow_unplaced or count == 0,
+    )
+    _run(opts, request)
+
+
+@click.command()
+@NAME_ARGUMENT
+@TIMEOUT_OPTION
+@YES_OPTION
+@global_options
+def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
+    """Stop NAME until `edgectl start` or the next deploy.
+
+    NAME is a deployment (shop) or a workload (shop/web). Its containers are removed; its volumes
+    and secrets are kept.
+    """
+    request = ScaleRequest(
+        verb="stop",
+        target=name,
+        change=overrides.stop_workload,
+        is_stop=True,
+        timeout=timeout,
+        is_yes=yes,
+    )
+    _run(opts, request)
+
+
+@click.command()
+@NAME_ARGUMENT
+@TIMEOUT_OPTION
+@YES_OPTION
+@ALLOW_UNPLACED_OPTION
+@global_options
+def start(
+    opts: GlobalOptions, name: str, *, timeout: float, yes: bool, allow_unplaced: bool
+) -> None:
+    """Start NAME again, as it was before `edgectl stop`.
+
+    NAME is a deployment (shop) or a workload (shop/web). Exit codes are those of `edgectl deploy`.
+    """
+    request = ScaleRequest(
+        verb="start",
+        target=name,
+        change=overrides.start_workload,
+        is_stop=False,
+        timeout=timeout,
+        is_yes=yes,
+        allow_unplaced=allow_unplaced,
+    )
+    _run(opts, request)
+
+
+def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
+    """Sign the changed revision, and wait until the devices have applied it."""
+    with open_fleet(opts.context) as fleet:
+        newest = fleet.require_deployment(request.target.partition("/")[0])
+        base = _revision_to_change(fleet, newest, request)
+        draft = _prepare(fleet, newest, _apply_change(base, request), request)
+        submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
+        _confirm(draft, base, request)
+        submission.sign_and_submit_deploy(fleet, draft)
+        signed = draft.deployment
+        status = watch.wait_until_scaled_down(fleet.hub, signed, request.timeout)
+        if request.is_stop:
+            advice = f"`edgectl start {request.target}` starts it again"
+            is_resumable = any(map(overrides.is_stopped, _select_workloads(signed, request)))
+            terminal.print_message(f"{request.target}: stopped{f'; {advice}' * is_resumable}")
+        else:
+            status = watch.wait_until_deployed(
+                fleet, signed, request.timeout, allow_unplaced=request.allow_unplaced
+            )
+    if opts.is_json:
+        rows = [tables.replica_to_json(row) for row in status.replicas]
+        result = {"name": signed.name, "version": signed.version, "replicas": rows}
+        terminal.print_data(opts.format_data(result))
+
+
+def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest) -> Deployment:
+    """Return the newest revision, or its rollback target if its rollout has not succeeded.
+
+    Signing an unfinished revision again would skip its remaining waves and its promotion.
+    """
+    if not watch.has_staged_rollout(newest):
+        return newest
+    name = newest.name
+    rollout, _ = fleet.hub.get_rollout_status(name)
+    phase = rollout.phase if rollout and rollout.version == newest.version else ""
+    if phase == "done":
+        return newest
+    if phase not in outcome.ROLLED_BACK_PHASES and (request.verb, request.target) != ("stop", name):
+        request.refuse(
+            f"the rollout of revision {newest.version} has not finished; let it finish (see "
+            f"`edgectl rollout status {name}`), or run `edgectl rollout abort {name}`"
+        )
+    return old_revisions.fetch_revision(fleet, newest, newest.fallback, fleet.hub.revisions(name))
+
+
+def _select_workloads(deployment: Deployment, request: ScaleRequest) -> Sequence[Workload]:
+    _, has_workload, name = request.target.partition("/")
+    selected = [each for each in deployment.workloads if not has_workload or each.name == name]
+    if not selected:
+        known = join_truncated(each.name for each in deployment.workloads)
+        raise not_found(f"cannot find workload {name!r} in {deployment.name}, which has {known}")
+    return selected
+
+
+def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
+    """Return the revision with the requested change; raise if the result could not run."""
+    selected = _select_workloads(base, request)
+    if request.verb == "scale":
+        _check_scalable(base.name, selected, request)
+    changed = {each.name: request.change(each) for each in selected}
+    if not request.is_stop and not any(map(overrides.is_active, changed.values())):
+        example = f"`edgectl scale {base.name}/{selected[0].name} 1`"
+        request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
+    after = replace(base, workloads=tuple(changed.get(e.name, e) for e in base.workloads))
+    unmet = overrides.unmet_dependencies(after.workloads)
+    for dependent, needed in sorted(unmet - overrides.unmet_dependencies(base.workloads)):
+        step = "stop" if request.is_stop else "start"
+        first = f"`edgectl {step} {base.name}/{dependent if request.is_stop else needed}`"
+        request.refuse(
+            f"{dependent} needs {needed}; run {first} first, or {step} the whole deployment"
+        )
+    problem = "" if request.is_stop else _manifest_problem(after)
+    if problem and not _manifest_problem(base):
+        request.refuse(problem)
+    return after
+
+
+def _check_scalable(name: str, selected: Sequence[Workload], request: ScaleRequest) -> None:
+    if len(selected) > 1:
+        choices = join_truncated(f"{name}/{each.name}" for each in selected)
+        request.refuse(f"it has several workloads; name one of {choices}")
+    workload = overrides.start_workload(selected[0])
+    if workload.every or workload.scale:
+        why = "it has" if workload.every else "it is autoscaled from"
+        request.refuse(
+            f"{why} {overrides.describe_replicas(workload)}; change that in its manifest, "
+            "or use `edgectl stop` and `edgectl start`"
+        )
+
+
+def _manifest_problem(deployment: Deployment) -> str:
+    """Return why a manifest with these replica counts would be rejected, or ""."""
+    try:
+        manifest.parse(export.export_manifest(overrides.without_records(deployment)).text)
+    except ManifestError as error:
+        return error.problem
+    return ""
+
+
+def _prepare(
+    fleet: Fleet, newest: Deployment, changed: Deployment, request: ScaleRequest
+) -> PreparedDeploy:
+    workloads = changed.workloads
+    if workloads != newest.workloads:
+        workloads = tuple(map(locality.without_move_requests, workloads))
+    content = DeployRequest(
+        name=newest.name,
+        workloads=workloads,
+        together=changed.together,
+        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
+        is_forced=changed.version != newest.version,
+    )
+    rows = planner.fetch_fleet_state(fleet, newest.name, workloads)
+    if fleet.ledger.deployments.get(newest.name) != newest:
+        problem = f"cannot {request.verb} {request.target}: someone changed it meanwhile"
+        raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
+    # A dry run seals no secrets. Stopping needs none, so it works without access to them.
+    return planner.prepare_deploy(
+        fleet, content, rows, is_dry=request.is_stop, is_yes=request.is_yes
+    )
+
+
+def _confirm(draft: PreparedDeploy, base: Deployment, request: ScaleRequest) -> None:
+    """Print the changes and their side effects; on a terminal, ask if there are side effects."""
+    if not draft.plan.is_new_version:
+        return
+    for old, new in zip(base.workloads, draft.deployment.workloads, strict=True):
+        before, after = map(overrides.describe_replicas, (old, new))
+        if before != after:
+            terminal.print_message(f"{base.name}/{new.name}: {before} → {after}")
+    for note in () if request.is_stop else draft.plan.secrets:
+        terminal.print_message(note)
+    warnings = list(_side_effects(draft, base))
+    for warning in warnings:
+        terminal.print_message(f"warning: {warning}")
+    if warnings and not request.is_yes and sys.stdin.isatty():
+        click.confirm(f"{request.verb.capitalize()} it anyway?", abort=True, err=True)
+
+
+def _side_effects(draft: PreparedDeploy, base: Deployment) -> Iterator[str]:
+    if draft.before and draft.before.version != base.version:
+        yield (
+            f"revision {draft.before.version} was not rolled out completely, so {base.name} "
+            f"returns to the settings of revision {base.version}"
+        )
+    jobs = all_at_once.awaited_jobs(draft.deployment.workloads)
+    for each in filter(overrides.is_active, draft.deployment.workloads):
+        if each.name in jobs:
+            yield f"job {each.name} runs once for each revision, so it runs again"
+    yield from draft.plan.unplaced
+    yield from draft.plan.warnings

@@ -1,0 +1,154 @@
+"""Replica overrides: what `edgectl scale`, `stop` and `start` change in a workload.
+
+The signed revision itself records the settings that an override replaced. So any operator can
+undo it, even after the hub has pruned the older revisions. The records are `Workload.prefer`
+labels instead of new fields, because older devices reject deployments with unknown fields.
+"""
+
+from collections.abc import Iterator, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import Scale, Workload
+from edge.placement import slot_kinds
+from edge.runs import dependencies
+from edge.text_utils import pluralise
+
+STOPPED_LABEL = "tutti.stopped"
+"""Holds the `ReplicaSettings` that a workload had when it was stopped, as JSON."""
+SCALED_LABEL = "tutti.scaled-from"
+"""Holds the `ReplicaSettings` of a scaled workload's manifest, as JSON."""
+
+
+class ReplicaSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The settings of a workload that an override replaced."""
+
+    replicas: int = 0
+    every: str = ""
+    scale: Scale | None = None
+    added_require: str = ""
+    """The key of the label that `stop_workload` copied from ``every`` to ``require``."""
+
+
+def is_active(workload: Workload) -> bool:
+    """Return whether a workload asks for any replicas."""
+    return bool(workload.every or workload.replicas)
+
+
+def is_stopped(workload: Workload) -> bool:
+    """Return whether a workload was stopped by a command, rather than by its manifest."""
+    return not is_active(workload) and _read_settings(workload, STOPPED_LABEL) is not None
+
+
+def stop_workload(workload: Workload) -> Workload:
+    """Return the workload without replicas; an inactive workload is returned unchanged."""
+    if not is_active(workload):
+        return workload
+    # The label in `every` also limits the operator's scope and the recipients of secrets.
+    key, has_label, value = workload.every.partition("=")
+    added = {key: value} if has_label and key not in workload.require else {}
+    saved = ReplicaSettings(
+        replicas=workload.replicas,
+        every=workload.every,
+        scale=workload.scale,
+        added_require=key if added else "",
+    )
+    stopped = replace(workload, replicas=0, every="", scale=None, require=workload.require | added)
+    return _write_settings(stopped, STOPPED_LABEL, saved)
+
+
+def start_workload(workload: Workload) -> Workload:
+    """Return the workload as it was before `stop_workload`."""
+    return workload if is_active(workload) else _restore_settings(workload, STOPPED_LABEL)
+
+
+def scale_workload(workload: Workload, count: int) -> Workload:
+    """Return the workload with a fixed number of replicas; 0 stops it."""
+    if count == 0:
+        return stop_workload(workload)
+    original = without_overrides(workload)
+    if count == original.replicas:
+        return original
+    saved = ReplicaSettings(replicas=original.replicas)
+    return _write_settings(replace(original, replicas=count), SCALED_LABEL, saved)
+
+
+def without_overrides(workload: Workload) -> Workload:
+    """Return the workload as its manifest defined it."""
+    return _restore_settings(start_workload(workload), SCALED_LABEL)
+
+
+def without_records(deployment: Deployment) -> Deployment:
+    """Return a revision without the labels that record its overrides, for display."""
+    workloads = (_without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in deployment.workloads)
+    return replace(deployment, workloads=tuple(workloads))
+
+
+def describe_replicas(workload: Workload) -> str:
+    """Describe a workload's replica settings, such as ``3 replicas`` or ``stopped``."""
+    if is_stopped(workload):
+        return "stopped"
+    if workload.every:
+        return f'every = "{workload.every}"'
+    if workload.scale:
+        return slot_kinds.describe_replicas(workload)
+    return pluralise(workload.replicas, "replica")
+
+
+def describe_override(workload: Workload) -> str:
+    """Describe the override of a workload; "" if it has none."""
+    if is_stopped(workload):
+        return "was stopped with `edgectl stop`"
+    if _read_settings(workload, SCALED_LABEL) is not None:
+        return f"was scaled to {workload.replicas} with `edgectl scale`"
+    return ""
+
+
+def replaced_override_warnings(before: Deployment | None, after: Deployment) -> Iterator[str]:
+    """Yield a warning for each override that deploying a file ends."""
+    new = {each.name: each for each in after.workloads}
+    for old in before.workloads if before else ():
+        if (override := describe_override(old)) and old.name in new:
+            restored = describe_replicas(new[old.name])
+            yield f"{old.name} {override}; deploying restores the file's value ({restored})"
+
+
+def unmet_dependencies(workloads: Sequence[Workload]) -> set[tuple[str, str]]:
+    """Return (workload, dependency) for each active workload that needs an inactive one."""
+    inactive = {each.name for each in workloads if not is_active(each)}
+    return {
+        (workload.name, need.workload)
+        for workload in filter(is_active, workloads)
+        for need in map(dependencies.parse_dependency, workload.needs)
+        if need.workload in inactive
+    }
+
+
+def _read_settings(workload: Workload, label: str) -> ReplicaSettings | None:
+    try:
+        return msgspec.json.decode(workload.prefer.get(label, ""), type=ReplicaSettings)
+    except msgspec.DecodeError:  # no such label, or one that a manifest set
+        return None
+
+
+def _write_settings(workload: Workload, label: str, saved: ReplicaSettings) -> Workload:
+    return replace(workload, prefer=workload.prefer | {label: msgspec.json.encode(saved).decode()})
+
+
+def _restore_settings(workload: Workload, label: str) -> Workload:
+    saved = _read_settings(workload, label)
+    if saved is None:
+        return workload
+    return replace(
+        _without_labels(workload, label),
+        replicas=saved.replicas,
+        every=saved.every,
+        scale=saved.scale,
+        require={key: v for key, v in workload.require.items() if key != saved.added_require},
+    )
+
+
+def _without_labels(workload: Workload, *labels: str) -> Workload:
+    return replace(workload, prefer={k: v for k, v in workload.prefer.items() if k not in labels})
