@@ -21,7 +21,7 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.rollout import all_at_once, old_revisions, outcome
 from edge.documents import Deployment
-from edge.errors import ManifestError
+from edge.errors import ManifestError, TrustError
 from edge.manifest.workloads import REPLICAS_MAX
 from edge.model import Workload
 from edge.placement import locality
@@ -135,6 +135,9 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
     """Sign the changed revision, and wait until the devices have applied it."""
     with open_fleet(opts.context) as fleet:
         newest = fleet.require_deployment(request.target.partition("/")[0])
+        if newest not in fleet.permitted_deployments():
+            problem = f"cannot {request.verb} {request.target}: it is outside your permission scope"
+            raise TrustError("out-of-scope", f"{problem}; ask an operator who may deploy it")
         base = _revision_to_change(fleet, newest, request)
         draft = _prepare(fleet, newest, _apply_change(base, request), request)
         submission.check_schedulable(draft, allow_unplaced=request.allow_unplaced)
