@@ -46,7 +46,7 @@ PARTS = {
     "workloads": Part(
         15,
         "Compose, autoscaling, VMs, the examples and the demo",
-        integration("compose examples fleet workloads scaling virtual_machines demo"),
+        integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
     "jobs": Part(10, "jobs and functions", integration("runs runs_power functions")),
