@@ -88,7 +88,8 @@ def build_deb(
     Raises:
         ImageError: a wheel is missing, a hash differs, or dpkg-deb failed.
     """
-    deb = wheel.parent / f"{package.name}_{__version__}_{arch}.deb"
+    version = debian.package_version(__version__)
+    deb = wheel.parent / f"{package.name}_{version}_{arch}.deb"
     with tempfile.TemporaryDirectory() as name:
         root = Path(name) / "root"
         home = root / package.venv[1:]
@@ -97,7 +98,7 @@ def build_deb(
         add_system_files(package, root)
         payload.normalise_modes_and_mtimes(root, payload.source_date_epoch(SOURCE_ROOT))
         size = sum(path.lstat().st_size for path in root.rglob("*")) // KIB
-        add_control_files(package, root, debian.render_control(package, __version__, arch, size))
+        add_control_files(package, root, debian.render_control(package, version, arch, size))
         # zstd takes a tenth of the time of xz, and the package is a quarter larger.
         pack = ("--root-owner-group", "-Zzstd", "-z9", "--build")
         tools.run_command("dpkg-deb", *pack, root, deb)

@@ -4,6 +4,7 @@ Removing a package keeps state and containers; purging it removes both. An upgra
 restarts the daemon within seconds and leaves containers running.
 """
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -80,6 +81,14 @@ EDGECTL_PACKAGE = DebianPackage(
     extra="cli",
     description="command-line tool to deploy to and monitor a fleet",
 )
+
+
+def package_version(version: str) -> str:
+    """Convert a Python version to a Debian version: ``0.3.0.dev0`` becomes ``0.3.0~dev0``.
+
+    dpkg sorts a suffix before the release only if it starts with a tilde.
+    """
+    return re.sub(r"(?<=\d)\.?(?=dev|a|b|rc)", "~", version)
 
 
 def render_control(package: DebianPackage, version: str, architecture: str, kibibytes: int) -> str:

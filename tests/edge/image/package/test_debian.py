@@ -1,3 +1,4 @@
+import itertools
 import subprocess
 
 import pytest
@@ -57,3 +58,9 @@ def test_a_purge_removes_what_edge_node_install_wrote():
 def test_netavark_is_listed_before_podman():
     """Otherwise apt picks Podman's other network backend."""
     assert NODE_PACKAGE.depends.index("netavark") < NODE_PACKAGE.depends.index("podman")
+
+
+def test_dpkg_sorts_a_development_version_before_its_release():
+    releases = ("0.1.0", "0.3.0.dev0", "0.3.0.dev1", "0.3.0rc1", "0.3.0", "0.3.1.dev0")
+    for older, newer in itertools.pairwise(map(debian.package_version, releases)):
+        subprocess.run(("dpkg", "--compare-versions", older, "lt", newer), check=True)
