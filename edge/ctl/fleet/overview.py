@@ -1,0 +1,175 @@
+"""Summarises a fleet for `edgectl status`: counts first, then the problems."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.alerts import AlertRow
+from edge.api.deployments import DeploymentRow, RolloutRow
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.output import tables
+from edge.documents import Deployment
+from edge.text_utils import pluralise
+
+SECTION_LINES_MAX = 4
+"""The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
+NORMAL_DEVICE_STATES = frozenset({"ready", "cordoned", "drained"})
+UNREACHABLE_DEVICE_STATES = frozenset({"dead", "offline"})
+FINISHED_ROLLOUT_PHASES = frozenset({"idle", "done"})
+NORMAL_ROLLOUT_PHASES = frozenset({"rolling", "waiting"})
+"""The phases in which a rollout continues without an operator."""
+
+
+class Item(Struct, frozen=True, kw_only=True):
+    """The status of one device, deployment, rollout or alert."""
+
+    name: str
+    state: str
+    ok: bool
+    detail: str = ""
+
+
+class Overview(Struct, frozen=True, kw_only=True):
+    """A fleet's status, as `edgectl status -o json` prints it. Problems come first in each list."""
+
+    fleet: str
+    ok: bool
+    devices: tuple[Item, ...]
+    deployments: tuple[Item, ...]
+    rollouts: tuple[Item, ...]
+    alerts: tuple[Item, ...]
+    silenced_sites: tuple[str, ...]
+
+
+class FleetSnapshot(Struct, frozen=True, kw_only=True):
+    """What the hub reports about a fleet, and the verified deployments."""
+
+    fleet: str
+    verified: Mapping[str, Deployment] = {}
+    nodes: Sequence[NodeRow] = ()
+    deployments: Sequence[DeploymentRow] = ()
+    replicas: Sequence[ReplicaRow] = ()
+    rollouts: Sequence[RolloutRow] = ()
+    alerts: Sequence[AlertRow] = ()
+    silenced_sites: Sequence[str] = ()
+
+
+def summarise(snapshot: FleetSnapshot) -> Overview:
+    """Decide what needs attention. Alerts are not enough: they can be delayed or silenced."""
+    replicas: defaultdict[str, list[ReplicaRow]] = defaultdict(list)
+    for replica in snapshot.replicas:
+        replicas[replica.deployment].append(replica)
+    rows = {row.name: row for row in snapshot.deployments}
+    devices = _sort(_device(row) for row in snapshot.nodes if row.state != "revoked")
+    deployments = _sort(
+        _deployment(name, snapshot.verified.get(name), rows.get(name), replicas[name])
+        for name in {*rows, *snapshot.verified}
+    )
+    rollouts = _sort(filter(None, (_rollout(row, replicas[row.name]) for row in snapshot.rollouts)))
+    alerts = tuple(
+        Item(name=row.kind, state="active", ok=False, detail=row.text)
+        for row in reversed(snapshot.alerts)
+    )
+    return Overview(
+        fleet=snapshot.fleet,
+        ok=all(item.ok for item in (*devices, *deployments, *rollouts, *alerts)),
+        devices=devices,
+        deployments=deployments,
+        rollouts=rollouts,
+        alerts=alerts,
+        silenced_sites=tuple(sorted(snapshot.silenced_sites)),
+    )
+
+
+def format_overview(overview: Overview, columns: int) -> str:
+    """Format a fleet's status in at most 22 lines; details are cut off at ``columns``."""
+    lines = [f"Fleet {overview.fleet}: {'OK' if overview.ok else 'needs attention'}"]
+    troubled_devices = [item for item in overview.devices if not item.ok]
+    for title, items, listed, command in (
+        ("Devices", overview.devices, troubled_devices, "get nodes"),
+        ("Deployments", overview.deployments, overview.deployments, "get deployments"),
+        ("Rollouts", overview.rollouts, overview.rollouts, "status -o json"),
+        ("Alerts", overview.alerts, overview.alerts, "alerts"),
+    ):
+        counts = Counter(item.state for item in items)
+        summary = ", ".join(f"{count} {state}" for state, count in counts.items())
+        lines.append(f"{title + ':':13}{summary or 'none'}")
+        lines += (_shorten(line, columns) for line in _list_items(listed, command))
+    if sites := overview.silenced_sites:
+        silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"
+        lines.append(_shorten(silenced, columns))
+    return "\n".join(lines)
+
+
+def _list_items(items: Sequence[Item], command: str) -> Iterator[str]:
+    shown = items if len(items) <= SECTION_LINES_MAX else items[: SECTION_LINES_MAX - 1]
+    width = max((len(item.name) for item in shown), default=0)
+    for item in shown:
+        yield f"  {item.name:{width}}  {item.state}{': ' if item.detail else ''}{item.detail}"
+    if len(shown) < len(items):
+        yield f"  and {len(items) - len(shown)} more; see `edgectl {command}`"
+
+
+def _shorten(line: str, columns: int) -> str:
+    line = " ".join(line.splitlines())
+    return line if len(line) <= columns else f"{line[: columns - 1]}…"
+
+
+def _sort(items: Iterable[Item]) -> tuple[Item, ...]:
+    """Sort problems first, and among them whatever is entirely down."""
+    worst = {"down", *UNREACHABLE_DEVICE_STATES}
+    return tuple(sorted(items, key=lambda item: (item.ok, item.state not in worst, item.name)))
+
+
+def _device(row: NodeRow) -> Item:
+    fault = row.alarm or row.trouble or tables.disk_warning(row)
+    if row.firewall and not fault:
+        fault = f"{row.firewall} blocks its containers"
+    if row.state not in NORMAL_DEVICE_STATES:
+        return Item(name=row.name, state=row.state, ok=False, detail=row.reason or fault)
+    return Item(name=row.name, state="degraded" if fault else row.state, ok=not fault, detail=fault)
+
+
+def _deployment(
+    name: str, signed: Deployment | None, row: DeploymentRow | None, replicas: Sequence[ReplicaRow]
+) -> Item:
+    if signed is None or row is None or row.version != signed.version:
+        detail = "the hub's revision is not the newest verified one; run `edgectl doctor`"
+        return Item(name=name, state="unknown", ok=False, detail=detail)
+    if not any(each.replicas or each.every or each.scale for each in signed.workloads):
+        left = f"{pluralise(len(replicas), 'replica')} left" if replicas else ""
+        return Item(name=name, state="stopping" if replicas else "stopped", ok=True, detail=left)
+    # The hub's own count covers only the newest revision, and also replicas that have moved away.
+    wanted = [each for each in replicas if each.wanted or not each.node]
+    healthy = {each.slot for each in wanted if each.healthy and not _has_failed_run(each)}
+    unhealthy = [each for each in wanted if each.slot not in healthy]
+    total = len(healthy) + max(len({each.slot for each in unhealthy}), row.unplaced)
+    detail = f"{len(healthy)}/{total} replicas healthy"
+    if unhealthy:
+        first = unhealthy[0]
+        reason = "its last run failed" if _has_failed_run(first) else first.reason or first.state
+        detail += f"; {first.replica}: {reason}"
+    needs_replicas = any(each.replicas for each in signed.workloads)
+    if len(healthy) == total and (total or not needs_replicas):
+        return Item(name=name, state="healthy", ok=True, detail=detail)
+    return Item(name=name, state="degraded" if healthy else "down", ok=False, detail=detail)
+
+
+def _has_failed_run(replica: ReplicaRow) -> bool:
+    return replica.job is not None and replica.job.outcome == "failed"
+
+
+def _rollout(row: RolloutRow, replicas: Sequence[ReplicaRow]) -> Item | None:
+    """Return a rollout's status, or None if it has succeeded."""
+    detail = f"revision {row.version}"
+    if row.phase in FINISHED_ROLLOUT_PHASES:  # also the phase while all replicas update at once
+        outdated = sum(1 for each in replicas if each.wanted and each.revision != each.wanted)
+        detail += f", {pluralise(outdated, 'replica')} to update"
+        return Item(name=row.name, state="rolling", ok=True, detail=detail) if outdated else None
+    if row.wave:
+        detail += f", wave {row.wave}/{row.waves}"
+    if row.reason:
+        detail += f"; {row.reason}"
+    state = "rolling back" if row.phase == "going-back" else row.phase
+    return Item(name=row.name, state=state, ok=row.phase in NORMAL_ROLLOUT_PHASES, detail=detail)

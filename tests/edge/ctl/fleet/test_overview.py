@@ -1,0 +1,107 @@
+import pytest
+from msgspec.structs import replace
+
+from edge.api.alerts import AlertRow
+from edge.api.deployments import DeploymentRow, RolloutRow
+from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
+from edge.ctl.fleet import overview
+from edge.ctl.fleet.overview import FleetSnapshot
+from tests.support import builders as a
+
+NODE = NodeRow(name="n1", id="d-1", site="a", labels={}, state="ready")
+ROW = DeploymentRow(name="web", version=1, expected=1, healthy=1)
+REPLICA = ReplicaRow(
+    deployment="web",
+    workload="web",
+    replica="web.1",
+    slot="web/web.1",
+    revision=1,
+    wanted=1,
+    node="n1",
+    site="a",
+    state="running",
+    healthy=True,
+)
+ALERT = AlertRow(id="1", kind="disk", text="a disk is full " * 20, began_at=1.0)
+HEALTHY = FleetSnapshot(
+    fleet="shop",
+    verified={"web": a.deployment()},
+    nodes=[NODE],
+    deployments=[ROW],
+    replicas=[REPLICA],
+    rollouts=[RolloutRow(name="web", version=1)],
+)
+
+
+def summarise(**changes):
+    return overview.summarise(replace(HEALTHY, **changes))
+
+
+def with_workloads(*workloads, **changes):
+    return summarise(verified={"web": a.deployment(workloads=workloads)}, **changes)
+
+
+def test_a_healthy_fleet_is_ok():
+    result = summarise()
+    assert (result.ok, result.deployments[0].state, result.rollouts) == (True, "healthy", ())
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"nodes": [replace(NODE, state="cordoned", trouble="Podman does not respond")]},
+        {"nodes": [replace(NODE, alarm="cloned key")]},
+        {"replicas": []},
+        {"replicas": [replace(REPLICA, healthy=False)]},
+        {"replicas": [replace(REPLICA, healthy=False), replace(REPLICA, node="n2", wanted=0)]},
+        {"replicas": [replace(REPLICA, job=JobRow(outcome="failed"))]},
+        {"deployments": [replace(ROW, unplaced=1)]},
+        {"deployments": []},
+        {"verified": {}},
+        {"verified": {"web": a.deployment(version=2)}},
+        {"rollouts": [RolloutRow(name="web", version=1, phase="failed")]},
+        {"rollouts": [RolloutRow(name="web", version=1, phase="paused")]},
+        {"alerts": [ALERT]},
+    ],
+)
+def test_any_single_problem_needs_attention(changes):
+    assert not summarise(**changes).ok
+
+
+def test_only_intended_device_states_are_ok():
+    ok = {state for state in NODE_STATES if summarise(nodes=[replace(NODE, state=state)]).ok}
+    assert ok == {"ready", "cordoned", "drained", "revoked"}
+
+
+def test_zero_replicas_read_as_stopped():
+    assert with_workloads(a.workload(replicas=0)).deployments[0].state == "stopping"
+    result = with_workloads(a.workload(replicas=0), replicas=[])
+    assert (result.ok, result.deployments[0].state) == (True, "stopped")
+
+
+@pytest.mark.parametrize("other", [a.workload("db"), a.workload("db", every="*")])
+def test_a_deployment_with_a_workload_that_should_run_is_not_stopped(other):
+    unplaced = [replace(ROW, unplaced=1)]
+    result = with_workloads(a.workload(replicas=0), other, replicas=[], deployments=unplaced)
+    assert result.deployments[0].state == "down"
+
+
+def test_an_update_of_all_replicas_at_once_is_a_rollout():
+    assert summarise(replicas=[replace(REPLICA, wanted=2)]).rollouts[0].state == "rolling"
+
+
+def test_a_large_fleet_fits_one_screen_with_its_problems_first():
+    names = [f"app{number}" for number in range(200)]
+    result = summarise(
+        nodes=[replace(NODE, name=f"n{n}", state=NODE_STATES[n % 12]) for n in range(2400)],
+        verified={name: a.deployment(name) for name in names},
+        deployments=[replace(ROW, name=name) for name in names],
+        replicas=[replace(REPLICA, deployment=name, healthy=name != "app99") for name in names],
+        rollouts=[RolloutRow(name=name, version=1, phase="rolling") for name in names],
+        alerts=[ALERT] * 50,
+        silenced_sites=names,
+    )
+    text = overview.format_overview(result, 80)
+    assert sum(-(-len(line) // 80) for line in text.splitlines()) <= 24
+    assert "app99" in text
+    assert "200 dead" in text
