@@ -81,7 +81,9 @@ PARTS = {
     "operator": Part(
         10,
         "the dashboard, remote access, permissions and edgectl",
-        integration("browser pictures host_access command_server secret_recipients read_access"),
+        integration(
+            "browser pictures host_access command_server secret_recipients read_access macos"
+        ),
     ),
     "registries": Part(
         15,

@@ -19,7 +19,7 @@ from edge.ctl import options
 from edge.ctl.options import GlobalOptions
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode, exit_code_for, help_epilog
-from edge.errors import EdgeError, ManifestError, Unreachable
+from edge.errors import ConfigError, EdgeError, ManifestError, Unreachable
 from edge.install import extras
 
 COMMANDS_PACKAGE = "edge.ctl.commands"
@@ -28,6 +28,7 @@ COMMANDS = {
     "fleet": ("fleet:fleet", "Create a fleet or show its details."),
     "hub": ("hub:hub", "Add a hub to the fleet, or restore one."),
     "token": ("token:token", "Manage join tokens for new devices."),
+    "status": ("status:status", "Show the state of the fleet on one screen."),
     "get": ("show:get", "List devices or deployments."),
     "describe": ("describe:describe", "Show a device or deployment in detail."),
     "ps": ("show:ps", "List replicas."),
@@ -73,6 +74,11 @@ COMMANDS = {
     "lab": ("lab:lab", "Run a test fleet on this machine."),
     "completion": ("completion:completion", "Print a shell completion script."),
 }
+# Command name → why it runs only on Linux.
+LINUX_ONLY_COMMANDS = {
+    "image": "it uses Linux's disk and file system tools",
+    "lab": "it uses network namespaces and cgroups",
+}
 
 
 class LazyGroup(click.Group):
@@ -86,6 +92,10 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         """Return the requested command; suggest a similar name if it is unknown."""
+        reason = LINUX_ONLY_COMMANDS.get(args[0])
+        if reason and sys.platform != "linux" and not ctx.resilient_parsing:
+            advice = "run it on a Linux machine or in a Linux virtual machine"
+            raise ConfigError(f"`edgectl {args[0]}` needs Linux, because {reason}; {advice}")
         try:
             return super().resolve_command(ctx, args)
         except NoSuchCommand as error:

@@ -58,6 +58,8 @@ def socket_path() -> str:
 
 def run(arguments: Sequence[str]) -> None:
     """Run a command on the server and exit with its code; return if no server accepts it."""
+    if sys.platform != "linux":  # the server needs /proc and pidfds
+        return
     streams = sys.stdin, sys.stdout, sys.stderr
     if not arguments or arguments[0] not in FORWARDED_COMMANDS or None in streams:
         return

@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from edge.ctl import startup
 from edge.ctl.command_server import client
-from edge.ctl.home import agent
+from edge.ctl.home import agent, system
 from edge.ctl.output.exits import ExitCode
 from edge.errors import ConfigError
 from edge.units import MIB
@@ -55,9 +55,9 @@ class CommandRequest(Struct, frozen=True, kw_only=True):
 
 
 def start() -> None:
-    """Start the command server, which runs while the key agent holds an unlocked key."""
+    """On Linux, start the command server, which runs while the key agent holds an unlocked key."""
     address = Path(client.socket_path())
-    if not agent.is_listening(address):
+    if system.IS_LINUX and not agent.is_listening(address):
         with suppress(ConfigError):  # unlocking the key has succeeded anyway
             agent.start_socket_daemon(__name__, address)
 

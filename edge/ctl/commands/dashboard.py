@@ -1,6 +1,7 @@
 """`edgectl dashboard`: opens the web dashboard, and manages its share links."""
 
 import os
+import sys
 import webbrowser
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +18,7 @@ from edge.units import DAY
 
 HTTP_NOT_FOUND = 404
 DESKTOP_ENV_VARS = ("DISPLAY", "WAYLAND_DISPLAY", "BROWSER")
-"""A browser is opened only if one of these is set; otherwise a text browser might start."""
+"""On Linux, a browser is opened only if one of these is set, or a text browser might start."""
 PAGES_BY_LINK_KIND: dict[str, LinkScope] = {"wall": "wall", "phone": "all"}
 """Maps the kind of a dashboard share link to the pages that the link may show."""
 DEFAULT_LINK_LIFETIMES = {"wall": 365 * DAY, "phone": 30 * DAY}
@@ -104,7 +105,8 @@ def _serve(fleet: Fleet, port: int | None, link_file: Path | None, *, opens: boo
             files.write(link_file, f"{link}\n".encode())
 
     _check_and_unlock(fleet)
-    opens = opens and any(os.environ.get(each) for each in DESKTOP_ENV_VARS)
+    is_mac_desktop = sys.platform == "darwin" and "SSH_CONNECTION" not in os.environ
+    opens = opens and (is_mac_desktop or any(os.environ.get(each) for each in DESKTOP_ENV_VARS))
     allowed_uid = os.getuid() if opens else None
     proxy = server.listen(port, fleet.new_hub_client, write_link, allowed_uid)
     with proxy, suppress(KeyboardInterrupt):

@@ -7,7 +7,9 @@ cookies.
 
 import html
 import ipaddress
+import os
 import secrets
+import subprocess
 import sys
 from collections.abc import Callable, Iterable
 from http import HTTPStatus
@@ -37,6 +39,10 @@ PROC_NET_TCP = Path("/proc/net/tcp")
 LOCAL_COLUMN, REMOTE_COLUMN, UID_COLUMN = 1, 2, 7
 PROC_NET_TCP_READ_ATTEMPTS = 3
 """How often to read /proc/net/tcp, which can miss a socket if it changes during a read."""
+LSOF = Path("/usr/sbin/lsof")
+"""Where macOS, which has no /proc, installs lsof."""
+LSOF_TIMEOUT = 10.0  # seconds
+OTHER_USER_HINT_HTML = "Run the browser as the user who runs <code>edgectl dashboard</code>."
 
 
 HubFactory = Callable[[], HubClient]
@@ -88,6 +94,9 @@ def listen(
     port: int | None, hub: HubFactory, on_link: LinkCallback, allowed_uid: int | None
 ) -> DashboardServer:
     """Open the dashboard proxy on ``port``; without one, try 8440 and then any free port."""
+    if not PROC_NET_TCP.exists() and not LSOF.exists():
+        problem = f"cannot identify the browser's user without {PROC_NET_TCP} or {LSOF}"
+        raise ConfigError(f"{problem}; create a share link with `edgectl dashboard --phone`")
     for candidate in (DEFAULT_PORT, 0) if port is None else (port,):
         try:
             return DashboardServer(candidate, hub, on_link, allowed_uid)
@@ -125,6 +134,10 @@ class _ProxyHandler(BaseHTTPRequestHandler):
         request = BrowserRequest(path=self.path.partition("?")[0], headers=headers, user=self._user)
         if problem := access_control.rejection_reason(request):
             self._refuse(HTTPStatus.FORBIDDEN, f"Refused: {problem}", LOGIN_HINT_HTML)
+        elif request.user is None and not PROC_NET_TCP.exists():
+            # lsof finds only this user's sockets. A session of an unknown user would be open to
+            # any other user who obtains its cookie.
+            self._refuse(HTTPStatus.FORBIDDEN, "Refused: unknown local user", OTHER_USER_HINT_HTML)
         elif request.path.startswith(LOGIN_PATH):
             self._log_in(request)
         elif not self.server.auth.has_session(request):
@@ -209,6 +222,8 @@ def _secret() -> str:
 
 def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
     """Return the uid of the local process that connected, or None if unknown."""
+    if not PROC_NET_TCP.exists():
+        return os.getuid() if _is_own_connection(client, server) else None
     for _ in range(PROC_NET_TCP_READ_ATTEMPTS):
         try:
             uid = socket_owner_uid(PROC_NET_TCP.read_text(), client, server)
@@ -217,6 +232,23 @@ def peer_uid(client: tuple[str, int], server: tuple[str, int]) -> int | None:
         if uid is not None:
             return uid
     return None
+
+
+def _is_own_connection(client: tuple[str, int], server: tuple[str, int]) -> bool:
+    """Return whether lsof lists the client's end of a connection among this user's sockets."""
+    selection = ("-a", "-u", str(os.getuid()), f"-iTCP:{client[1]}")
+    try:
+        listed = subprocess.run(
+            (LSOF, "-nPw", "-Fn", *selection),
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=LSOF_TIMEOUT,
+            check=False,
+        )
+    except (OSError, subprocess.TimeoutExpired):
+        return False
+    name_field = f"n{client[0]}:{client[1]}->{server[0]}:{server[1]}"
+    return name_field.encode() in listed.stdout.splitlines()
 
 
 def socket_owner_uid(text: str, client: tuple[str, int], server: tuple[str, int]) -> int | None:

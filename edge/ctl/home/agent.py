@@ -1,13 +1,12 @@
 """The client of the key agent, which holds unlocked operator keys as ssh-agent does.
 
 The agent's Unix socket is private to this user: the folder is 0700, the socket 0600, and each side
-checks the other's uid (SO_PEERCRED), so no key is sent to another user's socket. Each connection
+checks the other's uid, so no key is sent to another user's socket. Each connection
 carries one request.
 """
 
 import os
 import socket
-import struct
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -15,16 +14,14 @@ from pathlib import Path
 import msgspec
 
 from edge import files, sealing
-from edge.ctl.home import contexts, keyring
+from edge.ctl.home import contexts, keyring, system
 from edge.ctl.home.keyring import AgentResponse, UnlockedKeyInfo
 from edge.ctl.home.keys import OperatorKey
 from edge.errors import ConfigError
 
 SOCKET_NAME = "agent.sock"
 RESPONSE_TIMEOUT = 10.0  # seconds; signing takes microseconds, a busy machine more
-MAX_SOCKET_PATH_BYTES = 107  # sun_path of Linux, without its final zero byte
 LISTEN_BACKLOG = 16
-UCRED_STRUCT = struct.Struct("3i")  # struct ucred: pid, uid, gid
 INHERITED_ENV_VARIABLES = frozenset(
     {"EDGE_HOME", "HOME", "XDG_CONFIG_HOME", "XDG_RUNTIME_DIR"} | {"LANG", "LC_ALL", "LC_CTYPE"}
 )
@@ -111,10 +108,8 @@ def is_listening(address: Path) -> bool:
 
 
 def is_socket_peer_same_user(peer: socket.socket) -> bool:
-    """Return whether the socket's peer runs as this user (SO_PEERCRED)."""
-    credentials = peer.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED_STRUCT.size)
-    _, uid, _ = UCRED_STRUCT.unpack(credentials)
-    return bool(uid == os.getuid())
+    """Return whether the socket's peer runs as this user."""
+    return system.unix_peer_uid(peer) == os.getuid()
 
 
 def _request_value(address: Path, request: keyring.AnyAgentRequest) -> str:
@@ -179,7 +174,7 @@ def start_socket_daemon(module: str, address: Path) -> None:
 
 
 def _listen(address: Path) -> socket.socket:
-    if len(os.fsencode(address)) > MAX_SOCKET_PATH_BYTES:
+    if len(os.fsencode(address)) > system.MAX_SOCKET_PATH_BYTES:
         problem = f"cannot start the key agent: the path {address} is too long for a socket"
         raise ConfigError(f"{problem}; set EDGE_HOME to a shorter path")
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)

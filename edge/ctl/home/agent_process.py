@@ -6,26 +6,23 @@ dumpable, which also keeps it out of core files. It serves one request at a time
 exits when it holds no key.
 """
 
-import ctypes
 import os
 import resource
 import signal
 import socket
 import sys
-import time
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
-from edge.ctl.home import agent, keyring
+from edge.ctl.home import agent, keyring, system
 from edge.ctl.home.keyring import Keyring
 
 REQUEST_TIMEOUT = 5.0  # seconds; a silent client blocks the others this long
 FIRST_KEY_TIMEOUT = 30.0  # seconds; the caller adds the key at once
 EXPIRY_CHECK_INTERVAL = 60.0  # seconds; timeouts do not count time in suspend
 MIN_SOCKET_TIMEOUT = 0.001  # seconds; a timeout of 0 would not wait at all
-PR_SET_DUMPABLE = 4  # linux/prctl.h
 
 
 def main(arguments: list[str]) -> None:
@@ -45,13 +42,14 @@ def main(arguments: list[str]) -> None:
 
 
 def _serve(listener: socket.socket) -> None:
-    ring, first_key_by = Keyring(), _now() + FIRST_KEY_TIMEOUT
+    ring, first_key_by = Keyring(), system.uptime() + FIRST_KEY_TIMEOUT
     while True:
-        ring.drop_expired(_now())
+        ring.drop_expired(system.uptime())
         end = ring.next_expiry if ring.was_used else first_key_by
-        if end is None or end <= _now():
+        if end is None or end <= system.uptime():
             return
-        listener.settimeout(min(max(end - _now(), MIN_SOCKET_TIMEOUT), EXPIRY_CHECK_INTERVAL))
+        remaining = max(end - system.uptime(), MIN_SOCKET_TIMEOUT)
+        listener.settimeout(min(remaining, EXPIRY_CHECK_INTERVAL))
         with suppress(TimeoutError):
             peer, _ = listener.accept()
             with peer, suppress(OSError):
@@ -64,16 +62,12 @@ def _answer(peer: socket.socket, ring: Keyring) -> None:
     peer.settimeout(REQUEST_TIMEOUT)
     with peer.makefile("rb") as stream:
         line = stream.readline(keyring.MAX_AGENT_MESSAGE_BYTES)
-    peer.sendall(msgspec.json.encode(ring.handle_agent_request(line, _now())) + b"\n")
+    peer.sendall(msgspec.json.encode(ring.handle_agent_request(line, system.uptime())) + b"\n")
 
 
 def _disable_dumps() -> None:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    ctypes.CDLL(None, use_errno=True).prctl(PR_SET_DUMPABLE, 0, 0, 0, 0)
-
-
-def _now() -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
+    system.forbid_debuggers()
 
 
 if __name__ == "__main__":

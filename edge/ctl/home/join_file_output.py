@@ -18,6 +18,7 @@ from edge.ctl.output import terminal
 from edge.errors import RequestError, StoreError, TrustError
 
 READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
+UNKNOWN_PATH = "the output file"
 
 
 @contextmanager
@@ -47,6 +48,8 @@ def print_join_file(text: str, token: str) -> None:
     if path := _world_readable_stdout():
         problem = f"others on this machine may read {path}"
         advice = f"run `chmod 600 {path}`, and use --file next time"
+        if path == UNKNOWN_PATH:
+            advice = "run `chmod 600` on it, and use --file next time"
         terminal.print_message(f"warning: {problem}: {advice}")
     try:
         click.echo(text, nl=False)
@@ -62,5 +65,7 @@ def _world_readable_stdout() -> str:
         descriptor = sys.stdout.fileno()
         mode = os.fstat(descriptor).st_mode
         if stat.S_ISREG(mode) and mode & READABLE_BY_OTHERS:
-            return str(Path(f"/proc/self/fd/{descriptor}").readlink())
+            with suppress(OSError):  # macOS has no /proc
+                return str(Path(f"/proc/self/fd/{descriptor}").readlink())
+            return UNKNOWN_PATH
     return ""

@@ -82,7 +82,7 @@ AnyAgentRequest = AddKeyRequest | SignRequest | DecryptRequest | ListKeysRequest
 class Keyring(Struct):
     """The key agent's unlocked operator keys, each with its expiry time.
 
-    All times are CLOCK_BOOTTIME, so keys also expire while the machine is suspended.
+    All times are `system.uptime`, so keys also expire while the machine is suspended.
     """
 
     held: dict[str, tuple[OperatorKey, float]] = field(default_factory=dict)

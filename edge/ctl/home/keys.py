@@ -14,6 +14,7 @@ import stat
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -38,6 +39,7 @@ MIN_PASSPHRASE_LENGTH = 8  # characters; fewer are guessed in hours, argon2id or
 MAX_PASSPHRASE_LENGTH = 1024
 PASSPHRASE_VARIABLE = "EDGE_PASSPHRASE_FILE"  # noqa: S105 - a name, not a secret
 NO_PASSPHRASE_HINT = ", or create an unencrypted key with --no-passphrase"  # noqa: S105
+_REUSED_PASSPHRASE: ContextVar[str | None] = ContextVar("reused_passphrase", default=None)
 
 KeyKind = Literal["root", "operator"]
 MISSING_KEY_HINTS: dict[KeyKind, str] = {
@@ -167,17 +169,11 @@ def new_passphrase(subject: str) -> str:
 @contextmanager
 def reuse_passphrase(passphrase: str | None) -> Iterator[None]:
     """Reuse a passphrase that was just typed for all prompts in the ``with`` block."""
-    if passphrase is None or os.environ.get(PASSPHRASE_VARIABLE):
-        yield
-        return
-    descriptor = os.memfd_create("passphrase")  # in memory, and gone with this process
+    token = _REUSED_PASSPHRASE.set(passphrase)
     try:
-        os.write(descriptor, passphrase.encode())
-        os.environ[PASSPHRASE_VARIABLE] = f"/proc/self/fd/{descriptor}"
         yield
     finally:
-        os.environ.pop(PASSPHRASE_VARIABLE)
-        os.close(descriptor)
+        _REUSED_PASSPHRASE.reset(token)
 
 
 def _encrypt(plain: KeyFile, body: bytes, passphrase: str, memory: int) -> KeyFile:
@@ -222,6 +218,8 @@ def _check_private(path: Path) -> None:
 def _ask_passphrase(key: KeyFile, instead: str = "") -> str | None:
     if not key.is_locked:
         return None
+    if (reused := _REUSED_PASSPHRASE.get()) is not None:
+        return reused
     from_file = _passphrase_from_file()
     return _prompt(f"Passphrase of the {key.kind} key {key.name!r}: ", from_file, instead)
 

@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from edge.ctl.home import system
 from edge.errors import ConfigError, Unreachable
 from edge.web import addresses, client, proxies
 
@@ -317,6 +318,6 @@ def _enable_keepalive(sock: socket.socket) -> None:
     its whole timeout.
     """
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 3)
+    sock.setsockopt(socket.IPPROTO_TCP, system.keepalive_idle_option(), 3)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)

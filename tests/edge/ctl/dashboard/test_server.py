@@ -2,10 +2,12 @@
 
 import http.client
 import os
+import shutil
 import socket
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,7 +15,7 @@ import pytest
 from edge.ctl.dashboard import server
 from edge.ctl.dashboard.server import DashboardServer, peer_uid, socket_owner_uid
 from edge.ctl.hub.http_client import HttpReply
-from edge.errors import RequestError, Unreachable
+from edge.errors import ConfigError, RequestError, Unreachable
 from edge.web import pages
 
 PAGE = b"<h1>Fleet</h1>"
@@ -159,8 +161,41 @@ def test_reports_an_unreachable_hub_and_makes_the_browser_retry() -> None:
         assert browser.get("/nodes/gone")[0] == 404
 
 
-def test_finds_the_peer_uid_by_both_socket_addresses() -> None:
+@pytest.fixture
+def without_proc(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setattr(server, "PROC_NET_TCP", tmp_path / "missing")
+    monkeypatch.setattr(server, "LSOF", Path(shutil.which("lsof") or "lsof is not installed"))
+
+
+@pytest.mark.usefixtures("without_proc")
+def test_without_proc_another_user_can_use_neither_link_nor_cookie(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    with serving(FakeHub()) as (proxy, browser):
+        assert browser.get(f"/enter/{proxy.auth.link}")[0] == 200
+        assert browser.get("/")[0] == 200
+        monkeypatch.setattr(os, "getuid", lambda: 54321)  # now the sockets are another user's
+        other = Browser(proxy)
+        other.cookie = browser.cookie
+        assert other.get("/")[0] == 403
+        assert other.get(f"/enter/{proxy.auth.link}")[0] == 403
+        other.close()
+
+
+@pytest.mark.usefixtures("without_proc")
+def test_does_not_listen_without_proc_and_lsof(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "LSOF", server.PROC_NET_TCP)
+    with pytest.raises(ConfigError):
+        server.listen(0, FakeHub, print, None)
+
+
+@pytest.mark.parametrize("has_proc", [True, False])
+def test_finds_the_peer_uid_by_both_socket_addresses(
+    request: pytest.FixtureRequest, has_proc: bool
+) -> None:
     """One address is not enough, because ports are reused."""
+    if not has_proc:
+        request.getfixturevalue("without_proc")
     with socket.create_server(("127.0.0.1", 0)) as listening:
         address = listening.getsockname()
         with socket.create_connection(address) as client:
