@@ -61,12 +61,6 @@ def _getsockopt(self, level, option, *size):
     return struct.pack("IIh16I", 0, uid, 1, gid, *[0] * 15)  # struct xucred
 
 
-def _setsockopt(self, level, option, *value):
-    if (level, option) == (socket.IPPROTO_TCP, 0x10):  # TCP_KEEPALIVE
-        option = KEEPIDLE
-    return _socket.socket.setsockopt(self, level, option, *value)
-
-
 def imitate_macos():
     """Change this process for good."""
     sysconfig.get_config_vars()  # cached; its file name depends on the platform
@@ -77,7 +71,7 @@ def imitate_macos():
     selectors.DefaultSelector = selectors.PollSelector
     ctypes.CDLL.prctl = None
     ctypes.CDLL.ptrace = lambda *_: 0
-    socket.socket.getsockopt, socket.socket.setsockopt = _getsockopt, _setsockopt
+    socket.socket.getsockopt, socket.TCP_KEEPALIVE = _getsockopt, KEEPIDLE
     os.stat, os.readlink = _hide_kernel_folders(os.stat), _hide_kernel_folders(os.readlink)
     sys.addaudithook(_audit)
     sys.platform = "darwin"

@@ -83,7 +83,7 @@ def summarise(snapshot: FleetSnapshot) -> Overview:
 
 
 def format_overview(overview: Overview, columns: int) -> str:
-    """Format a fleet's status in at most 22 lines; details are cut off at ``columns``."""
+    """Format a fleet's status in at most 22 lines; all but the counts are cut at ``columns``."""
     lines = [f"Fleet {overview.fleet}: {'OK' if overview.ok else 'needs attention'}"]
     troubled_devices = [item for item in overview.devices if not item.ok]
     for title, items, listed, command in (

@@ -1,4 +1,4 @@
-"""The system calls of edgectl that differ between Linux and macOS."""
+"""The system calls of the key agent that differ between Linux and macOS."""
 
 import socket
 import sys
@@ -9,14 +9,8 @@ MAX_SOCKET_PATH_BYTES = 107 if IS_LINUX else 103  # sun_path, without its final 
 UCRED_BYTES = 12  # Linux: struct ucred
 XUCRED_BYTES = 76  # macOS: struct xucred
 SOL_LOCAL, LOCAL_PEERCRED = 0, 1  # macOS: sys/un.h
-TCP_KEEPALIVE = 0x10  # macOS: netinet/tcp.h
 PR_SET_DUMPABLE = 4  # Linux: linux/prctl.h
 PT_DENY_ATTACH = 31  # macOS: sys/ptrace.h
-
-
-def keepalive_idle_option() -> int:
-    """Return the TCP option for the idle time before the first keepalive probe."""
-    return socket.TCP_KEEPIDLE if IS_LINUX else TCP_KEEPALIVE
 
 
 def unix_peer_uid(peer: socket.socket) -> int:

@@ -19,7 +19,6 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge.ctl.home import system
 from edge.errors import ConfigError, Unreachable
 from edge.web import addresses, client, proxies
 
@@ -317,7 +316,8 @@ def _enable_keepalive(sock: socket.socket) -> None:
     A hub that loses power does not close its connections, so a long poll would otherwise wait for
     its whole timeout.
     """
+    idle_option = "TCP_KEEPIDLE" if hasattr(socket, "TCP_KEEPIDLE") else "TCP_KEEPALIVE"  # macOS
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    sock.setsockopt(socket.IPPROTO_TCP, system.keepalive_idle_option(), 3)
+    sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, idle_option), 3)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 2)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 3)
