@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import not_found
+from edge.ctl.output.exits import CommandExit, ExitCode
 
 MANIFEST_NAME = "tutti.toml"
 COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -25,7 +25,7 @@ def find() -> Path:
     if not names:
         problem = f"cannot find {MANIFEST_NAME} or a Compose file such as compose.yaml"
         advice = "name a file, or create one with `edgectl init`"
-        raise not_found(f"{problem} in the current folder; {advice}")
+        raise CommandExit(ExitCode.USAGE, f"{problem} in the current folder; {advice}")
     chosen, *others = names
     ignored = f" (ignoring {', '.join(others)})" if others else ""
     terminal.print_message(f"using {chosen}{ignored}")

@@ -61,8 +61,8 @@ def test_a_manifest_is_preferred_to_a_compose_file(edgectl):
 
 
 @pytest.mark.parametrize("command", ["deploy", "plan", "diff", "validate"])
-def test_no_default_file_exits_with_3(edgectl, command):
-    assert "edgectl init" in edgectl(command, code=3).err
+def test_no_default_file_is_a_usage_error(edgectl, command):
+    assert "edgectl init" in edgectl(command, code=2).err
 
 
 def test_no_default_file_is_a_plain_failure_with_exit_code(edgectl):
