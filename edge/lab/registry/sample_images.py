@@ -5,9 +5,11 @@
 version 1 running as UID 1000; it needs the sysctl
 ``net.ipv4.ip_unprivileged_port_start=0`` for port 80. All exit immediately on SIGTERM.
 They share a base layer, so an update pulls only a kilobyte.
+
+The base layer is the host's BusyBox. It is also pushed under the Docker Hub names that
+the manual's examples use, so that they run without internet access.
 """
 
-import shutil
 from pathlib import Path
 
 from edge.errors import LabError
@@ -17,9 +19,14 @@ from edge.lab.registry import images
 
 HTTP_PORT = 80
 USER_ID = 1000
-BUSYBOX_APPLETS = ("sh", "cat", "hostname", "httpd", "kill", "nc", "sleep", "wget")
+BUSYBOX_IMAGES = ("docker.io/library/busybox:1.37", "docker.io/library/busybox:stable")
 EXECUTABLE_MODE = 0o755
 READABLE_FILE_MODE = 0o644
+
+# Byte strings in the BusyBox program: Debian 12's version, and the end of wget's getopt string.
+BUSYBOX_OF_DEBIAN_12 = b"BusyBox v1.35.0 (Debian"
+WGET_OPTIONS = b"U:T:+t:n::\0"
+WGET_OPTIONS_IGNORING_TIMEOUT = b"U:T:t:n:::\0"
 
 ETC_PASSWD = f"root:x:0:0:root:/:/bin/sh\nweb:x:{USER_ID}:{USER_ID}:web:/:/bin/sh\n"
 ETC_GROUP = f"root:x:0:\nweb:x:{USER_ID}:\n"
@@ -62,7 +69,7 @@ exec /www/cgi-bin/index.cgi
 
 
 def push_sample_images(lab: LabLayout) -> None:
-    """Build the sample web server images and push them to the lab's registry."""
+    """Build the sample images and push them to the lab's registry."""
     with images.temporary_build_dir(lab) as scratch:
         lower = images.build_layer(_base(scratch / "base"), scratch / "base.layer")
         for tag, user in (("1", ""), ("2", ""), ("bad", ""), ("user", str(USER_ID))):
@@ -70,6 +77,21 @@ def push_sample_images(lab: LabLayout) -> None:
             upper = images.build_layer(root, scratch / f"{tag}.layer")
             config = images.LabImageConfig(environment={"PATH": "/bin"}, user=user, port=HTTP_PORT)
             images.push_image(lab, (lower, upper), f"web:{tag}", config)
+        shell = images.LabImageConfig(command=("sh",), environment={"PATH": "/bin"})
+        for name in BUSYBOX_IMAGES:
+            images.push_image(lab, (lower,), name, shell)
+
+
+def fix_wget_crash(busybox: bytes) -> bytes:
+    """Return a BusyBox program whose ``wget -T SECONDS`` does not crash.
+
+    Debian 12 builds wget without timeouts, but its option parser still stores the number
+    (the ``+`` after ``T:``), through a null pointer. Without the ``+`` the option is ignored.
+    A wrapper script would not help, because BusyBox's shell prefers its own wget to $PATH.
+    """
+    if BUSYBOX_OF_DEBIAN_12 not in busybox:
+        return busybox
+    return busybox.replace(WGET_OPTIONS, WGET_OPTIONS_IGNORING_TIMEOUT)
 
 
 def _base(root: Path) -> Path:
@@ -79,9 +101,9 @@ def _base(root: Path) -> Path:
     for folder in ("bin", "etc", "proc", "sys", "dev", "run", "tmp"):
         _folder(root / folder)
     (root / "tmp").chmod(0o1777)
-    shutil.copyfile(busybox, root / "bin" / "busybox")
+    (root / "bin" / "busybox").write_bytes(fix_wget_crash(Path(busybox).read_bytes()))
     (root / "bin" / "busybox").chmod(EXECUTABLE_MODE)
-    for applet in BUSYBOX_APPLETS:
+    for applet in set(programs.run_command(str(busybox), "--list").split()) - {"busybox"}:
         (root / "bin" / applet).symlink_to("busybox")
     _file(root / "etc" / "passwd", ETC_PASSWD)
     _file(root / "etc" / "group", ETC_GROUP)
