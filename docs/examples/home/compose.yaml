@@ -1,4 +1,7 @@
-# A smart home on one small computer: hub, messages, flows.
+# A smart home on one device: Home Assistant, Mosquitto, Zigbee2MQTT and Node-RED.
+# Needs four images from Docker Hub and ghcr.io. The lab does not include them: see
+# "Images in the lab" in docs/guides/registries.md.
+# The service `radio` also needs a Zigbee USB adapter; `--without radio` leaves it out.
 services:
   messages:
     image: eclipse-mosquitto:2
