@@ -93,6 +93,7 @@ PARTS = {
         "upgrades from earlier releases, and installation with pip",
         integration("upgrade pip distribution"),
     ),
+    "tutorials": Part(5, "the commands of both tutorials", integration("tutorial first_fleet")),
     "interop": Part(25, "third-party programs", ("interop",)),
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),

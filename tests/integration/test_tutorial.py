@@ -1,0 +1,71 @@
+"""The commands of docs/start/tutorial.md and of docs/examples, run verbatim in a new lab."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.integration.test_readme import ALONE, UNSHARE
+from tests.support import manual
+from tests.test_pages import BLOCK
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+
+PAGE = (manual.DOCS / "start/tutorial.md").read_text()
+FAILING_COMMAND = "edgectl deploy broken.toml --yes"
+TOOLS_CHECK = """\
+edgectl exec hello/web.2 -- ls /www/index.html
+edgectl exec hello/web.2 -- nslookup -type=a web.hello.internal
+edgectl exec hello/web.2 -- sh -c 'wget -T 20 -q -O /dev/null http://web/'
+"""
+"""The lab image's tools work, including the wget option that crashes in Debian 12's BusyBox."""
+
+
+def shell_commands(page: str) -> str:
+    return "".join(text for language, text in BLOCK.findall(page) if language == "sh")
+
+
+def run_isolated(script: str, folder: Path) -> str:
+    """Run a script in its own namespaces, where a lab gets the default addresses; return stdout."""
+    homes = {name: str(folder / name) for name in ("EDGE_HOME", "XDG_STATE_HOME")}
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    done = subprocess.run(
+        [*UNSHARE, "sh", "-ec", ALONE, "sh", script],
+        cwd=folder,
+        env=os.environ | homes | {"PATH": path},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_tutorial_commands_work_verbatim(tmp_path: Path) -> None:
+    script = shell_commands(PAGE)
+    script = script.replace(FAILING_COMMAND, f'{FAILING_COMMAND} || echo "exit code $?"')
+    script = script.replace("edgectl lab kill", f"{TOOLS_CHECK}edgectl lab kill")
+    output = run_isolated(script, tmp_path)
+    for expected in ("Hello from n1", "response:200", "swordfish", "exit code 6", "Hello from n3"):
+        assert expected in output
+    after_rollback = output.partition("exit code 6")[2].splitlines()
+    revisions = {line.split()[1] for line in after_rollback if line.startswith("hello/web.")}
+    assert revisions == {"2"}
+
+
+def test_examples_run_in_a_new_lab_or_say_what_they_need(tmp_path: Path) -> None:
+    examples = shutil.copytree(manual.DOCS / "examples", tmp_path / "examples")
+    script = ["edgectl lab up"]
+    for path in sorted((*examples.glob("*.toml"), *examples.glob("*/compose.yaml"))):
+        text = path.read_text()
+        if command := re.search(r"^# Runs in the lab as it is: `(.*)`", text, re.MULTILINE):
+            script.append(command[1])
+        else:
+            assert "\n# Needs " in text, path
+    script += ["cd fleet", shell_commands((examples / "fleet/README.md").read_text())]
+    run_isolated("\n".join((*script, "edgectl lab down")), examples)
