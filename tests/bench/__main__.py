@@ -1,5 +1,6 @@
 """Run one benchmark, as root, while no other benchmark runs on this machine.
 
+The benchmarks measure the packaged programs, which are built first if the source has changed.
 Without a name, list the benchmarks. The report goes to stdout and progress to stderr; ``-o json``
 includes every sample. The exit code is 0 even if a target is missed, because a benchmark is not a
 test.
@@ -7,9 +8,11 @@ test.
 
 import argparse
 import importlib
+import signal
 import sys
+from dataclasses import replace
 
-from tests.bench import measure
+from tests.bench import measure, packages
 from tests.bench.measure import BenchFailed
 
 BENCHES = {
@@ -44,30 +47,45 @@ BENCHES = {
     "enrol": "time to enrol 20 devices at once",
     "broker": "time to resync after the broker loses its database",
 }
+FROM_CHECKOUT = frozenset({"drain", "hubs", "once", "pages", "sites"})
+"""Benchmarks that simulate parts of Tutti or import them, and so use the checkout's modules."""
 
 
 def main() -> int:
     """Run the selected benchmark and return the exit code."""
     parser = argparse.ArgumentParser(prog="./dev bench", description=__doc__)
+    parser.add_argument("--prepare", action="store_true", help="only build and unpack the packages")
     subparsers = parser.add_subparsers(dest="name", metavar="NAME")
     for name, text in BENCHES.items():
         module = importlib.import_module(f"tests.bench.{name}")
         subparser = subparsers.add_parser(name, help=text, description=module.__doc__)
         subparser.add_argument("-o", "--output", choices=("table", "json"), default="table")
+        subparser.add_argument(
+            "--no-wait", action="store_true", help="do not wait for idle CPUs (for a smoke test)"
+        )
         module.add_arguments(subparser)
     args = parser.parse_args()
-    if args.name is None:
+    if args.name is None and not args.prepare:
         parser.print_help()
         return 0
-    bench = importlib.import_module(f"tests.bench.{args.name}")
+    if args.name and args.no_wait:
+        measure.QUIET_WITHIN = measure.QUIET_FOR
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # remove the lab, as after Ctrl-C
     try:
         with measure.exclusive_lock():
-            report = bench.run_benchmark(args)
+            programs = "modules of the checkout, not packaged"
+            if args.name not in FROM_CHECKOUT:
+                packages.prepare()
+                programs = f"packaged: {packages.describe()}"
+            if args.prepare:
+                print(programs)
+                return 0
+            report = importlib.import_module(f"tests.bench.{args.name}").run_benchmark(args)
     except BenchFailed as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     format_report = measure.as_json if args.output == "json" else measure.table
-    print(format_report(report))
+    print(format_report(replace(report, programs=programs)))
     return 0
 
 

@@ -65,7 +65,7 @@ def _time_apply(site: Site, folder: str) -> float:
     """Return the duration of one run in seconds; ``--exit-code`` fails it if anything changes."""
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
-    environment = measure.with_bytecode_cache(home, site.folder)
+    environment = measure.packaged_environment(home)
     argv = ("apply", folder, "--yes", "--prune", "--exit-code")
     began = time.monotonic()
     measure.run((*measure.EDGECTL, *argv), env=environment)

@@ -1,16 +1,13 @@
 """Time ``edgectl --help`` against an empty Python program.
 
-Both start as they would from a shell: `edgectl` through its installed script, with the cached
-bytecode it has from the second start on. The runs alternate.
+Both start as they would from a shell: `edgectl` through its packaged script, with compiled
+bytecode. The runs alternate.
 """
 
 import argparse
 import os
 import subprocess
-import sys
-import tempfile
 import time
-from pathlib import Path
 
 from tests.bench import measure
 from tests.bench.measure import Measurement, Report, Target
@@ -26,13 +23,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run_benchmark(args: argparse.Namespace) -> Report:
     edgectl = (*measure.EDGECTL, "--help")
-    nothing = (sys.executable, "-c", "pass")
-    with tempfile.TemporaryDirectory() as folder:
-        environment = measure.with_bytecode_cache(os.environ, Path(folder))
-        turns = [
-            (_time_command(edgectl, environment), _time_command(nothing, environment))
-            for _ in range(WARM_UP + args.rounds)
-        ]
+    nothing = ("/usr/bin/python3", "-c", "pass")
+    environment = measure.packaged_environment(os.environ)
+    turns = [
+        (_time_command(edgectl, environment), _time_command(nothing, environment))
+        for _ in range(WARM_UP + args.rounds)
+    ]
     ours, bare = zip(*turns[WARM_UP:], strict=True)
     figure = Measurement(what="--help", who="edgectl", unit="ms", values=ours)
     return Report(

@@ -28,6 +28,7 @@ LIMIT = 0.5
 TIMEOUT = 60.0
 DIES_WITHIN = 5000  # milliseconds; a pidfd reports the exit in less than one
 NAME = "bench"
+RECOVERY = "kill -9 to first HTTP response"
 NO_RESTART_DELAY = ("--restart-delay", "0s")
 
 
@@ -46,19 +47,17 @@ def run_benchmark(args: argparse.Namespace) -> Report:
             ours = [_measure_tutti(fleet, turn) for turn in range(args.rounds)]
             theirs = _measure_swarm(peer, args.swarm_rounds)
             eager = _measure_swarm(peer, args.swarm_rounds, *NO_RESTART_DELAY)
-    figure = _measurement("kill -9 → answering", "tutti", ours)
+    figure = _measurement(RECOVERY, "tutti", ours)
     return Report(
         bench="crash",
         figures=(
             figure,
-            _measurement("kill -9 → answering", "swarm", theirs),
-            _measurement("… restart delay 0", "swarm", eager),
+            _measurement(RECOVERY, "swarm", theirs),
+            _measurement(f"{RECOVERY}, no restart delay", "swarm", eager),
         ),
         targets=(
-            Target(
-                what="kill -9 → answering, median", value=figure.median, at_most=LIMIT, unit="s"
-            ),
-            Target(what="kill -9 → answering, max", value=figure.most, at_most=LIMIT, unit="s"),
+            Target(what=f"{RECOVERY}, median", value=figure.median, at_most=LIMIT, unit="s"),
+            Target(what=f"{RECOVERY}, max", value=figure.most, at_most=LIMIT, unit="s"),
         ),
     )
 

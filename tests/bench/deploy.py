@@ -1,25 +1,29 @@
 """Time a deploy of three containers to three devices, against plain Podman and Swarm.
 
 Tutti, the baseline (plain ``podman create`` and ``podman start``) and Docker Swarm run in rotating
-order, with the same image, limits and published port. The operator's key is unlocked, so the
-`edgectl` command server is running, as Docker's daemon is. The image is already pulled and the
-daemons are warm. Podman's API service is stopped, as on an idle device.
+order, with the same image, limits and published port. Tutti is measured with and without the
+`edgectl` command server; the operator's key is unlocked in the key agent both times. The image is
+already pulled and the daemons are warm. Podman's API service is stopped, as on an idle device.
 
 *Running* is the latest of the three start times reported by Podman or Docker. *Answering* is when
-the last container first returns HTTP 200, polled from outside every 10 ms. *Accept* is when the hub
-began to verify the deployment, according to its database. *Healthy* is what each tool waits for:
-``edgectl deploy`` returns, or Swarm's tasks are in the state running. Everything runs on one host
-with one clock.
+the last container first returns HTTP 200, polled from outside every 10 ms. *Accepted* is when the
+hub began to verify the deployment, according to its database. *Healthy* is what each tool waits
+for: ``edgectl deploy`` returns, or Swarm's tasks are in the state running. Everything runs on one
+host with one clock.
 """
 
 import argparse
+import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from pathlib import Path
 
+from edge.ctl.command_server import client, server
+from edge.image.package.debian import EDGECTL_PACKAGE
 from tests.bench import fleet as fleets
-from tests.bench import http_probe, hub_database, measure, podman_baseline, swarm
+from tests.bench import http_probe, hub_database, measure, packages, podman_baseline, swarm, usage
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report
 from tests.bench.swarm import Swarm
@@ -29,11 +33,18 @@ TIMEOUT = 60.0
 FLOOR_AT_MOST, SWARM_AT_MOST = 1.15, 0.85
 SETTLE_TIME = 2.0  # seconds; the daemons keep cleaning up for a while after a removal
 WARM_UP = 1  # rounds that are discarded, because the first creates Podman's and Docker's networks
+WITH_SERVER, WITHOUT_SERVER = "tutti", "tutti direct"
+MILESTONES = {
+    "accepted": "command start to accepted by the hub",
+    "running": "command start to containers running",
+    "answering": "command start to first HTTP responses",
+    "healthy": "command start to reported healthy",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeployTimes:
-    """Milestones of one deploy, in seconds after Enter; None if a system has no such milestone."""
+    """Milestones of one deploy, in seconds after the command started; None if not applicable."""
 
     running: float
     answering: float
@@ -49,7 +60,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run_benchmark(args: argparse.Namespace) -> Report:
     with _start_clusters() as (fleet, peer):
         systems: dict[str, Callable[[int], DeployTimes]] = {
-            "tutti": lambda turn: _measure_tutti(fleet, turn, health=args.health),
+            WITH_SERVER: lambda turn: _measure_tutti(fleet, turn, health=args.health),
+            WITHOUT_SERVER: lambda turn: _measure_without_server(fleet, turn, health=args.health),
             "podman": lambda turn: _measure_podman(fleet, turn),
             "swarm": lambda turn: _measure_swarm(peer, turn, health=args.health),
         }
@@ -86,12 +98,45 @@ def _start_clusters() -> Iterator[tuple[Fleet, Swarm]]:
                 fleet.edgectl("key", "lock")
 
 
-def _measure_tutti(fleet: Fleet, turn: int, *, health: bool) -> DeployTimes:
-    name = f"bench{turn}"
+def _server_socket(fleet: Fleet) -> Path:
+    return Path(fleet.environment["EDGE_HOME"], client.SOCKET_NAME)
+
+
+def _measure_without_server(fleet: Fleet, turn: int, *, health: bool) -> DeployTimes:
+    """Hide the command server's socket, so that edgectl runs the deploy in its own process."""
+    address = _server_socket(fleet)
+    hidden = address.rename(address.with_suffix(".hidden"))
+    try:
+        return _measure_tutti(fleet, turn, health=health, use_server=False)
+    finally:
+        hidden.rename(address)
+
+
+def _check_server_use(fleet: Fleet, command: "subprocess.Popen[str]", *, expected: bool) -> None:
+    """Check whether the command server runs a command; edgectl falls back without a message."""
+    most = 0
+    end = time.monotonic() + TIMEOUT
+    while command.poll() is None and most <= 1 and time.monotonic() < end:
+        pids = usage.find_processes(server.__name__, str(_server_socket(fleet)))
+        if not most:
+            for pid in (command.pid, *pids):
+                packages.check_process(pid, EDGECTL_PACKAGE)
+        most = max(most, len(pids))  # the server forks for each command
+        time.sleep(fleets.POLL_INTERVAL)
+    if (most > 1) != expected:
+        raise BenchFailed(f"the command server {'did not run' if expected else 'ran'} the deploy")
+
+
+def _measure_tutti(
+    fleet: Fleet, turn: int, *, health: bool, use_server: bool = True
+) -> DeployTimes:
+    name = f"bench{turn}" if use_server else f"direct{turn}"
     manifest = fleet.web(name, REPLICAS, health=health)
     watch = http_probe.BackgroundProbe(fleet.addresses, TIMEOUT)
     began = time.time()
     command = fleet.spawn("deploy", manifest, "--yes")
+    if turn < WARM_UP:
+        _check_server_use(fleet, command, expected=use_server)
     _, stderr = command.communicate(timeout=TIMEOUT)
     healthy = time.time()
     if command.returncode:
@@ -146,24 +191,32 @@ def _last(times: list[float]) -> float:
 
 
 def _report(turns: dict[str, list[DeployTimes]]) -> Report:
-    ours = [each for each in turns["tutti"] if each.accepted is not None]
+    ours = [each for each in turns[WITH_SERVER] if each.accepted is not None]
     since_accept = _measurement(
-        "accept → running", "tutti", [m.running - (m.accepted or 0.0) for m in ours]
+        "accepted by the hub to containers running",
+        WITH_SERVER,
+        [m.running - (m.accepted or 0.0) for m in ours],
     )
     figures = {
-        (what, name): _measurement(f"Enter → {what}", name, values)
-        for what in ("accepted", "running", "answering", "healthy")
+        (what, name): _measurement(label, name, values)
+        for what, label in MILESTONES.items()
         for name, results in turns.items()
         if (values := [v for m in results if (v := getattr(m, what)) is not None])
     }
     bare, theirs = figures["running", "podman"], figures["running", "swarm"]
-    mine = figures["running", "tutti"]
+    mine, direct = figures["running", WITH_SERVER], figures["running", WITHOUT_SERVER]
     return Report(
         bench="deploy",
         figures=(since_accept, *figures.values()),
         targets=(
-            measure.ratio("accept → running vs. plain Podman", since_accept, bare, FLOOR_AT_MOST),
-            measure.ratio("Enter → running vs. Swarm", mine, theirs, SWARM_AT_MOST),
+            measure.ratio(
+                "accepted to running, relative to Podman", since_accept, bare, FLOOR_AT_MOST
+            ),
+            measure.ratio("time to running, relative to Swarm", mine, theirs, SWARM_AT_MOST),
+        ),
+        notes=(
+            f"'{WITH_SERVER}' uses the command server and '{WITHOUT_SERVER}' does not",
+            f"without it, time to running is {direct.median / theirs.median:.2f} times Swarm's",
         ),
     )
 

@@ -84,7 +84,6 @@ def _set_home(folder: Path) -> None:
     """Make this process and its children keep their keys and labs under ``folder``."""
     os.environ["EDGE_HOME"] = str(folder / "home")
     os.environ["EDGE_LAB_HOME"] = str(folder / "labs")
-    os.environ["PYTHONPATH"] = str(measure.ROOT)
 
 
 def _device(lab: LabLayout, node: str) -> str:

@@ -8,6 +8,8 @@ must again have exactly one running replica.
 Swarm gets five machines and ten services too. Its manager stays up, and each trial permanently
 removes one worker.
 
+``--strict`` measures ``failover = "strict"`` with the default lease. Swarm has no such mode.
+
 ``--loss`` drops that percentage of the datagrams between any two devices, in each direction.
 """
 
@@ -33,6 +35,7 @@ NODES, WORKLOADS = 5, 10
 FIRST_PORT = 8100
 MEDIAN_AT_MOST, P95_AT_MOST, LOSSY_AT_MOST = 1.5, 4.0, 8.0
 TIMES_SWARM = 8.0
+STRICT_AT_MOST = 6.0
 TIMEOUT = 60.0
 SETTLED_FOR = 4.0  # seconds without a placement change before the next trial
 WORKLOAD = """
@@ -41,7 +44,7 @@ image = "{image}"
 ports = ["{port}:80"]
 env = {{ GREETING = "hello" }}
 replicas = 1
-failover = "available"
+failover = "{failover}"
 resources = {{ memory = "32MiB", cpus = 0.25 }}
 """
 TRIES = 6  # probes per device when packet loss also affects the probes
@@ -52,6 +55,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--trials", type=int, default=10)
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
+    parser.add_argument("--strict", action="store_true", help="strict failover, without Swarm")
     parser.add_argument("--loss", type=float, default=0.0, help="packet loss, in per cent")
 
 
@@ -61,6 +65,8 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         fleet.pull()
         archive = fleet.save_image()
         ours = _measure_tutti(fleet, args)
+    if args.strict:
+        return _strict_report(ours)
     theirs: list[float] = []
     if args.swarm_rounds:
         with fleets.fleet("--nodes", "1") as host_lab:
@@ -125,7 +131,7 @@ class Site:
 
 def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
     site = Site(fleet, TRIES if args.loss else 1)
-    fleet.edgectl("deploy", _manifest(fleet), "--yes")
+    fleet.edgectl("deploy", _manifest(fleet, "strict" if args.strict else "available"), "--yes")
     site.settle()
     time.sleep(SETTLED_FOR)
     for machine in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
@@ -158,9 +164,10 @@ def _pick(site: Site, trial: int) -> str:
     raise BenchFailed("no device runs a workload")
 
 
-def _manifest(fleet: Fleet) -> str:
+def _manifest(fleet: Fleet, failover: str) -> str:
     parts = [
-        WORKLOAD.format(number=n, image=fleet.image, port=port) for n, port in enumerate(PORTS)
+        WORKLOAD.format(number=n, image=fleet.image, port=port, failover=failover)
+        for n, port in enumerate(PORTS)
     ]
     return fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
 
@@ -218,8 +225,16 @@ def _holder(peer: Swarm, port: int) -> str:
     raise BenchFailed(f"swarm does not answer on {port}")
 
 
+def _strict_report(ours: list[float]) -> Report:
+    what = "device failure to response from another device, strict mode"
+    figure = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
+    target = Target(what=f"{what}, max", value=figure.most, at_most=STRICT_AT_MOST, unit="s")
+    notes = (f"{len(ours)} workloads moved",)
+    return Report(bench="failover", figures=(figure,), targets=(target,), notes=notes)
+
+
 def _report(ours: list[float], theirs: list[float], loss: float) -> Report:
-    what = "device lost → answering elsewhere"
+    what = "device failure to response from another device"
     figure = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
     figures = [figure]
     p95 = figure.percentile(0.95)
@@ -235,6 +250,6 @@ def _report(ours: list[float], theirs: list[float], loss: float) -> Report:
     if theirs:
         peer = Measurement(what=what, who="swarm", unit="s", values=tuple(theirs))
         figures.append(peer)
-        targets.append(measure.ratio(f"{what} vs. Swarm", figure, peer, 1 / TIMES_SWARM))
-    notes = (f"{loss:g} % loss between devices; {len(ours)} workloads moved",)
+        targets.append(measure.ratio(f"{what}, relative to Swarm", figure, peer, 1 / TIMES_SWARM))
+    notes = (f"{loss:g} % packet loss between devices; {len(ours)} workloads moved",)
     return Report(bench="failover", figures=tuple(figures), targets=tuple(targets), notes=notes)

@@ -15,10 +15,12 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+from edge.image.package.debian import HUB_PACKAGE, NODE_PACKAGE
+from edge.install import oci_hook
 from edge.lab import podman, state
 from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout, LabMachine
-from tests.bench import measure, usage
+from tests.bench import measure, packages, usage
 from tests.bench.measure import BenchFailed
 from tests.support import labs
 from tests.support.labs import Lab
@@ -71,24 +73,26 @@ class Fleet:
 
     def edgectl(self, *argv: str) -> str:
         """Run edgectl and return its output."""
-        settings: dict[str, Any] = {"env": self._environment, "cwd": self.folder}
+        settings: dict[str, Any] = {"env": self.environment, "cwd": self.folder}
         return measure.run((*measure.EDGECTL, *argv), **settings)
 
     def spawn(self, *argv: str, stdout: int = subprocess.DEVNULL) -> "subprocess.Popen[str]":
         """Start edgectl without waiting for it."""
         return subprocess.Popen(
             (*measure.EDGECTL, *argv),
-            env=self._environment,
+            env=self.environment,
             cwd=self.folder,
             stdin=subprocess.DEVNULL,
             stdout=stdout,
             stderr=subprocess.PIPE,
             text=True,
+            # With a terminal other than stdin, edgectl would not use the command server.
+            start_new_session=True,
         )
 
     @property
-    def _environment(self) -> dict[str, str]:
-        return measure.with_bytecode_cache(self.lab.environment, self.folder)
+    def environment(self) -> dict[str, str]:
+        return measure.packaged_environment(self.lab.environment)
 
     def web(self, name: str, replicas: int, *, health: bool) -> str:
         """Write the manifest the benches deploy; return its path."""
@@ -146,6 +150,13 @@ class Fleet:
             raise BenchFailed(f"edge-node on {node} is gone: {self.lab.logs()}")
         return pid
 
+    def hub(self) -> int:
+        """Return the PID of edge-hub."""
+        pid = LabController(self.layout).pid_of(self.layout.hub.name, HUB_PACKAGE.program)
+        if pid is None:
+            raise BenchFailed(f"edge-hub is gone: {self.lab.logs()}")
+        return pid
+
     def monitors(self, node: LabMachine) -> set[int]:
         """Return the conmon processes of a machine's containers."""
         return usage.find_processes("conmon", str(node.podman_storage_dir))
@@ -160,8 +171,14 @@ def fleet(*argv: str) -> Iterator[Fleet]:
     ):
         layout = state.load_lab(lab.name, Path(folder) / "labs")
         assert layout is not None
-        measure.progress(f"lab {lab.name} is up")
-        yield Fleet(lab=lab, layout=layout)
+        started = Fleet(lab=lab, layout=layout)
+        packages.check_process(started.hub(), HUB_PACKAGE)
+        hook = oci_hook.render_hook_json(str(packages.site_packages(NODE_PACKAGE)))
+        for node in layout.nodes:
+            packages.check_process(started.agent(node.name), NODE_PACKAGE)
+            (podman.hooks_dir(node) / oci_hook.HOOK_FILE_NAME).write_text(hook)
+        measure.progress(f"lab {lab.name} is up and runs the packaged programs")
+        yield started
 
 
 def inspect(node: LabMachine, selector: str) -> list[dict[str, Any]]:

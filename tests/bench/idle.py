@@ -11,6 +11,9 @@ the manager. It has no health checks, because Docker would run them inside the c
 
 Traffic is the kernel's count for the device's interface in both directions. It is split into mesh
 traffic, which stays on the LAN, and everything else.
+
+The hub's memory includes its MQTT broker; Swarm's counterpart is the manager. A package's installed
+size includes its bytecode, but not its dependencies, such as Python and Podman.
 """
 
 import argparse
@@ -18,10 +21,11 @@ import re
 import time
 from dataclasses import dataclass
 
+from edge.image.package.debian import NODE_PACKAGE
 from edge.lab import processes
 from edge.lab.layout import LabMachine
 from tests.bench import fleet as fleets
-from tests.bench import http_probe, measure, swarm, usage
+from tests.bench import http_probe, measure, packages, swarm, usage
 from tests.bench.fleet import Fleet
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.bench.swarm import Swarm
@@ -42,10 +46,14 @@ for way in input output; do
 done
 """
 COUNTER = re.compile(r"counter packets (\d+) bytes (\d+)")
-WORKER = 1  # the second of Swarm's machines; the first is its manager
+MANAGER, WORKER = 0, 1  # Swarm's machines
 PER_CENT = 100
 BITS, KILO = 8, 1000
 LONG, USUAL = 600.0, 120.0
+ENGINE_PACKAGES = {
+    "tutti": ("podman", "conmon", "netavark", "aardvark-dns"),
+    "swarm": ("docker.io", "containerd"),
+}
 
 WORKLOAD = """
 [workload.w{number}]
@@ -98,20 +106,21 @@ def run_benchmark(args: argparse.Namespace) -> Report:
             _create_services(peer)
             time.sleep(SETTLE_TIME)
             ours, theirs = _observe(fleet, peer, args.seconds)
+            control_plane = _control_plane_memory(fleet, peer)
     targets = (
-        ("memory, shared pages counted once", ours.memory.alone, MEMORY_AT_MOST, "MiB"),
-        ("CPU", ours.cpu, CPU_AT_MOST, "%"),
-        ("traffic", ours.wire, WIRE_AT_MOST, "kbit/s"),
-        ("mesh, payload sent", ours.mesh, MESH_AT_MOST, "kbit/s"),
+        ("device memory, shared pages counted once", ours.memory.alone, MEMORY_AT_MOST, "MiB"),
+        ("device CPU", ours.cpu, CPU_AT_MOST, "%"),
+        ("device traffic, excluding the mesh", ours.wire, WIRE_AT_MOST, "kbit/s"),
+        ("mesh traffic, payload sent", ours.mesh, MESH_AT_MOST, "kbit/s"),
     )
     return Report(
         bench="idle",
-        figures=(*_figures("tutti", ours), *_figures("swarm", theirs)),
+        figures=(*_figures("tutti", ours), *_figures("swarm", theirs), *control_plane, *_sizes()),
         targets=tuple(
             Target(what=what, value=value, at_most=limit, unit=unit)
             for what, value, limit, unit in targets
         ),
-        notes=(f"{WORKLOADS} containers on each; over {args.seconds:g} s",),
+        notes=(f"{WORKLOADS} containers per device, measured for {args.seconds:g} s",),
     )
 
 
@@ -155,6 +164,31 @@ def _observe(fleet: Fleet, peer: Swarm, seconds: float) -> tuple[Cost, Cost]:
         _cost(usage.memory(mine), before[0], after[0], took),
         _cost(usage.memory(theirs), before[1], after[1], took),
     )
+
+
+def _control_plane_memory(fleet: Fleet, peer: Swarm) -> list[Measurement]:
+    packages.check_process(fleet.agent(_device(fleet).name), NODE_PACKAGE)
+    hub = usage.process_tree(fleet.hub())
+    if len(hub) == 1:
+        raise BenchFailed("cannot find the hub's broker")
+    return [
+        Measurement(what=what, who=who, unit="MiB", values=(usage.memory(pids).alone,))
+        for what, who, pids in (
+            ("hub and broker memory, shared pages counted once", "tutti", hub),
+            ("manager memory, shared pages counted once", "swarm", swarm.pids(peer, MANAGER)),
+        )
+    ]
+
+
+def _sizes() -> list[Measurement]:
+    sizes = [(each.name, "tutti", packages.installed_size(each)) for each in packages.PACKAGES]
+    for who, names in ENGINE_PACKAGES.items():
+        kibibytes = measure.run(("dpkg-query", "-W", "-f", "${Installed-Size}\n", *names)).split()
+        sizes.append((" + ".join(names), who, sum(map(int, kibibytes)) / usage.KIB))
+    return [
+        Measurement(what=f"installed size, {name}", who=who, unit="MiB", values=(size,))
+        for name, who, size in sizes
+    ]
 
 
 def _device(fleet: Fleet) -> LabMachine:
@@ -208,13 +242,14 @@ def _cost(memory: Memory, before: Reading, after: Reading, took: float) -> Cost:
 
 def _figures(who: str, cost: Cost) -> tuple[Measurement, ...]:
     values = (
-        ("memory, RSS", cost.memory.rss, "MiB"),
-        ("memory, PSS", cost.memory.pss, "MiB"),
-        ("memory, shared pages counted once", cost.memory.alone, "MiB"),
-        ("CPU, of one core", cost.cpu, "%"),
-        ("traffic", cost.wire, "kbit/s"),
-        ("mesh, payload sent", cost.mesh, "kbit/s"),
+        ("device memory, RSS", cost.memory.rss, "MiB"),
+        ("device memory, PSS", cost.memory.pss, "MiB"),
+        ("device memory, shared pages counted once", cost.memory.alone, "MiB"),
+        ("device CPU, share of one core", cost.cpu, "%"),
+        ("device traffic, excluding the mesh", cost.wire, "kbit/s"),
+        ("mesh traffic, payload sent", cost.mesh, "kbit/s"),
     )
     return tuple(
-        Measurement(what=what, who=who, unit=unit, values=(value,)) for what, value, unit in values
+        Measurement(what=what, who=who, unit=unit, values=(value,))
+        for what, value, unit in (values if who == "tutti" else values[:-1])  # Swarm has no mesh
     )

@@ -21,7 +21,9 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parents[2]
-EDGECTL = (str(Path(sys.executable).with_name("edgectl")),)
+PACKAGES_DIR = ROOT / ".dev" / "bench"
+EDGECTL = (str(PACKAGES_DIR / "root" / "usr" / "bin" / "edgectl"),)
+"""The packaged edgectl; see `tests.bench.packages`."""
 LOCK = Path("/run/tutti/bench.lock")
 GIB = 1024**3
 IDLE = 3  # index of the idle counter in /proc/stat; iowait is the next
@@ -84,6 +86,8 @@ class Report:
     figures: tuple[Measurement, ...]
     targets: tuple[Target, ...] = ()
     notes: tuple[str, ...] = ()
+    programs: str = ""
+    """Where the measured programs came from: the packages and their version, or the checkout."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,7 +118,7 @@ def machine() -> str:
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / GIB
     return (
         f"{os.cpu_count()} cores ({_processor()}), {memory:.0f} GiB, {release}, "
-        f"kernel {platform.release()}, Python {platform.python_version()}, "
+        f"kernel {platform.release()}, {_output('/usr/bin/python3', '--version')}, "
         f"{_output('podman', '--version').replace(' version', '')}"
     )
 
@@ -123,9 +127,9 @@ def table(report: Report) -> str:
     """Format a report as a table."""
     width = max(len(each.what) for each in report.figures)
     info = run_info()
-    lines = [info.command, info.machine]
+    lines = [info.command, info.machine, f"programs: {report.programs}"]
     lines += [f"{info.date}, {info.revision}, load {info.load:.1f}", ""]
-    lines.append(f"{'':<{width}}  {'':<10} {'median':>9} {'min':>9} {'max':>9}    n")
+    lines.append(f"{'':<{width}}  {'':<12} {'median':>9} {'min':>9} {'max':>9}    n")
     lines += [_row(each, width) for each in report.figures]
     if report.targets:
         lines.append("")
@@ -175,14 +179,9 @@ def wait_quiet() -> None:
     progress("warning: the machine is busy, so results may be too high")
 
 
-def with_bytecode_cache(environment: Mapping[str, str], folder: Path) -> dict[str, str]:
-    """Return an environment in which Python caches bytecode under ``folder``.
-
-    A test run may disable bytecode files, but a real installation has them.
-    """
-    result = {**environment, "PYTHONPYCACHEPREFIX": str(folder / "bytecode")}
-    result.pop("PYTHONDONTWRITEBYTECODE", None)
-    return result
+def packaged_environment(environment: Mapping[str, str]) -> dict[str, str]:
+    """Drop Python's variables, so that a packaged program uses its own modules and bytecode."""
+    return {name: value for name, value in environment.items() if not name.startswith("PYTHON")}
 
 
 def progress(message: str) -> None:
@@ -207,7 +206,7 @@ def _with_summary(figure: Measurement) -> dict[str, Any]:
 def _row(figure: Measurement, width: int) -> str:
     values = (figure.median, figure.least, figure.most)
     shown = " ".join(f"{_number(each, figure.unit):>9}" for each in values)
-    return f"{figure.what:<{width}}  {figure.who:<10} {shown} {len(figure.values):>4}"
+    return f"{figure.what:<{width}}  {figure.who:<12} {shown} {len(figure.values):>4}"
 
 
 def _verdict(target: Target) -> str:

@@ -107,7 +107,7 @@ def wait_all_run(site: Site, devices: int) -> None:
 def _time_plan(site: Site, path: str, devices: int) -> float:
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
-    environment = measure.with_bytecode_cache(home, site.folder)
+    environment = measure.packaged_environment(home)
     began = time.monotonic()
     output = measure.run((*measure.EDGECTL, "plan", path, "-o", "json"), env=environment)
     took = time.monotonic() - began

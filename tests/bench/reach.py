@@ -54,7 +54,7 @@ def _time_round_trips(fleet: Fleet, prefix: Sequence[str], rounds: int) -> list[
         [*prefix, "cat"],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
-        env=fleet.lab.environment,
+        env=fleet.environment,
         bufsize=0,
     ) as cat:
         assert cat.stdin is not None
@@ -75,7 +75,7 @@ def _time_round_trip(write_fd: int, read_fd: int) -> float:
 def _time_noop(fleet: Fleet, prefix: Sequence[str]) -> float:
     began = time.monotonic()
     subprocess.run(
-        [*prefix, "sh", "-c", ":"], env=fleet.lab.environment, check=True, stdin=subprocess.DEVNULL
+        [*prefix, "sh", "-c", ":"], env=fleet.environment, check=True, stdin=subprocess.DEVNULL
     )
     return time.monotonic() - began
 

@@ -2,14 +2,14 @@
 
 The image is already pulled; only an environment variable changes. Each device must be healthy for
 ``--healthy-for`` seconds before the next one starts. The time covers the whole ``edgectl deploy``.
-*Beyond healthy_for* is the time per device minus that wait.
+*Overhead* is the time per device minus that wait.
 
 Swarm gets three machines and one service with a host port, updated one task at a time by `service
 update`. It does not wait for a task to stay healthy, so it is measured twice: with an equally long
 delay between tasks, and without one.
 
-Two clients send requests throughout, each trying all three addresses. A request fails if none of
-them responds.
+Two clients send requests to each system throughout, each trying all three addresses. A request
+fails if none of them responds.
 """
 
 import argparse
@@ -49,8 +49,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     with fleets.fleet("--nodes", str(DEVICES)) as fleet:
         fleet.pull()
         ours, load = _measure_tutti(fleet, args)
-    waiting, plain = _measure_swarm(args) if args.swarm_rounds else ([], [])
-    return _report(args, ours, load, (waiting, plain))
+    return _report(args, ours, load, _measure_swarm(args) if args.swarm_rounds else {})
 
 
 def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> tuple[list[float], Load]:
@@ -74,19 +73,21 @@ def _next_manifest(fleet: Fleet, turn: int, limits: str) -> str:
     return fleet.lab.manifest(SERVICE, text + limits)
 
 
-def _measure_swarm(args: argparse.Namespace) -> tuple[list[float], list[float]]:
+def _measure_swarm(args: argparse.Namespace) -> dict[str, tuple[list[float], Load]]:
+    results = {}
     with fleets.fleet("--nodes", "1") as host_lab:
         archive = host_lab.save_image()
         with swarm.swarm(host_lab.folder / "s", host_lab.octet, DEVICES, archive) as peer:
             peer.docker(*peer.create(SERVICE, DEVICES, *swarm.HEALTH, *swarm.PUBLISH))
             peer.wait_converged(SERVICE, DEVICES)
-            return tuple(
-                [
-                    _timed(lambda n=turn, d=delay: _update(peer, n, d), "swarm")
-                    for turn in range(args.swarm_rounds)
-                ]
-                for delay in (args.healthy_for, 0.0)
-            )
+            for variant, delay in (("same wait", args.healthy_for), ("no wait", 0.0)):
+                with clients.load(peer.addresses) as load:
+                    took = [
+                        _timed(lambda n=turn, d=delay: _update(peer, n, d), "swarm")
+                        for turn in range(args.swarm_rounds)
+                    ]
+                results[variant] = took, load
+    return results
 
 
 def _update(peer: Swarm, turn: int, delay: float) -> None:
@@ -117,16 +118,28 @@ def _timed(change: Callable[[], object], who: str) -> float:
     return took
 
 
+def _request_counts(who: str, load: Load, suffix: str = "") -> list[Measurement]:
+    counts = {
+        "failed requests": load.failed,
+        "successful requests": load.answered,
+        "retries at another device": load.refused.total(),
+    }
+    return [
+        Measurement(what=what + suffix, who=who, unit="", values=(count,))
+        for what, count in counts.items()
+    ]
+
+
 def _report(
     args: argparse.Namespace,
     ours: list[float],
     load: Load,
-    theirs: tuple[list[float], list[float]],
+    theirs: dict[str, tuple[list[float], Load]],
 ) -> Report:
     what = "rolling update of three devices"
     total = Measurement(what=what, who="tutti", unit="s", values=tuple(ours))
     beyond = Measurement(
-        what="beyond healthy_for, each device",
+        what="overhead per device, excluding healthy_for",
         who="tutti",
         unit="s",
         values=tuple((each - DEVICES * args.healthy_for) / DEVICES for each in ours),
@@ -136,11 +149,10 @@ def _report(
         Target(what="failed requests", value=load.failed, at_most=0, unit=""),
         Target(what="devices unavailable at once", value=load.most_refused, at_most=1, unit=""),
     ]
-    figures = [total, beyond]
-    for who, values in zip(("swarm, waits", "swarm"), theirs, strict=True):
-        if values:
-            figures.append(Measurement(what=what, who=who, unit="s", values=tuple(values)))
-            targets.append(measure.ratio(f"{what} vs. {who}", total, figures[-1], 1.0))
-    requests = f"{load.answered} requests answered, {load.refused.total()} tries retried"
-    note = f"healthy_for {args.healthy_for:g} s; {requests} at the next address"
+    figures = [total, beyond, *_request_counts("tutti", load)]
+    for variant, (values, peer_load) in theirs.items():
+        peer = Measurement(what=f"{what}, {variant}", who="swarm", unit="s", values=tuple(values))
+        figures += [peer, *_request_counts("swarm", peer_load, f", {variant}")]
+        targets.append(measure.ratio(f"{what}, relative to Swarm with {variant}", total, peer, 1.0))
+    note = f"each device must be healthy for {args.healthy_for:g} s before the next is updated"
     return Report(bench="rollout", figures=tuple(figures), targets=tuple(targets), notes=(note,))

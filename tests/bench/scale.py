@@ -72,10 +72,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     gc.set_threshold(1_000_000)  # a garbage collection would pause all devices at once
-    with tempfile.TemporaryDirectory(prefix="tb-") as folder:
-        os.environ.update(measure.with_bytecode_cache({}, Path(folder)))
-        os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        runs = [_measure_fleet(size, args.idle) for size in sorted(args.devices)]
+    runs = [_measure_fleet(size, args.idle) for size in sorted(args.devices)]
     return Report(
         bench="scale",
         figures=tuple(each for row in zip(*runs, strict=True) for each in row),

@@ -1,8 +1,8 @@
 """A Docker Swarm for comparison, with one dockerd per simulated machine.
 
 Each dockerd has its own network, PID and mount namespaces, so its iptables rules, mounts and child
-processes disappear with it. The kernel kills it if the benchmark dies. Its writes to /etc and /run
-are redirected, so a Docker installation on the host is not affected.
+processes disappear with it. The kernel kills it if the benchmark dies. Its writes to /etc, /opt
+and /run are redirected, so a Docker installation on the host is not affected.
 
 The lab's image is imported with ``docker load``. It is tagged with a registry that refuses
 connections immediately, because any other name costs Swarm seconds of lookups.
@@ -37,6 +37,7 @@ ENDS_WITHIN = 10.0
 INSIDE = """
 mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/up,workdir=$1/work" /etc
 mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /opt
 shift
 exec docker-init -- "$@"
 """

@@ -85,6 +85,13 @@ def find_processes(*words: str) -> set[int]:
     return pids
 
 
+def process_tree(pid: int) -> set[int]:
+    """Return the PIDs of a process and all its descendants."""
+    lists = (PROC / str(pid) / "task").glob("*/children")
+    children = [int(child) for path in lists for child in path.read_text().split()]
+    return {pid}.union(*map(process_tree, children))
+
+
 def _totals(pid: int) -> dict[str, int]:
     totals: dict[str, int] = {}
     for line in (PROC / str(pid) / "smaps_rollup").read_text().splitlines()[1:]:

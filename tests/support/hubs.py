@@ -5,7 +5,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,6 +12,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from edge.ctl.lab.lab_fleet import HUB_PROGRAM, daemon_command
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
@@ -87,7 +87,7 @@ class Site:
         words = ("run", "--state", str(self.state))
         with (self.folder / "hub.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*inside, sys.executable, "-m", "hub.cli", *words], cwd=ROOT, stdout=log, stderr=log
+                [*inside, *daemon_command(HUB_PROGRAM), *words], cwd=ROOT, stdout=log, stderr=log
             )
         deadline = time.monotonic() + PATIENCE
         while True:

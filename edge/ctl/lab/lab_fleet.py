@@ -48,6 +48,8 @@ POLL_INTERVAL = 0.2
 EXECUTABLE_MODE = 0o755
 SOURCE_ROOT = Path(__file__).parents[3]
 HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
+PROGRAMS_ENV_VAR = "EDGE_LAB_PROGRAMS"
+"""For benchmarks: a folder with the edge-hub and edge-node scripts to run as the lab's daemons."""
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
 JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
@@ -149,7 +151,7 @@ class LabFleet:
             return postgresql.server_command(machine.state, machine.address), {}
         if self.machine_daemon_name(name) == BROKER_PROGRAM:
             return self._cluster_member(machine)
-        hub_argv = (sys.executable, "-Pm", "hub.cli", "run", "--state", str(machine.state))
+        hub_argv = (*daemon_command(HUB_PROGRAM), "run", "--state", str(machine.state))
         argv = hub_argv if name.startswith(HUB_MACHINE_NAME) else self._node_argv(machine)
         return argv, self._environment(machine)
 
@@ -333,7 +335,7 @@ class LabFleet:
 
     def _node_argv(self, machine: LabMachine) -> tuple[str, ...]:
         return (
-            *(sys.executable, "-Pm", "node.cli", "run", "--name", machine.name),
+            *(*daemon_command(NODE_PROGRAM), "run", "--name", machine.name),
             *("--state", str(machine.state), "--run", str(_run_folder(machine))),
             *("--podman", f"unix://{machine.socket}"),
             *("--join", str(_join_file(machine))),
@@ -374,7 +376,7 @@ class LabFleet:
         return {
             "HOME": str(machine.folder),
             "PATH": programs.SEARCH_PATH,
-            "PYTHONPATH": str(SOURCE_ROOT),
+            **({} if os.environ.get(PROGRAMS_ENV_VAR) else {"PYTHONPATH": str(SOURCE_ROOT)}),
             "PYTHONUNBUFFERED": "1",
             # Sites must meet at the leader, not at any address behind the hubs' name.
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
@@ -406,6 +408,13 @@ class LabFleet:
         command = " ".join((program, *arguments[:2]))
         problem = stderr.strip() or "no error output"
         return LabError(f"cannot bring up lab {self.lab.name}: {command}: {problem}")
+
+
+def daemon_command(program: str) -> tuple[str, ...]:
+    """Return the command that starts ``edge-hub`` or ``edge-node``."""
+    if folder := os.environ.get(PROGRAMS_ENV_VAR):
+        return (str(Path(folder, program)),)
+    return sys.executable, "-Pm", "hub.cli" if program == HUB_PROGRAM else "node.cli"
 
 
 def _run_folder(machine: LabMachine) -> Path:
