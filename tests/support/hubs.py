@@ -5,6 +5,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from edge.ctl.lab.lab_fleet import HUB_PROGRAM, daemon_command
+from edge.ctl.lab.lab_fleet import HUB_PROGRAM, PROGRAMS_ENV_VAR
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
@@ -85,9 +86,11 @@ class Site:
     def start(self, *inside: str) -> None:
         """Run the hub, by the command ``inside`` if any; wait until it answers."""
         words = ("run", "--state", str(self.state))
+        packaged = os.environ.get(PROGRAMS_ENV_VAR)  # set by benchmarks
+        command = [f"{packaged}/{HUB_PROGRAM}"] if packaged else [sys.executable, "-m", "hub.cli"]
         with (self.folder / "hub.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*inside, *daemon_command(HUB_PROGRAM), *words], cwd=ROOT, stdout=log, stderr=log
+                [*inside, *command, *words], cwd=ROOT, stdout=log, stderr=log
             )
         deadline = time.monotonic() + PATIENCE
         while True:
