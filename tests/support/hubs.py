@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from edge.ctl.lab.lab_fleet import HUB_PROGRAM, PROGRAMS_ENV_VAR
 from tests.support import programs
 
 ROOT = Path(__file__).parents[2]
@@ -85,9 +86,11 @@ class Site:
     def start(self, *inside: str) -> None:
         """Run the hub, by the command ``inside`` if any; wait until it answers."""
         words = ("run", "--state", str(self.state))
+        packaged = os.environ.get(PROGRAMS_ENV_VAR)  # set by benchmarks
+        command = [f"{packaged}/{HUB_PROGRAM}"] if packaged else [sys.executable, "-m", "hub.cli"]
         with (self.folder / "hub.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [*inside, sys.executable, "-m", "hub.cli", *words], cwd=ROOT, stdout=log, stderr=log
+                [*inside, *command, *words], cwd=ROOT, stdout=log, stderr=log
             )
         deadline = time.monotonic() + PATIENCE
         while True:
