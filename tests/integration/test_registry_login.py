@@ -118,6 +118,19 @@ def test_init_uses_the_fleet_login(shop, tmp_path):
     shop.ec("validate", str(tmp_path / "tutti.toml"))
 
 
+def test_without_the_hub_init_gets_no_login_but_validate_and_schema_work(shop, tmp_path):
+    environment = {**os.environ, "EDGE_HOME": str(shop.site.home), **shop.site.extra}
+    shop.site.stop()
+    try:
+        words = ("init", f"{shop.host}/till:1")
+        done = programs.run(programs.EDGECTL, words, environment=environment, folder=tmp_path)
+        assert (done.returncode, list(tmp_path.iterdir())) == (5, []), done.stderr
+        assert shop.rows("validate", shop.manifest())["name"] == "till"
+        assert "workload" in json.loads(shop.ec("schema").stdout)["properties"]
+    finally:
+        shop.site.start()
+
+
 def test_disk_push_uses_the_fleet_login(shop):
     disk = shop.site.folder / "os.img"
     disk.write_bytes(bytes(510) + b"\x55\xaa")

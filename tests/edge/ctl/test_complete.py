@@ -47,6 +47,11 @@ def edgectl(home, *arguments, **environment):
         ("edgectl node cordon ", ["till-1", "till-2"]),
         ("edgectl node cordon till-1 t", ["till-1", "till-2"]),
         ("edgectl delete ", ["web"]),
+        *((f"edgectl {command} ", ["web"]) for command in ("scale", "stop", "start")),
+        ("edgectl st", ["status", "stop", "start"]),
+        ("edgectl ini", ["init"]),
+        ("edgectl sch", ["schema"]),
+        ("edgectl status --context f", ["farm"]),
         ("edgectl --context farm rollout undo p", ["probe", "pump"]),
         ("edgectl ps --context farm pu", ["pump"]),
         ("edgectl --context nowhere ps ", []),
@@ -64,6 +69,12 @@ def test_completes_names_without_hub_or_passphrase(home, typed, expected):
         _EDGECTL_COMPLETE="bash_complete",
     )
     assert output.split() == [f"plain,{name}" for name in expected]
+
+
+@pytest.mark.parametrize("command", ["deploy", "validate"])
+def test_completes_file_names(home, command):
+    variables = {"COMP_WORDS": f"edgectl {command} t", "COMP_CWORD": "2"}
+    assert edgectl(home, _EDGECTL_COMPLETE="bash_complete", **variables).split() == ["file,t"]
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
