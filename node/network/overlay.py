@@ -16,7 +16,7 @@ from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import gateways, peers
+from node.network import gateways, peers, wireguard
 from node.network.dns.lookup import CachedDnsLookup
 from node.network.nft_table import NetworkState
 from node.network.wireguard import WireGuardInterface
@@ -96,7 +96,7 @@ class OverlayNetwork:
         except EdgeError as error:
             self._warn_once(str(error))
             return state
-        self._warn_once("")
+        self._warn_once(wireguard.enable_forwarding())
         remotes = peers.remote_replicas(numbers, view, self._slot_owner)
         taken: Collection[Port] = ()
         if state.site_ports:

@@ -26,8 +26,24 @@ OVERLAY_NETWORK = "240.0.0.0/7"
 """The range of all container and service addresses, routed through the WireGuard interface."""
 KEEPALIVE_INTERVAL = 25
 """Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
+IP_FORWARD_SYSCTL = Path("/proc/sys/net/ipv4/ip_forward")
 WG_DUMP_FIELD_COUNT = 7
 """Number of fields read from a peer's line in ``wg show … dump``."""
+
+
+def enable_forwarding(sysctl: Path = IP_FORWARD_SYSCTL) -> str:
+    """Turn on IPv4 forwarding; return why that failed, or "".
+
+    Starting a container turns it on too, but a device without containers also forwards connections
+    for site-wide ports, or as a site gateway.
+    """
+    try:
+        if sysctl.read_text().strip() != "1":
+            sysctl.write_text("1")
+    except OSError as error:
+        problem = f"cannot forward connections to other devices: {error.strerror}"
+        return f"{problem}; run `sysctl net.ipv4.ip_forward=1` on this device"
+    return ""
 
 
 class TunnelStats(Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support import container_network, packet_capture
+from tests.support import container_network, labs, packet_capture
 from tests.support.labs import Lab, wait
 
 SHOP = """
@@ -410,3 +410,19 @@ def test_callers_follow_a_takeover(fleet):
         "db to answer from the other device",
     )
     assert fleet.lab.fetch(fleet.far, port=8082) == DB
+
+
+@pytest.mark.long
+def test_site_port_answers_on_a_device_that_never_ran_a_container(tmp_path):
+    """Starting a container enables IP forwarding, but this device needs it without one."""
+    text = """
+name = "only"
+[workload.db]
+image = "REGISTRY/web:1"
+ports = ["8082:80"]
+publish = "site"
+"""
+    with labs.lab(tmp_path, "--nodes", "2") as lab:
+        lab.edgectl("deploy", lab.manifest("only", text))
+        (other,) = {"n1", "n2"} - {row["node"] for row in lab.rows("ps")}
+        wait(lambda: lab.fetch(other, port=8082) == DB, "the forwarded port", within=30)

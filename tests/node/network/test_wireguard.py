@@ -29,3 +29,11 @@ def test_parses_a_dump_including_peers_without_a_handshake():
         TunnelStats(device="d-2"),
     )
     assert wireguard.parse_wg_dump("", [peer(0)]) == (TunnelStats(device="d-0"),)
+
+
+def test_enables_forwarding_or_reports_that_it_cannot(tmp_path):
+    sysctl = tmp_path / "ip_forward"
+    assert wireguard.enable_forwarding(sysctl)
+    sysctl.write_text("0\n")
+    assert wireguard.enable_forwarding(sysctl) == ""
+    assert sysctl.read_text() == "1"
