@@ -63,8 +63,8 @@ class Settings:
     broker: str = ""
     """The ``mqtts://host:port`` URL at which devices reach the MQTT broker.
 
-    Defaults to the built-in broker on this machine. If this is set and ``mosquitto`` is not, the
-    hub uses an external broker instead of starting one.
+    Defaults to the built-in broker on this machine. If you set ``broker`` but not ``mosquitto``,
+    the hub uses an external broker instead of starting one.
     """
     mosquitto: tuple[str, ...] = ()
     """Command that starts the built-in broker, with any leading arguments.
@@ -76,7 +76,8 @@ class Settings:
     database: str = ""
     """URL of a PostgreSQL database (``postgresql://user@host/name``), which hubs may share.
 
-    Defaults to SQLite in the state folder. Change it with `edge-hub move-database`.
+    Defaults to SQLite in the state folder. To switch to another database, run `edge-hub
+    move-database`.
     """
     hosts: tuple[str, ...] = ()
     """Additional host names and addresses for the server certificate."""
@@ -85,14 +86,14 @@ class Settings:
     dashboard: str = ""
     """The ``https://name:port`` URL of the shared dashboard, for phones and wall displays.
 
-    It is served with your own certificate (`edge-hub certificate`). If empty, the dashboard is
-    available only through `edgectl dashboard`.
+    The hub serves this URL with a TLS certificate that you install with `edge-hub certificate`. If
+    empty, the dashboard is available only through `edgectl dashboard`.
     """
     relay: str = ""
     """The public ``host:port`` of the hub's UDP relay, which carries traffic between sites.
 
-    The port is the first of the relay's port range. Defaults to the host of ``url`` and port 8500.
-    ``off`` disables traffic between sites.
+    The relay uses a range of UDP ports that starts at this port. Defaults to the host of ``url``
+    and port 8500. With ``off``, containers cannot connect to other sites.
     """
     certificate_days: float = 90.0
     """Lifetime of device certificates, in days.

@@ -79,11 +79,14 @@ class Settings:
     """Everything an operator may set on a device."""
 
     state: Path = Path("/var/lib/tutti-node")
-    """The folder for keys, signed config and the event log. It must survive a reboot."""
+    """The folder for keys, signed config and the event log. The folder must survive a reboot."""
     run: Path = Path("/run/tutti-node")
-    """The folder for decrypted secrets and status. It must be a tmpfs, emptied by a reboot."""
+    """The folder for decrypted secrets and status.
+
+    The folder must be on a tmpfs, so that a reboot empties it.
+    """
     podman: str = "unix:///run/podman/podman.sock"
-    """Podman's API socket; a socket unit may start the service on demand."""
+    """Podman's API socket. systemd socket activation (`podman.socket`) is supported."""
     hooks: Path = Path(oci_hook.HOOKS_DIR)
     """The folder of Podman's OCI hooks, which run before a container starts."""
     name: str = ""
@@ -92,22 +95,33 @@ class Settings:
     The default comes from the host name: ``Store_7.lan`` becomes ``store-7``.
     """
     hub: str = ""
-    """The hub's URL. By default it comes from the join file, the fleet's hub list or mDNS."""
+    """The hub's URL.
+
+    By default, the device uses the URL in its join file, the fleet's known hub addresses or mDNS.
+    """
     uplink: UplinkType = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: LeaseGuardMode = "process"
-    """Who starts the lease watchdog: the daemon (``process``) or systemd (``unit``)."""
+    """Who starts the process that kills ``strict`` containers when their lease expires: the daemon
+    (``process``) or systemd (``unit``).
+    """
     mesh_port: int = 8445
-    """The UDP port for gossip between devices. All devices of a site must use the same port."""
+    """The UDP port for gossip between devices.
+
+    All devices of a site must have the same `mesh_port`.
+    """
     telemetry_every: float = 0.0
-    """Seconds between telemetry messages; 0 uses the uplink profile's value."""
+    """Seconds between telemetry messages; with 0, the `uplink` setting determines the interval."""
     telemetry_budget: float = 0.0
     """Bytes a day that telemetry may use.
 
     0 uses the uplink profile's value, or no limit if ``telemetry_every`` is set.
     """
     resync_every: float = 300.0
-    """Seconds between reconcile passes when idle. Each starts Podman's service (0.1 s of CPU)."""
+    """Seconds between an idle device's checks that its containers match the desired state.
+
+    Each check starts Podman's service (0.1 s of CPU).
+    """
 
     @property
     def uplink_profile(self) -> UplinkProfile:

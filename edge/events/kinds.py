@@ -19,35 +19,56 @@ class EventKind(Struct, frozen=True):
 
 
 EVENT_KINDS: Mapping[str, EventKind] = {
-    "accepted": EventKind("both", "A signed document was verified and took effect."),
-    "access": EventKind(
-        "hub", "MQTT certificates, metrics tokens or dashboard links were revoked."
+    "accepted": EventKind(
+        "both", "Signed configuration, such as a deployment, was verified and took effect."
     ),
-    "action": EventKind("device", "The device ran a container or image operation."),
+    "access": EventKind(
+        "hub", "Credentials were revoked: MQTT certificates, metrics tokens or dashboard links."
+    ),
+    "action": EventKind(
+        "device", "The device acted on a container or image, for example to start or pull it."
+    ),
     "alarm": EventKind(
         "hub", "Two machines use the same device key, or a device's disk was restored."
     ),
     "alert": EventKind("hub", "An alert fired or was resolved."),
     "alive": EventKind("device", "A neighbouring device became reachable."),
     "assigned": EventKind("hub", "Devices were assigned a new set of replicas."),
-    "bad": EventKind("device", "A new revision failed during its trial period (bake time)."),
-    "behind": EventKind("hub", "A device has signed documents that this hub lacks."),
-    "brake": EventKind("device", "Failover is blocked: too few devices of the site are reachable."),
-    "call": EventKind("hub", "An operator made an encrypted remote call to a device."),
-    "called": EventKind("device", "The device ran an operator's remote call."),
+    "bad": EventKind(
+        "device", "An updated replica failed before it had stayed healthy for the required time."
+    ),
+    "behind": EventKind(
+        "hub", "A device holds signed configuration that is missing from the hub's database."
+    ),
+    "brake": EventKind(
+        "device",
+        "Failover was suspended because the device reaches under half of its site, or resumed.",
+    ),
+    "call": EventKind(
+        "hub", "The hub relayed an operator's request, such as for a shell, to a device."
+    ),
+    "called": EventKind(
+        "device", "The device ran an operator's request, such as opening a shell or copying a file."
+    ),
     "clock": EventKind("device", "The device's system clock was adjusted."),
     "connected": EventKind(
-        "hub", "The hub connected to its broker and republishes its retained messages."
+        "hub", "The hub connected to the MQTT broker and republishes all retained MQTT messages."
     ),
-    "cut": EventKind("hub", "A device sent too many events; some were dropped."),
-    "damaged": EventKind("both", "Data on disk was corrupt."),
+    "cut": EventKind(
+        "hub", "The hub dropped some of a device's events because the device sent too many."
+    ),
+    "damaged": EventKind(
+        "both", "The hub or a device found that some of its own stored state is corrupt."
+    ),
     "data-left-behind": EventKind("hub", "A replica moved without its volumes."),
     "dead": EventKind("device", "An unresponsive neighbouring device was declared dead."),
     "disconnected": EventKind("hub", "The hub lost the connection to its broker."),
     "doubted": EventKind(
-        "hub", "A device did not upload signed documents that it reported having."
+        "hub", "The hub asked a device for configuration that the hub had lost, and did not get it."
     ),
-    "failed": EventKind("both", "An operation failed and will be retried."),
+    "failed": EventKind(
+        "both", "The operation named in the event's text failed and will be retried."
+    ),
     "failing": EventKind("device", "A revision keeps exiting (crash loop)."),
     "heard": EventKind("hub", "A device is reporting again."),
     "homeless": EventKind("device", "No device at the site can run a failed device's replica."),
@@ -57,48 +78,80 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     ),
     "leadership": EventKind("hub", "A hub became leader or follower, or stopped responding."),
     "leaving": EventKind(
-        "device", "A device is moving its replicas to other devices before it leaves."
+        "device", "A device is moving its replicas to other devices before it shuts down."
     ),
-    "left": EventKind("device", "The time to keep the previous revision for rollback has expired."),
+    "left": EventKind(
+        "device", "After a blue-green update, the old revision's `keep_for` time has expired."
+    ),
     "link": EventKind("hub", "A dashboard link was created or revoked."),
-    "lost": EventKind("hub", "No device had the data that a hub lost in a restore."),
-    "moved": EventKind("device", "A replica moved between two other devices of the site."),
+    "lost": EventKind(
+        "hub", "A hub restored from backup could not recover newer configuration from any device."
+    ),
+    "moved": EventKind(
+        "device", "The reporting device learned that a replica moved from one neighbour to another."
+    ),
     "orphan": EventKind("device", "A container that Podman lost track of was killed."),
     "paused": EventKind(
-        "hub", "A hub restored from backup signs nothing until it recovers lost documents."
+        "hub",
+        "A restored hub makes no changes until it recovers newer configuration from devices.",
     ),
     "placed": EventKind(
-        "hub", "A replica was scheduled on a device; the event names the rule applied."
+        "hub", "A replica was scheduled on a device; the event says why that device was chosen."
     ),
     "path": EventKind("hub", "The route to a device, or between two sites, changed."),
-    "planned": EventKind("hub", "Sites received a new failover plan."),
-    "promoted": EventKind("device", "A new revision replaced the previous one."),
-    "proved": EventKind("device", "A new revision stayed healthy for its bake time."),
-    "recovery": EventKind("device", "The device uploaded signed documents that the hub had lost."),
-    "refused": EventKind("both", "A document or message was rejected."),
-    "remark": EventKind("device", "Podman printed a message during a successful action."),
+    "planned": EventKind(
+        "hub", "The hub updated the list of devices and replicas that a site uses for failover."
+    ),
+    "promoted": EventKind("device", "A replica's new revision replaced its previous revision."),
+    "proved": EventKind(
+        "device",
+        "An updated replica stayed healthy long enough for the update to count as successful.",
+    ),
+    "recovery": EventKind(
+        "device", "The device sent the hub signed configuration that the hub's database had lost."
+    ),
+    "refused": EventKind(
+        "both", "The hub or a device rejected configuration or a message that it received."
+    ),
+    "remark": EventKind(
+        "device", "A container or image operation succeeded, but Podman printed a message."
+    ),
     "renewed": EventKind("device", "The device's certificate was renewed."),
     "restarted": EventKind("device", "A container exited and was restarted."),
     "restored": EventKind(
-        "hub", "A device was restored from an old disk image and is being resynced."
+        "hub", "The hub detected that a device's disk was restored from an older image."
     ),
-    "resumed": EventKind("hub", "A restored hub resumed signing."),
+    "resumed": EventKind("hub", "A hub restored from backup is issuing changes to devices again."),
     "revoked": EventKind("hub", "A revoked device was disconnected from the broker."),
-    "rollout": EventKind("hub", "A rollout changed its phase or wave."),
+    "rollout": EventKind(
+        "hub",
+        "A rollout changed state (for example, paused) or moved to its next batch of devices.",
+    ),
     "run": EventKind("device", "A job run ended, was missed or is retried."),
     "scaled": EventKind("hub", "Autoscaling added or removed a replica."),
     "served": EventKind("device", "A replica is serving again after a failover."),
     "silent": EventKind("hub", "A device stopped reporting."),
     "started": EventKind("device", "edge-node started."),
     "takeover": EventKind("both", "A replica failed over to another device."),
-    "trial": EventKind("device", "A new revision started its trial period (bake time)."),
+    "trial": EventKind(
+        "device", "A replica was updated and must now stay healthy for a set time (the bake time)."
+    ),
     "unhealthy": EventKind("device", "A health check reached its failure threshold."),
-    "unknown": EventKind("device", "A neighbouring device's liveness state was reset to unknown."),
+    "unknown": EventKind(
+        "device", "The device no longer knows whether a neighbouring device is up or down."
+    ),
     "unplaced": EventKind("hub", "A replica cannot be scheduled on any device."),
-    "unplanned": EventKind("hub", "A site is too large for a failover plan."),
-    "unpublished": EventKind("hub", "The broker did not accept a message."),
+    "unplanned": EventKind(
+        "hub", "The hub cannot issue a site's failover configuration because the site is too large."
+    ),
+    "unpublished": EventKind(
+        "hub", "The MQTT broker did not accept a message that the hub published."
+    ),
     "untold": EventKind("hub", "An alert notification could not be delivered."),
-    "weak": EventKind("device", "The device's system lacks a security protection."),
+    "weak": EventKind(
+        "device",
+        "A protection or network feature, such as process limits, is unavailable on the device.",
+    ),
     "went back": EventKind("device", "A replica rolled back to an older revision."),
     "yielded": EventKind(
         "device", "Two devices ran the same replica; this device's instance is stopped."
