@@ -312,8 +312,10 @@ def _create_actions(
 def _start_reason(inputs: ReplicaStepInput) -> str:
     if inputs.record.problem:
         return inputs.record.problem
-    if inputs.others:
+    if any(each.version != inputs.replica.version for each in inputs.others):
         return f"updating to revision {inputs.replica.version}"
+    if inputs.others:
+        return "replacing the previous container"
     return "not running" if inputs.current else "assigned"
 
 

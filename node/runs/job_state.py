@@ -187,7 +187,7 @@ def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
 
 def _format_next_run(job: JobConfig, at: float, due_in: float) -> str:
     shown = schedule.format_local_time(at, job.run.zone)
-    return shown[-5:] if due_in < DAY else shown
+    return f"{shown[-5:] if due_in < DAY else shown} {job.run.zone}"
 
 
 def format_duration(seconds: float) -> str:

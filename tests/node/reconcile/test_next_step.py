@@ -51,6 +51,16 @@ def test_extra_container_of_a_running_slot_is_removed():
     assert [(type(a), a.container) for a in step.actions] == [(Stop, other.id), (Remove, other.id)]
 
 
+@pytest.mark.parametrize(("revisions_behind", "is_update"), [(0, False), (1, True)])
+def test_start_is_an_update_only_if_the_revision_changes(revisions_behind, is_update):
+    """Each run of a job replaces the previous run's container, usually of the same revision."""
+    previous = exited(a_container(WEB, 2, name="tutti-web_web.1_r0", spec="old"))
+    previous = replace(previous, version=WEB.version - revisions_behind)
+    actions = next_step.start_actions(make_input(None, others=(previous,)))
+    (start,) = [each for each in actions if isinstance(each, Start)]
+    assert ("updating" in start.reason) == is_update
+
+
 def test_teardown_wipes_secrets_only_if_there_are_any():
     container = exited(a_container(WEB))
     without = next_step.teardown_actions(container, "x", {})

@@ -26,12 +26,13 @@ def past_run(**changes) -> JobRun:
 @pytest.mark.parametrize(
     ("job", "run", "state", "is_healthy", "reason"),
     [
-        (DAILY, None, "ready", True, "next 02:00"),
+        (DAILY, None, "ready", True, "next 02:00 Europe/Berlin"),
         (DAILY, past_run(state="done", took=240.0), "ready", True,
-         "next 02:00 · last done in 4 m"),
+         "next 02:00 Europe/Berlin · last done in 4 m"),
         (DAILY, past_run(state="failed", reason="no disk"), "failed", False,
-         "next 02:00 · no disk"),
-        (DAILY, past_run(state="failed", version=0), "ready", True, "next 02:00 · failed"),
+         "next 02:00 Europe/Berlin · no disk"),
+        (DAILY, past_run(state="failed", version=0), "ready", True,
+         "next 02:00 Europe/Berlin · failed"),
         (ONCE, past_run(state="done", took=5.0), "done", True, "done in 5 s"),
         (ONCE, past_run(state="interrupted"), "failed", False, "interrupted"),
         (ONCE, past_run(state="running"), "running", False, ""),
