@@ -23,6 +23,8 @@ EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 TIMESTAMP_MAX = 1e11
 """The latest Unix time that a signed document can contain; a wrong clock may exceed it."""
 
+OPERATOR_REMOVED = "root removed the operator who signed"
+
 
 def meets_signature_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
     """Return whether a document has signatures from enough distinct keys of a key set."""
@@ -57,7 +59,7 @@ def verified_signing_operators(
     if not signed:
         problem = "the signing key belongs to no operator of this fleet"
         if signers & ledger.operators.keys():
-            problem = "root removed the operator who signed"
+            problem = OPERATOR_REMOVED
         return unauthorised(problem)
     if now is None:
         return signed

@@ -66,6 +66,12 @@ class Sessions:
             return Refused(reason="malformed", problem=str(error))
         operators = authority.verified_signing_operators(ledger, signers, now)
         if isinstance(operators, Refused):
+            if operators.problem == authority.OPERATOR_REMOVED:
+                problem = (
+                    f"your key is no longer authorised ({operators.problem} this request);"
+                    " ask the holder of the root key to run `edgectl operator add`"
+                )
+                return Refused(reason=operators.reason, problem=problem)
             return operators
         refused = self._refusal(document, ledger, now)
         if refused is None:

@@ -179,6 +179,7 @@ def test_redeploy_signs_a_removed_operators_deployment_again(shop):
     output = dora.edgectl("doctor", code=1).stdout
     assert "root removed the operator who signed" in output
     assert "ask the holder of the root key" in output
+    assert "edgectl operator add" in dora.edgectl("ps", code=4).stderr
     assert "radio: revision 2 accepted" in shop.ec(*words).stderr
     assert "radio: revision 2 unchanged" in shop.ec(*words).stderr
 
