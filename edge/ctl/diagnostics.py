@@ -283,8 +283,11 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:MAX_LISTED]:
-        remove = f"`edgectl volumes remove {volume.name}` deletes the volume if it is not needed"
-        yield problem_finding("volumes", f"{volume.summary}; {remove}", volume.command)
+        remedies = (
+            f"if you have copied the data or do not need it, run `edgectl volumes remove"
+            f" {volume.name}`; otherwise move the replica back to its data"
+        )
+        yield problem_finding("volumes", f"{volume.summary}; {remedies}", volume.command)
     if len(fleet.left_behind) > MAX_LISTED:
         text = f"and {len(fleet.left_behind) - MAX_LISTED} more volumes that were left behind"
         yield problem_finding("volumes", text, "edgectl volumes")
