@@ -20,6 +20,7 @@ from edge.image.package import build
 from edge.image.package.debian import NODE_PACKAGE
 from edge.install import apparmor, packages
 from edge.lab.registry import images
+from node.network.wireguard import IP_FORWARD_SYSCTL
 from tests import test_units
 from tests.support import debian, firmware
 from tests.support.debian import Machine
@@ -146,6 +147,8 @@ def test_the_device_joins_and_runs_a_workload(device: Device) -> None:
     # Exit code 5: still joining, which an emulated guest may be after a minute.
     print(device.run("edge-node install --join join.toml --yes || [ $? = 5 ]"))
     wait(lambda: firmware.members(device.lab), "the guest is ready", within=TIMEOUT)
+    device.run(f"echo 0 >{IP_FORWARD_SYSCTL}; systemctl restart edge-node")
+    assert device.run(f"cat {IP_FORWARD_SYSCTL}") == "1"
     secret = ("secret", "set", "app/key", "--from-file", "-", "--yes")
     device.lab.edgectl(*secret, given="hunter2")
     device.deploy(APP)
