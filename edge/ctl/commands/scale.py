@@ -12,8 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge import manifest
+from edge.api.deployments import Status
 from edge.ctl.apply import export
-from edge.ctl.deploy import overrides, planner, submission, watch
+from edge.ctl.deploy import data_warnings, overrides, planner, submission, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
@@ -93,7 +94,7 @@ def stop(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None:
     """Stop NAME until `edgectl start` or the next deploy.
 
     NAME is a deployment (shop) or a workload (shop/web). Its containers are removed; its volumes
-    and secrets are kept.
+    and secrets are kept. Exits with 7 if an offline device may still run one of them.
     """
     request = ScaleRequest(
         verb="stop",
@@ -144,7 +145,8 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
         _confirm(draft, base, request)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
-        status = watch.wait_until_scaled_down(fleet.hub, signed, request.timeout)
+        reduced = _reduced_workloads(newest, signed, request)
+        status = watch.wait_until_scaled_down(fleet.hub, signed, request.timeout, reduced)
         if request.is_stop:
             advice = f"`edgectl start {request.target}` starts it again"
             is_resumable = any(map(overrides.is_stopped, _select_workloads(signed, request)))
@@ -153,10 +155,33 @@ def _run(opts: GlobalOptions, request: ScaleRequest) -> None:
             status = watch.wait_until_deployed(
                 fleet, signed, request.timeout, allow_unplaced=request.allow_unplaced
             )
+            _warn_of_missing_data(draft, status)
     if opts.is_json:
         rows = [tables.replica_to_json(row) for row in status.replicas]
         result = {"name": signed.name, "version": signed.version, "replicas": rows}
         terminal.print_data(opts.format_data(result))
+
+
+def _reduced_workloads(before: Deployment, after: Deployment, request: ScaleRequest) -> set[str]:
+    """Return the workloads whose surplus replicas must be gone for the command to succeed."""
+    counts = {each.name: each.replicas for each in before.workloads}
+    if request.verb == "start":
+        return set()
+    selected = _select_workloads(after, request)
+    names = {each.name for each in selected if each.replicas <= counts.get(each.name, 0)}
+    return names | set(counts) if request.is_stop and request.target == after.name else names
+
+
+def _warn_of_missing_data(draft: PreparedDeploy, status: Status) -> None:
+    """Warn of replicas that left their data behind, because a device failed after the preview."""
+    actual = {row.slot: row.node for row in status.replicas if row.wanted and row.node}
+    changes = [
+        replace(each, node=actual[each.slot])
+        for each in draft.plan.changes
+        if actual.get(each.slot, each.node) != each.node
+    ]
+    for warning in data_warnings.missing_data_warnings(draft.impact_input, changes):
+        terminal.print_message(f"warning: {warning}")
 
 
 def _revision_to_change(fleet: Fleet, newest: Deployment, request: ScaleRequest) -> Deployment:

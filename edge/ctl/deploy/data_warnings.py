@@ -24,7 +24,7 @@ def add_data_warnings(
     warnings = (
         *plan.warnings,
         *_implicit_failover(inputs, default_failover),
-        *_moved(inputs, plan.changes),
+        *missing_data_warnings(inputs, plan.changes),
         *_removed(inputs, plan.changes),
         *_unmounted(inputs),
         *_nested(inputs),
@@ -50,8 +50,8 @@ def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[
             )
 
 
-def _moved(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
-    """Warn of replicas that are scheduled on a device other than the one with their data."""
+def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:
+    """Warn of replicas whose data is on another device than theirs, or on an unavailable one."""
     placed = [change for change in changes if change.kind in {"new", "moved"}]
     if not placed:
         return
@@ -69,6 +69,13 @@ def _moved(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[
         name = index.newest_data_location(change.slot, workload)
         if name is not None and name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
+        elif name in inputs.unavailable:
+            stays = workload.failover == "none" or workload.every
+            effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
+            yield (
+                f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
+                f" so it {effect}"
+            )
 
 
 def _removed(inputs: ImpactInput, changes: Collection[ReplicaChange]) -> Iterator[str]:

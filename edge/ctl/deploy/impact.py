@@ -81,6 +81,8 @@ class ImpactInput(Struct, frozen=True, kw_only=True, dict=True):
     """Replica ID → device and workload, for the replicas of all other deployments."""
     older_workloads: Mapping[Slot, Workload] = field(default_factory=dict)
     """Replica ID → workload, for replicas that were rolled back to an older revision."""
+    unavailable: frozenset[str] = frozenset()
+    """The devices that are offline, or that their neighbours report as down."""
     free_disk: Mapping[NodeName, int] = field(default_factory=dict)
     """Free bytes in the image store, for the devices that report it."""
     missing_secrets: frozenset[str] = frozenset()

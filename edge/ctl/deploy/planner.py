@@ -216,6 +216,7 @@ def _plan(
         nodes={view.name: view for view in views},
         others=inputs.others,
         older_workloads=device_rows.running_workloads(rows.replicas, older),
+        unavailable=device_rows.unavailable_devices(rows.nodes),
         free_disk=device_rows.free_disk_space(rows.nodes),
         missing_secrets=frozenset(sealed.missing),
         image_volumes=_image_volumes(opened, request, deployment),

@@ -172,8 +172,13 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
     raise _timed_out(f"the deletion of {name}", timeout, lines)
 
 
-def wait_until_scaled_down(hub: HubClient, deployment: Deployment, timeout: float) -> Status:
-    """Wait until no online device runs a replica that the revision no longer has."""
+def wait_until_scaled_down(
+    hub: HubClient, deployment: Deployment, timeout: float, reduced: Collection[str]
+) -> Status:
+    """Wait until no online device runs a replica that the revision no longer has.
+
+    Raises if an offline device may still run such a replica of a workload named in ``reduced``.
+    """
     name, version = deployment.name, deployment.version
     watch, log = LongPoller(partial(hub.status, name), timeout), PlainTextProgressView()
     lines: tuple[str, ...] = ()
@@ -191,6 +196,10 @@ def wait_until_scaled_down(hub: HubClient, deployment: Deployment, timeout: floa
             if not any(slot_kinds.workload_has_replica(e, row.slot) for e in deployment.workloads)
         ]
         if drain_status.is_fully_deleted(surplus):
+            if left := [f"{e.replica} on {e.node}" for e in surplus if e.workload in reduced]:
+                problem = f"cannot confirm that {join_truncated(left)} stopped"
+                effect = f"revision {version} of {name} is accepted, and applies when it reconnects"
+                raise CommandExit(ExitCode.TIMED_OUT, f"{problem}: the device is offline; {effect}")
             for row in surplus:
                 problem = f"{row.node} is offline and may run {row.replica} until it reconnects"
                 terminal.print_message(f"warning: {problem}")

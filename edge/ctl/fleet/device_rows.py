@@ -93,6 +93,12 @@ def running_workloads(
     return {Slot(slot): workload for slot, workload in pairs if workload is not None}
 
 
+def unavailable_devices(rows: Iterable[NodeRow]) -> frozenset[str]:
+    """Return the devices that are down or unreachable, even if the scheduler still uses them."""
+    connected = {"ready", "not ready", "cordoned", "drained", "pending"}
+    return frozenset(row.name for row in rows if not row.reporting or row.state not in connected)
+
+
 def free_disk_space(rows: Iterable[NodeRow]) -> Mapping[NodeName, int]:
     """Return the free bytes for images on each device that reported them."""
     return {NodeName(row.name): row.facts.disk for row in rows if row.facts and row.facts.disk}

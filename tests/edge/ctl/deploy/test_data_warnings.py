@@ -96,3 +96,9 @@ def test_a_secret_that_becomes_plain_text_is_a_warning():
 @pytest.mark.parametrize(("path", "count"), [("/data/pg", 1), ("/database", 0)])
 def test_a_volume_above_the_image_volume_is_a_warning(path, count):
     assert len(warnings(database(), image_volumes={"db": (path,)})) == count
+
+
+@pytest.mark.parametrize(("down", "count"), [("n1", 1), ("n2", 0)])
+def test_warns_if_a_starting_replica_has_its_data_on_an_unavailable_device(down, count):
+    service = database(failover="available")
+    assert len(warnings(service, stored=(NAMED,), unavailable=frozenset({down}))) == count

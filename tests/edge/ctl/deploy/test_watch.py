@@ -202,3 +202,14 @@ def test_staged_rollout_needs_a_rollback_target():
     assert watch.has_staged_rollout(next_version())
     assert not watch.has_staged_rollout(version(1, rollout=a.rollout()))
     assert not watch.has_staged_rollout(version(1))
+
+
+def test_stopping_fails_at_once_if_an_offline_device_may_run_the_replica():
+    stopped = a.deployment("web", 2, workloads=(a.workload(name="w", replicas=0),))
+    fields = {"deployment": "web", "workload": "w", "replica": "w.1", "slot": "web/w.1"}
+    row = ReplicaRow(**fields, node="n1", site="home", state="unknown", revision=1, healthy=False)
+    status = Status(name="web", version=2, replicas=(row,))
+    with pytest.raises(CommandExit) as caught:
+        watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"w"})
+    assert caught.value.code == ExitCode.TIMED_OUT
+    assert watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"other"}) == status
