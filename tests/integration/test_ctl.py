@@ -431,6 +431,20 @@ def test_stop_and_start_do_not_promote_an_unfinished_rollout(scenario):
     scenario.ec("delete", "staged")
 
 
+@pytest.mark.long
+def test_a_canary_revision_without_replicas_applies_at_once(scenario):
+    rollout = '{ A = "1" }\n[rollout]\nstrategy = "canary"\nwaves = ["1", "100%"]'
+    scenario.ec("deploy", scenario.manifest("idle", env=rollout))
+    scenario.ec("stop", "idle")
+    scenario.ec("start", "idle")
+    scenario.ec("rollout", "undo", "idle", code=1)
+    assert "w stopped" in scenario.ec("rollout", "history", "idle").stdout
+    scenario.ec("rollout", "undo", "idle", "--to", "2", "--timeout", "10s")
+    scenario.ec("start", "idle")
+    scenario.ec("deploy", scenario.manifest("idle", replicas=0, env=rollout), "--timeout", "10s")
+    scenario.ec("delete", "idle")
+
+
 def test_superseded_deploy_exits_with_8(scenario):
     for name in NODES:
         scenario.device(name).mood = lambda _: {"state": "pulling"}

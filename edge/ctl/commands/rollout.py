@@ -8,7 +8,7 @@ from functools import partial
 import click
 import msgspec
 
-from edge.ctl.deploy import planner, submission, undo, watch
+from edge.ctl.deploy import overrides, planner, submission, undo, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
@@ -18,7 +18,6 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.documents import Control
-from edge.placement import locality
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
@@ -120,7 +119,9 @@ def roll_back(
 ) -> None:
     """Roll NAME back by deploying an earlier revision as a new one.
 
-    The default is the previous revision. Exit codes are those of `edgectl deploy`.
+    The default is the previous revision, not counting those of `edgectl scale`, `stop` and
+    `start`; scaled and stopped workloads stay so. With --to, the revision is restored exactly.
+    Exit codes are those of `edgectl deploy`.
     """
     with open_fleet(opts.context) as fleet:
         draft = _draft_rollback(fleet, name, to, is_yes=yes)
@@ -128,6 +129,10 @@ def roll_back(
         submission.confirm_deploy(draft, is_yes=yes, is_shown=True)
         submission.sign_and_submit_deploy(fleet, draft)
         deployed = draft.deployment
+        if stopped := [each.name for each in deployed.workloads if overrides.is_stopped(each)]:
+            limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
+            if not watch.has_staged_rollout(deployed):
+                watch.wait_until_scaled_down(fleet.hub, deployed, limit, stopped)
         watch.wait_until_deployed(fleet, deployed, timeout, allow_unplaced=False)
     if opts.is_json:
         terminal.print_data(opts.format_data({"name": name, "version": deployed.version}))
@@ -140,7 +145,9 @@ def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""
     with open_fleet(opts.context) as fleet:
         rows = fleet.hub.revisions(name)
-    opts.print_result(rows, rollout_text.format_history(rows))
+        verified = () if opts.is_json else old_revisions.fetch_history(fleet, name, rows)
+        notes = {each.version: overrides.summarise_overrides(each) for each in verified}
+    opts.print_result(rows, rollout_text.format_history(rows, notes))
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
@@ -173,12 +180,17 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     """Prepare a new revision of a deployment that has the content of an earlier revision."""
     newest = fleet.require_deployment(name)
     rows = fleet.hub.revisions(name)
-    number = undo.revision_to_restore(newest, rows, to)
-    old = old_revisions.fetch_revision(fleet, newest, number, rows)
+    load = partial(old_revisions.fetch_revision, fleet, rows=rows)
+    if to is None:
+        old = undo.previous_content(newest, rows, load)
+    else:
+        old = load(newest, undo.revision_to_restore(newest, rows, to))
+    number = old.version
+    workloads = undo.workloads_to_restore(newest, old, keep_overrides=to is None)
     terminal.print_message(f"{name}: rolling back from revision {newest.version} to {number}")
     content = DeployRequest(
         name=name,
-        workloads=tuple(map(locality.without_move_requests, old.workloads)),
+        workloads=workloads,
         together=old.together,
         apply_rollout=lambda made, fleet, back: undo.recompute_rollout_waves(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
@@ -186,7 +198,10 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
         is_forced=number == newest.version,
     )
     inputs = planner.fetch_fleet_state(fleet, name, old.workloads)
-    return planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
+    draft = planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
+    warnings = (*undo.override_warnings(newest, workloads), *draft.plan.warnings)
+    plan = msgspec.structs.replace(draft.plan, warnings=warnings)
+    return msgspec.structs.replace(draft, plan=plan)
 
 
 def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unproved: bool) -> Control:

@@ -80,6 +80,34 @@ def without_overrides(workload: Workload) -> Workload:
     return _restore_settings(start_workload(workload), SCALED_LABEL)
 
 
+def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[Workload, ...]:
+    """Return the workloads with the overrides of the current revision instead of their own."""
+    by_name = {each.name: each for each in current.workloads}
+    is_all_stopped = not has_replicas(current) and any(map(is_stopped, current.workloads))
+    result = []
+    for workload in workloads:
+        copy, source = without_overrides(workload), by_name.get(workload.name)
+        if source and _read_settings(source, SCALED_LABEL) and not (copy.every or copy.scale):
+            copy = scale_workload(copy, start_workload(source).replicas)
+        should_stop = is_stopped(source) if source else is_all_stopped
+        result.append(stop_workload(copy) if should_stop else copy)
+    return tuple(result)
+
+
+def has_replicas(deployment: Deployment) -> bool:
+    """Return whether any workload of a revision asks for replicas."""
+    return any(map(is_active, deployment.workloads))
+
+
+def summarise_overrides(deployment: Deployment) -> str:
+    """List a revision's overrides, such as ``db stopped, web scaled to 3``; "" if it has none."""
+    return ", ".join(
+        f"{each.name} stopped" if is_stopped(each) else f"{each.name} scaled to {each.replicas}"
+        for each in deployment.workloads
+        if describe_override(each)
+    )
+
+
 def without_records(deployment: Deployment) -> Deployment:
     """Return a revision without the labels that record its overrides, for display."""
     workloads = (_without_labels(e, STOPPED_LABEL, SCALED_LABEL) for e in deployment.workloads)

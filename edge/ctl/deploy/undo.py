@@ -2,18 +2,25 @@
 
 An undo signs old content as a new revision. It uses the newest revision's rollout
 settings, and gets its own rollback target like any other. By default it restores the
-newest revision's rollback target, or else the previous revision.
+newest revision's rollback target, or else the previous revision. That default skips the revisions
+of `edgectl scale`, `stop` and `start`, and keeps the current overrides.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
 from edge.api.deployments import Revision
+from edge.ctl.deploy import overrides
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
+from edge.model import Workload
+from edge.placement import locality
 from edge.rollout.shapes import Rollout, Wave
+
+AncestorLoader = Callable[[Deployment, int], Deployment]
+"""Returns the verified revision with a given number, from a later verified revision."""
 
 
 def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested: int | None) -> int:
@@ -35,6 +42,61 @@ def revision_to_restore(newest: Deployment, rows: Iterable[Revision], requested:
     return requested
 
 
+def previous_content(
+    newest: Deployment, rows: Sequence[Revision], load: AncestorLoader
+) -> Deployment:
+    """Return the revision that a default undo restores, skipping changes of overrides only."""
+    kept = {row.version for row in rows if not row.deleted}
+    content, revision = _content(newest), newest
+    while revision is newest or min(kept) < revision.version:
+        parent = load(revision, revision_to_restore(revision, rows, None))
+        is_overridden = bool(overrides.summarise_overrides(revision))
+        if is_overridden and not revision.fallback and parent.fallback in kept:
+            # After a failed rollout, an override is based on that rollout's rollback target.
+            target = load(parent, parent.fallback)
+            parent = target if _content(target) == content else parent
+        is_skipping = is_overridden or revision is not newest
+        if _content(parent) != content or not (
+            is_skipping or overrides.summarise_overrides(parent)
+        ):
+            return parent
+        revision = parent
+    problem = "its earlier revisions differ only by `edgectl scale`, `stop` or `start`"
+    advice = f"use those commands, or choose from `edgectl rollout history {newest.name}` with --to"
+    raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+
+
+def workloads_to_restore(
+    newest: Deployment, old: Deployment, *, keep_overrides: bool
+) -> tuple[Workload, ...]:
+    """Return the workloads that an undo signs; raise if one would need a stopped workload."""
+    workloads = tuple(map(locality.without_move_requests, old.workloads))
+    if not keep_overrides:
+        return workloads
+    workloads = overrides.copy_overrides(newest, workloads)
+    unmet = overrides.unmet_dependencies(workloads) - overrides.unmet_dependencies(old.workloads)
+    for dependent, needed in sorted(unmet):
+        problem = f"in revision {old.version}, {dependent} needs {needed}, which is stopped"
+        advice = f"run `edgectl start {newest.name}/{needed}` first"
+        raise CommandExit(ExitCode.FAILURE, f"cannot undo {newest.name}: {problem}; {advice}")
+    return workloads
+
+
+def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each workload that an undo stops, or that has or had an override."""
+    current = {each.name: each for each in newest.workloads}
+    for new in restored:
+        old = current.get(new.name, new)
+        before, after = map(overrides.describe_replicas, (old, new))
+        override = overrides.describe_override(old)
+        if overrides.is_active(old) and not overrides.is_active(new):
+            yield f"this undo stops {new.name}"
+        elif override and before == after:
+            yield f"{new.name} {override}; this undo keeps that"
+        elif override or overrides.describe_override(new):
+            yield f"this undo changes {new.name} from {before} to {after}"
+
+
 def recompute_rollout_waves(
     deployment: Deployment, fleet: Sequence[RolloutDevice], fallback: int
 ) -> Deployment:
@@ -43,10 +105,15 @@ def recompute_rollout_waves(
     Waves keep only the devices that still exist, because an empty wave could never pass. Without
     rollout settings, all devices update at once.
     """
-    if deployment.rollout is None:
+    if deployment.rollout is None or not overrides.has_replicas(deployment):
         return deployment
     rollout = _with_existing_devices(deployment.rollout, {each.name for each in fleet})
     return replace(deployment, rollout=rollout, fallback=fallback)
+
+
+def _content(revision: Deployment) -> tuple[list[Workload], bool]:
+    workloads = map(locality.without_move_requests, revision.workloads)
+    return list(map(overrides.without_overrides, workloads)), revision.together
 
 
 def _default_target(newest: Deployment, rows: Iterable[Revision]) -> int:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from edge.api.nodes import ReplicaRow
+from edge.ctl.deploy import overrides
 from edge.documents import Control, Deployment
 from edge.errors import ManifestError
 from edge.manifest import Manifest, WaveDraft
@@ -54,18 +55,20 @@ def with_rollout_settings(
 ) -> Deployment:
     """Return the deployment with its rollout settings and rollback target.
 
+    A revision without replicas gets no rollback target, because none of its waves could pass.
     Raises `ManifestError` for waves that cannot be formed in this fleet.
     """
     draft = manifest.rollout
     if draft is None:
         return deployment
+    has_replicas = overrides.has_replicas(deployment)
     waves = _WaveBuilder(deployment.name, fleet)
     for index, wave in enumerate(draft.waves):
-        if problem := waves.add(wave):
+        if (problem := waves.add(wave)) and has_replicas:
             path = f"rollout.waves[{index}]"
             raise ManifestError(problem, path=path, file=manifest.file, line=wave.line)
     rollout = replace(draft.template, waves=tuple(waves.waves))
-    return replace(deployment, rollout=rollout, fallback=fallback)
+    return replace(deployment, rollout=rollout, fallback=fallback if has_replicas else 0)
 
 
 def rollback_target(

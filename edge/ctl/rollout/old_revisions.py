@@ -6,7 +6,8 @@ keys were since removed. A revision outside the chain (the hub lost one in betwe
 accepted only if its signers are still operators.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from edge import trust
@@ -36,6 +37,18 @@ def fetch_revision(
         problem = f"cannot trust revision {number} of {newest.name}"
         raise TrustError("wrong-version", f"{problem}: the hub returned a different revision")
     return revision
+
+
+def fetch_history(opened: Fleet, name: str, rows: Sequence[Revision]) -> Iterator[Deployment]:
+    """Yield a deployment's revisions, newest first, as far back as they can be verified."""
+    with suppress(RequestError, TrustError):
+        opened.sync_trust()
+        opened.fetch(f"deployment/{name}")
+        revision = opened.ledger.deployments.get(name)
+        for number in sorted((row.version for row in rows if not row.deleted), reverse=True):
+            if revision is not None and number <= revision.version:
+                revision = fetch_revision(opened, revision, number, rows)
+                yield revision
 
 
 def fetch_running_fallback(

@@ -164,15 +164,16 @@ def format_failures(rollout: RolloutView) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def format_history(rows: Iterable[Revision]) -> str:
-    """Return the revisions of a deployment as a table, newest first."""
+def format_history(rows: Iterable[Revision], notes: Mapping[int, str] | None = None) -> str:
+    """Return a deployment's revisions as a table, newest first; ``notes`` is by revision number."""
     titles = ("REVISION", "SIGNED", "WORKLOADS", "")
     shown = sorted(rows, key=lambda row: -row.version)
-    return tables.format_table(titles, (_revision(row) for row in shown))
+    return tables.format_table(titles, (_revision(row, notes or {}) for row in shown))
 
 
-def _revision(row: Revision) -> tuple[str, ...]:
-    flags = {"deleted": row.deleted, "newest": row.is_newest}
+def _revision(row: Revision, notes: Mapping[int, str]) -> tuple[str, ...]:
+    override = notes.get(row.version, "")
+    flags = {override: bool(override), "deleted": row.deleted, "newest": row.is_newest}
     note = ", ".join(flag for flag, is_set in flags.items() if is_set)
     workloads = str(row.workloads) if not row.deleted else ""
     return str(row.version), tables.format_time(row.issued_at), workloads, note

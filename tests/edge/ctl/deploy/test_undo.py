@@ -3,7 +3,7 @@
 import pytest
 
 from edge.api.deployments import Revision
-from edge.ctl.deploy import undo
+from edge.ctl.deploy import overrides, undo
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.rollout import waves
@@ -92,3 +92,47 @@ def test_drops_removed_devices_from_waves():
     assert result is not None
     assert result.waves == (Wave(nodes=("n1",)), Wave(share=1_000), Wave(share=10_000))
     assert waves.problem(result) == ""
+
+
+OLD, NEW, BAD = (a.workload(replicas=2, env={"V": each}) for each in ("old", "new", "bad"))
+stop, scale = overrides.stop_workload, overrides.scale_workload
+
+
+def undone(*workloads, fallbacks=()):
+    """Return the workload that a default undo signs after these revisions."""
+    history = {
+        number: a.deployment("web", number, workloads=(e,), fallback=dict(fallbacks).get(number, 0))
+        for number, e in enumerate(workloads, 1)
+    }
+    newest, rows = history[len(history)], [Revision(version=number) for number in history]
+    old = undo.previous_content(newest, rows, lambda _, number: history[number])
+    return undo.workloads_to_restore(newest, old, keep_overrides=True)[0]
+
+
+@pytest.mark.parametrize(
+    ("history", "expected"),
+    [
+        ((OLD, NEW), OLD),
+        ((OLD, NEW, stop(NEW), NEW), OLD),
+        ((OLD, NEW, scale(NEW, 5)), scale(OLD, 5)),
+        ((OLD, NEW, scale(NEW, 5), stop(scale(NEW, 5))), stop(scale(OLD, 5))),
+        ((OLD, stop(OLD), NEW), OLD),
+    ],
+)
+def test_skips_overrides_and_keeps_the_current_one(history, expected):
+    assert undone(*history) == expected
+
+
+def test_overrides_alone_cannot_be_undone():
+    with pytest.raises(CommandExit):
+        undone(OLD, stop(OLD), OLD)
+
+
+def test_does_not_restore_a_failed_revision_that_an_override_replaced():
+    assert undone(OLD, NEW, BAD, scale(NEW, 5), fallbacks={3: 2}) == scale(OLD, 5)
+
+
+def test_warns_before_it_stops_a_workload():
+    newest = a.deployment("web", 3, workloads=(NEW,))
+    assert len(list(undo.override_warnings(newest, [stop(OLD)]))) == 1
+    assert list(undo.override_warnings(newest, [OLD])) == []
