@@ -1,7 +1,7 @@
 """The JSON Schema of a manifest, for completion and hints in editors.
 
-It describes keys, types and choices, and accepts every valid manifest. Only the parser checks how
-settings combine. Draft 7 is used because TOML editors support it.
+It describes keys, types and choices, and accepts every valid manifest. The parser checks more,
+such as how settings combine. Draft 7 is used because TOML editors support it.
 """
 
 from collections.abc import Iterable, Mapping
@@ -17,6 +17,13 @@ TEXT_OR_INTEGER: Schema = {"type": ["string", "integer"]}
 NAME: Schema = {**TEXT, "pattern": f"^{names.NAME.pattern}$"}
 SIZE: Schema = {**TEXT_OR_INTEGER, "pattern": r"^[0-9]+(\.[0-9]+)? ?[KMG]i?B$"}
 DURATION: Schema = {"type": ["string", "number"], "pattern": r"^[0-9]+(\.[0-9]+)? ?(ms|s|m|h)$"}
+PORT: Schema = {**TEXT_OR_INTEGER, "minimum": 1, "maximum": converters.PORT_MAX}
+PUBLISHED_PORT: Schema = {**PORT, "pattern": r"^(.+:)?[0-9]{1,5}(-[0-9]{1,5})?(/(tcp|udp))?$"}
+SERVED_PORT: Schema = {
+    **PORT,
+    "pattern": f"^([0-9]{{1,5}}(/(tcp|udp))?|{sections.EXPOSED_PORTS_KEYWORD})$",
+}
+VOLUME: Schema = {**TEXT, "pattern": "^[^:]+:[^:]"}
 
 
 def manifest_schema() -> Schema:
@@ -131,12 +138,12 @@ def _placement_keys() -> dict[str, tuple[Schema, str]]:
 def _network_keys() -> dict[str, tuple[Schema, str]]:
     return {
         "network": (_choice(workloads.NETWORK_CHOICES), 'The network mode. Default: "bridge".'),
-        "ports": (_list(TEXT_OR_INTEGER), 'Ports to publish on the device: "8080:80", "53/udp".'),
+        "ports": (_list(PUBLISHED_PORT), 'Ports to publish on the device: "8080:80", "53/udp".'),
         "publish": (
             _choice(sections.PUBLISH_CHOICES),
             'Open `ports` on the replica\'s device ("node") or on every device of its "site".',
         ),
-        "serves": (_list(TEXT_OR_INTEGER), "Ports on which other workloads reach this one."),
+        "serves": (_list(SERVED_PORT), "Ports on which other workloads reach this one."),
         "aliases": (_list(TEXT), "Additional DNS names within the deployment."),
         "calls": (_list(TEXT), 'Workloads of other deployments that this one calls: "shop/db".'),
         "accepts": (_list(TEXT), "Workloads of other deployments that can connect to this one."),
@@ -148,7 +155,7 @@ def _network_keys() -> dict[str, tuple[Schema, str]]:
 
 def _storage_keys() -> dict[str, tuple[Schema, str]]:
     return {
-        "volumes": (_list(TEXT), 'Volumes and host folders: "data:/data", "/srv/x:/x:ro".'),
+        "volumes": (_list(VOLUME), 'Volumes and host folders: "data:/data", "/srv/x:/x:ro".'),
         "tmpfs": (_list(TEXT), 'In-memory folders: "/run", "/cache:size=64MiB".'),
         "shm_size": (SIZE, 'The size of /dev/shm. Default: "64MB".'),
         "devices": (_list(TEXT), 'Hardware to pass to the container, such as "/dev/video0".'),
@@ -190,7 +197,7 @@ def _health() -> Schema:
         "start_period": (DURATION, "How long after a start failed checks are ignored."),
         "fail_after": (_integer(1, 1000), "Consecutive failures until unhealthy. Default: 3."),
     }
-    return _table(keys)
+    return {**_table(keys), "oneOf": [{"required": [probe]} for probe in sections.PROBE_KINDS]}
 
 
 def _job() -> Schema:

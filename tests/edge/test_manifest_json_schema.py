@@ -2,6 +2,7 @@
 
 import re
 import textwrap
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -9,7 +10,8 @@ import tomli
 from jsonschema import Draft7Validator
 
 from edge import manifest
-from edge.manifest import json_schema
+from edge.errors import ManifestError
+from edge.manifest import json_schema, sections
 from edge.manifest.fields import TomlTable
 
 ROOT = Path(__file__).parents[2]
@@ -91,3 +93,26 @@ def test_accepts_every_manifest_in_the_manual():
 )
 def test_rejects_common_mistakes(line):
     assert not VALIDATOR.is_valid(tomli.loads(f'name = "a"\n[workload.a]\nimage = "a.b/c"\n{line}'))
+
+
+@pytest.mark.parametrize(
+    ("line", "is_valid"),
+    [
+        ("ports = [70000]", False),
+        ("ports = [0]", False),
+        ('ports = ["abc"]', False),
+        ("serves = [70000]", False),
+        ('serves = ["abc"]', False),
+        ('volumes = ["data"]', False),
+        ("health = {}", False),
+        ('health = { tcp = ":80", command = ["true"] }', False),
+        ('ports = [65535, "53/udp", "10.0.0.1:81:80", "[::1]:82:80/tcp", "90-91:92-93"]', True),
+        (f'serves = [1, "53/udp", "{sections.EXPOSED_PORTS_KEYWORD}"]', True),
+        ('volumes = ["data:/data", "/srv/a b:/x:ro"]', True),
+    ],
+)
+def test_agrees_with_the_parser_on_ports_volumes_and_health_checks(line, is_valid):
+    text = f'name = "a"\n[workload.a]\nimage = "a.b/c:1"\n{line}'
+    assert VALIDATOR.is_valid(tomli.loads(text)) == is_valid
+    with nullcontext() if is_valid else pytest.raises(ManifestError):
+        manifest.parse(text)
