@@ -133,13 +133,16 @@ def _clock(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _broker(fleet: DoctorInput) -> Iterator[Finding]:
-    messages = [e.text for e in fleet.events if e.subject == "broker" and not e.node]
-    if messages and MQTT5_REQUIRED_MESSAGE in messages[-1]:
+    events = [e for e in fleet.events if e.subject == "broker" and not e.node]
+    if events and MQTT5_REQUIRED_MESSAGE in events[-1].text:
         advice = "edge-hub broker FOLDER --for PRODUCT"
         yield problem_finding("broker", MQTT5_REQUIRED_MESSAGE, advice)
     elif fleet.broker_problem:
         advice = "start the MQTT broker, or the hub that runs it; workloads are not affected"
         yield problem_finding("broker", fleet.broker_problem, advice)
+    elif events and events[-1].kind == "disconnected":
+        text = f"the hub is not connected to the broker: {events[-1].text}"
+        yield problem_finding("broker", text, "check the hub's log and its route to the broker")
     else:
         yield passed_finding("broker", "reachable, with a valid fleet certificate")
 

@@ -3,6 +3,7 @@
 import ssl
 
 import click
+from msgspec.structs import replace
 
 from edge import tls
 from edge.api.alerts import AlertRow
@@ -49,7 +50,9 @@ def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding
     context_ok = findings.passed_finding("context", f"{name}, fleet {context.fleet}")
     with fleet:
         try:
-            snapshot = _collect(fleet)
+            snapshot = collect_fleet_state(fleet)
+            refused_logins = registry_logins.logins_rejected_by_registry(fleet)
+            snapshot = replace(snapshot, refused_logins=refused_logins)
         except EdgeError as error:
             return (context_ok, findings.problem_finding("hub", str(error), _advice(error)))
         hub = findings.passed_finding("hub", f"{fleet.hub.address} answers")
@@ -71,7 +74,8 @@ def _advice(error: EdgeError) -> str:
     return "check that edge-hub is running and its port is open"
 
 
-def _collect(fleet: Fleet) -> DoctorInput:
+def collect_fleet_state(fleet: Fleet) -> DoctorInput:
+    """Query the hub and connect to the broker, but contact no registry."""
     fleet.sync_trust()
     distribution.fetch_devices_and_secrets(fleet)
     fleet.fetch("deployment/", "voters/", "maintenance/")
@@ -102,7 +106,6 @@ def _collect(fleet: Fleet) -> DoctorInput:
         counters=hub.get_rejection_counts(),
         missing_secrets=_missing_secrets(fleet.ledger),
         unsealed_secrets=_unsealed_secrets(devices),
-        refused_logins=registry_logins.logins_rejected_by_registry(fleet),
         voters=tuple(
             voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
             for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)

@@ -6,6 +6,8 @@ from http import HTTPStatus
 import click
 
 from edge.api.deployments import DeploymentRow, RolloutRow
+from edge.ctl import diagnostics
+from edge.ctl.commands import doctor
 from edge.ctl.fleet import overview
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.fleet.overview import FleetSnapshot
@@ -33,18 +35,19 @@ def status(opts: GlobalOptions) -> int:
 
 
 def _fetch_snapshot(fleet: Fleet) -> FleetSnapshot:
-    fleet.refresh_keys_and_documents("deployment/", "maintenance/")
+    state = doctor.collect_fleet_state(fleet)
     deployments = fleet.hub.list_deployments_if_changed("", 0.0)[0] or ()
-    alerts, _ = fleet.hub.list_alerts_if_changed("", 0.0)
     return FleetSnapshot(
         fleet=fleet.context.fleet,
         verified=fleet.ledger.deployments,
-        nodes=fleet.hub.nodes(),
+        nodes=state.nodes,
         deployments=deployments,
-        replicas=fleet.hub.replicas(),
+        replicas=state.replicas,
         rollouts=tuple(_fetch_rollouts(fleet, deployments)),
-        alerts=alerts.alerts if alerts else (),
-        silenced_sites=tuple(fleet.ledger.quiet(fleet.now())),
+        alerts=state.alerts,
+        silenced_sites=tuple(state.maintenance),
+        findings=diagnostics.run_checks(state),
+        is_hub_recovering=bool(state.hub_asks_for),
     )
 
 

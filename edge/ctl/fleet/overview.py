@@ -9,11 +9,16 @@ from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.output import tables
+from edge.ctl.output.findings import Finding
 from edge.documents import Deployment
-from edge.text_utils import pluralise
+from edge.text_utils import join_truncated, pluralise
 
 SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
+SECTION_LINES_MAX_WITH_PROBLEMS = 3
+"""The same limit if the summary has a fifth section, for the problems that `doctor` finds."""
+IGNORED_FINDING_SUBJECTS = frozenset({"devices", "replicas", "key"})
+"""Devices and replicas have their own sections, and the key concerns only this machine."""
 NORMAL_DEVICE_STATES = frozenset({"ready", "cordoned", "drained"})
 UNREACHABLE_DEVICE_STATES = frozenset({"dead", "offline"})
 FINISHED_ROLLOUT_PHASES = frozenset({"idle", "done"})
@@ -22,7 +27,7 @@ NORMAL_ROLLOUT_PHASES = frozenset({"rolling", "waiting"})
 
 
 class Item(Struct, frozen=True, kw_only=True):
-    """The status of one device, deployment, rollout or alert."""
+    """The status of one device, deployment, rollout, alert or other problem."""
 
     name: str
     state: str
@@ -35,6 +40,10 @@ class Overview(Struct, frozen=True, kw_only=True):
 
     fleet: str
     ok: bool
+    stale: bool
+    """Whether the states of devices and replicas may be out of date."""
+    problems: tuple[Item, ...]
+    """The problems that `edgectl doctor` finds and that no other list covers."""
     devices: tuple[Item, ...]
     deployments: tuple[Item, ...]
     rollouts: tuple[Item, ...]
@@ -53,6 +62,9 @@ class FleetSnapshot(Struct, frozen=True, kw_only=True):
     rollouts: Sequence[RolloutRow] = ()
     alerts: Sequence[AlertRow] = ()
     silenced_sites: Sequence[str] = ()
+    findings: Sequence[Finding] = ()
+    """The results of the checks of `edgectl doctor`."""
+    is_hub_recovering: bool = False
 
 
 def summarise(snapshot: FleetSnapshot) -> Overview:
@@ -71,9 +83,12 @@ def summarise(snapshot: FleetSnapshot) -> Overview:
         Item(name=row.kind, state="active", ok=False, detail=row.text)
         for row in reversed(snapshot.alerts)
     )
+    problems = tuple(_problems(snapshot))
     return Overview(
         fleet=snapshot.fleet,
-        ok=all(item.ok for item in (*devices, *deployments, *rollouts, *alerts)),
+        ok=all(item.ok for item in (*problems, *devices, *deployments, *rollouts, *alerts)),
+        stale=any(item.name in {"broker", "hub"} for item in problems),
+        problems=problems,
         devices=devices,
         deployments=deployments,
         rollouts=rollouts,
@@ -85,6 +100,12 @@ def summarise(snapshot: FleetSnapshot) -> Overview:
 def format_overview(overview: Overview, columns: int) -> str:
     """Format a fleet's status in at most 22 lines; all but the counts are cut at ``columns``."""
     lines = [f"Fleet {overview.fleet}: {'OK' if overview.ok else 'needs attention'}"]
+    if overview.stale:
+        lines[0] += "; device and replica states are stale"
+    limit = SECTION_LINES_MAX_WITH_PROBLEMS if overview.problems else SECTION_LINES_MAX
+    if problems := overview.problems:
+        lines.append(f"{'Problems:':13}{len(problems)}; `edgectl doctor` suggests fixes")
+        lines += (_shorten(line, columns) for line in _list_items(problems, "doctor", limit))
     troubled_devices = [item for item in overview.devices if not item.ok]
     for title, items, listed, command in (
         ("Devices", overview.devices, troubled_devices, "get nodes"),
@@ -95,15 +116,15 @@ def format_overview(overview: Overview, columns: int) -> str:
         counts = Counter(item.state for item in items)
         summary = ", ".join(f"{count} {state}" for state, count in counts.items())
         lines.append(f"{title + ':':13}{summary or 'none'}")
-        lines += (_shorten(line, columns) for line in _list_items(listed, command))
+        lines += (_shorten(line, columns) for line in _list_items(listed, command, limit))
     if sites := overview.silenced_sites:
         silenced = f"Alerts are silenced at {pluralise(len(sites), 'site')}: {', '.join(sites)}"
         lines.append(_shorten(silenced, columns))
     return "\n".join(lines)
 
 
-def _list_items(items: Sequence[Item], command: str) -> Iterator[str]:
-    shown = items if len(items) <= SECTION_LINES_MAX else items[: SECTION_LINES_MAX - 1]
+def _list_items(items: Sequence[Item], command: str, limit: int) -> Iterator[str]:
+    shown = items if len(items) <= limit else items[: limit - 1]
     width = max((len(item.name) for item in shown), default=0)
     for item in shown:
         yield f"  {item.name:{width}}  {item.state}{': ' if item.detail else ''}{item.detail}"
@@ -122,6 +143,16 @@ def _sort(items: Iterable[Item]) -> tuple[Item, ...]:
     return tuple(sorted(items, key=lambda item: (item.ok, item.state not in worst, item.name)))
 
 
+def _problems(snapshot: FleetSnapshot) -> Iterator[Item]:
+    if snapshot.is_hub_recovering:  # only a warning in `doctor`, but nothing is scheduled meanwhile
+        detail = "paused until it has recovered its data from the devices"
+        yield Item(name="hub", state="recovering", ok=False, detail=detail)
+    for finding in snapshot.findings:
+        if finding.level == "problem" and finding.subject not in IGNORED_FINDING_SUBJECTS:
+            state = "unreachable" if finding.subject == "broker" else "problem"
+            yield Item(name=finding.subject, state=state, ok=False, detail=finding.text)
+
+
 def _device(row: NodeRow) -> Item:
     fault = row.alarm or row.trouble or tables.disk_warning(row)
     if row.firewall and not fault:
@@ -138,8 +169,12 @@ def _deployment(
         detail = "the hub's revision is not the newest verified one; run `edgectl doctor`"
         return Item(name=name, state="unknown", ok=False, detail=detail)
     if not any(each.replicas or each.every or each.scale for each in signed.workloads):
-        left = f"{pluralise(len(replicas), 'replica')} left" if replicas else ""
-        return Item(name=name, state="stopping" if replicas else "stopped", ok=True, detail=left)
+        if not replicas:
+            return Item(name=name, state="stopped", ok=True)
+        # A stuck rollout or an offline device can keep a replica running indefinitely.
+        nodes = join_truncated(sorted({each.node for each in replicas if each.node}))
+        left = f"{pluralise(len(replicas), 'replica')} left{f' on {nodes}' if nodes else ''}"
+        return Item(name=name, state="stopping", ok=False, detail=left)
     # The hub's own count covers only the newest revision, and also replicas that have moved away.
     wanted = [each for each in replicas if each.wanted or not each.node]
     healthy = {each.slot for each in wanted if each.healthy and not _has_failed_run(each)}

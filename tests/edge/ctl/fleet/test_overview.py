@@ -3,9 +3,12 @@ from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow
+from edge.api.hub import Event
 from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
+from edge.ctl import diagnostics
 from edge.ctl.fleet import overview
 from edge.ctl.fleet.overview import FleetSnapshot
+from edge.placement.left_behind import LeftBehindVolume
 from tests.support import builders as a
 
 NODE = NodeRow(name="n1", id="d-1", site="a", labels={}, state="ready")
@@ -23,6 +26,8 @@ REPLICA = ReplicaRow(
     healthy=True,
 )
 ALERT = AlertRow(id="1", kind="disk", text="a disk is full " * 20, began_at=1.0)
+DISCONNECTED = Event(at=1.0, kind="disconnected", subject="broker", text="timed out")
+LEFT_BEHIND = LeftBehindVolume(volume="data", node="n1", slot="web/web.1", runs_on="n2")
 HEALTHY = FleetSnapshot(
     fleet="shop",
     verified={"web": a.deployment()},
@@ -35,6 +40,11 @@ HEALTHY = FleetSnapshot(
 
 def summarise(**changes):
     return overview.summarise(replace(HEALTHY, **changes))
+
+
+def findings(**state):
+    doctor_input = diagnostics.DoctorInput(now=1.0, operator="ann", key_ends_at=None, **state)
+    return diagnostics.run_checks(doctor_input)
 
 
 def with_workloads(*workloads, **changes):
@@ -62,6 +72,7 @@ def test_a_healthy_fleet_is_ok():
         {"rollouts": [RolloutRow(name="web", version=1, phase="failed")]},
         {"rollouts": [RolloutRow(name="web", version=1, phase="paused")]},
         {"alerts": [ALERT]},
+        {"is_hub_recovering": True},
     ],
 )
 def test_any_single_problem_needs_attention(changes):
@@ -74,7 +85,8 @@ def test_only_intended_device_states_are_ok():
 
 
 def test_zero_replicas_read_as_stopped():
-    assert with_workloads(a.workload(replicas=0)).deployments[0].state == "stopping"
+    result = with_workloads(a.workload(replicas=0))
+    assert (result.ok, result.deployments[0].state) == (False, "stopping")
     result = with_workloads(a.workload(replicas=0), replicas=[])
     assert (result.ok, result.deployments[0].state) == (True, "stopped")
 
@@ -90,7 +102,27 @@ def test_an_update_of_all_replicas_at_once_is_a_rollout():
     assert summarise(replicas=[replace(REPLICA, wanted=2)]).rollouts[0].state == "rolling"
 
 
-def test_a_large_fleet_fits_one_screen_with_its_problems_first():
+@pytest.mark.parametrize(
+    ("state", "is_ok", "is_stale"),
+    [
+        ({}, True, False),
+        ({"are_hub_keys_backed_up": False}, True, False),
+        ({"broker_problem": "no route to host"}, False, True),
+        ({"events": (DISCONNECTED,)}, False, True),
+        ({"events": (DISCONNECTED, replace(DISCONNECTED, kind="connected"))}, True, False),
+        ({"left_behind": (LEFT_BEHIND,)}, False, False),
+        ({"missing_secrets": ("web/key",)}, False, False),
+        ({"unsealed_secrets": {"web/key": ("n1",)}}, False, False),
+    ],
+)
+def test_the_problems_that_doctor_finds_need_attention(state, is_ok, is_stale):
+    result = summarise(findings=findings(**state))
+    assert (result.ok, result.stale) == (is_ok, is_stale)
+    assert ("stale" in overview.format_overview(result, 80)) == is_stale
+
+
+@pytest.mark.parametrize("state", [{}, {"broker_problem": "down", "missing_secrets": (*"abcdef",)}])
+def test_a_large_fleet_fits_one_screen_with_its_problems_first(state):
     names = [f"app{number}" for number in range(200)]
     result = summarise(
         nodes=[replace(NODE, name=f"n{n}", state=NODE_STATES[n % 12]) for n in range(2400)],
@@ -100,6 +132,7 @@ def test_a_large_fleet_fits_one_screen_with_its_problems_first():
         rollouts=[RolloutRow(name=name, version=1, phase="rolling") for name in names],
         alerts=[ALERT] * 50,
         silenced_sites=names,
+        findings=findings(**state),
     )
     text = overview.format_overview(result, 80)
     assert sum(-(-len(line) // 80) for line in text.splitlines()) <= 24
