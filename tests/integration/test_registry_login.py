@@ -125,7 +125,7 @@ def test_without_the_hub_init_gets_no_login_but_validate_and_schema_work(shop, t
         words = ("init", f"{shop.host}/till:1")
         done = programs.run(programs.EDGECTL, words, environment=environment, folder=tmp_path)
         assert (done.returncode, list(tmp_path.iterdir())) == (5, []), done.stderr
-        assert shop.rows("validate", shop.manifest())["name"] == "till"
+        assert shop.rows("validate", shop.manifest())[0]["name"] == "till"
         assert "workload" in json.loads(shop.ec("schema").stdout)["properties"]
     finally:
         shop.site.start()

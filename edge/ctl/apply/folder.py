@@ -17,6 +17,7 @@ from edge.manifest import Manifest
 from edge.manifest.fields import combined_error
 
 MANIFESTS_MAX = 1000
+MANIFEST_SUFFIXES = frozenset({".toml", *manifests.YAML_SUFFIXES})
 WORKLOAD_HEADER_PATTERN = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
 
 
@@ -29,6 +30,14 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
     path: str
     other_yaml: tuple[str, ...] = ()
     """The names of the YAML files that are not Compose files."""
+    wrong_case: tuple[str, ...] = ()
+    """The files that were skipped only because their extension is not in lower case."""
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """Return a warning for each skipped file that was probably meant to be deployed."""
+        advice = "to deploy it, rename it with a lower-case extension"
+        return tuple(f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
 
 
 def read_manifest_folder(path: Path) -> ManifestFolder:
@@ -94,7 +103,14 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
     if errors:
         raise combined_error(errors)
     fleet, names = _fleet(path), tuple(file.name for file in others)
-    return ManifestFolder(manifests=tuple(parsed), fleet=fleet, path=str(path), other_yaml=names)
+    unread = (e for e in files if e.suffix not in MANIFEST_SUFFIXES and e not in mounted)
+    return ManifestFolder(
+        manifests=tuple(parsed),
+        fleet=fleet,
+        path=str(path),
+        other_yaml=names,
+        wrong_case=tuple(str(e) for e in unread if e.suffix.lower() in MANIFEST_SUFFIXES),
+    )
 
 
 def _split_yaml(files: list[Path]) -> tuple[list[Path], list[Path]]:

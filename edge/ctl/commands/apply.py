@@ -48,6 +48,8 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     this folder earlier and whose manifests are gone.
     """
     manifest_folder = read_manifest_folder(folder)
+    for warning in manifest_folder.warnings:
+        terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)

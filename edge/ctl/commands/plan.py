@@ -92,6 +92,8 @@ def _plan_drafts(
         from edge.ctl.apply import changeset, folder
 
         manifest_folder = folder.read_manifest_folder(file)
+        for warning in manifest_folder.warnings:
+            terminal.print_message(warning)
         change = changeset.compute_changes(fleet, manifest_folder, is_dry=True)
         if why := changeset.ownership_conflict(change, manifest_folder):
             terminal.print_message(why)

@@ -3,46 +3,85 @@
 from pathlib import Path
 
 import click
+from msgspec import Struct
 
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import default_file
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
+from edge.ctl.output.exits import ExitCode, exit_code_for
+from edge.errors import EdgeError
+
+
+class ValidationResult(Struct, frozen=True, kw_only=True):
+    """One entry of `edgectl validate -o json`: a valid file, or a file or folder with errors."""
+
+    file: str
+    valid: bool
+    name: str = ""
+    workloads: tuple[str, ...] = ()
+    errors: tuple[str, ...] = ()
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path), required=False)
+@click.argument("files", type=click.Path(path_type=Path), nargs=-1, metavar="[FILE]...")
 @compose_options
 @global_options
-def validate(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> None:
-    """Check the manifest or Compose file FILE, without a hub or a registry.
+def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOptions) -> int:
+    """Check manifests and Compose files, without a hub or a registry.
 
     FILE defaults to tutti.toml or the Compose file in the current folder. If FILE is a
-    folder, check each file that `edgectl apply` would deploy.
+    folder, check each file that `edgectl apply` would deploy. An invalid file does not
+    stop the other files from being checked.
 
     Use `edgectl plan` to also check images, secrets and placement.
     """
+    files = files or (default_file.find(),)
+    if compose != ComposeOptions() and any(file.is_dir() for file in files):
+        raise click.UsageError("--profile, --without and --on need a file, not a folder")
+    results: list[ValidationResult] = []
+    codes = []
+    for file in dict.fromkeys(files):
+        try:
+            results += _validate(file, compose)
+        except EdgeError as error:
+            terminal.print_lines(f"edgectl: {error}")
+            errors = tuple(str(error).splitlines())
+            results.append(ValidationResult(file=str(file), valid=False, errors=errors))
+            codes.append(exit_code_for(error))
+    lines = (
+        f"{each.file}: deployment {each.name} is valid" if each.valid else f"{each.file}: not valid"
+        for each in results
+    )
+    opts.print_result(results, "\n".join(lines))
+    return max(codes, default=ExitCode.OK)
+
+
+def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
+    """Return a result for each manifest in a file or folder; raise if any is invalid."""
     from edge.ctl.apply import folder
     from edge.ctl.deploy import manifests
 
-    file = file or default_file.find()
-    if not file.is_dir():
-        loaded = [manifests.load_manifest(file, compose)]
-    elif compose != ComposeOptions():
-        raise click.UsageError("--profile, --without and --on need a file, not a folder")
-    else:
-        content = folder.read_manifest_folder(file)
-        loaded = [*content.manifests]
+    if path.is_dir():
+        content = folder.read_manifest_folder(path)
+        loaded = content.manifests
         for name in content.other_yaml:
             terminal.print_message(f"{name}: skipped, because it is not a Compose file")
+        for warning in content.warnings:
+            terminal.print_message(warning)
+    else:
+        loaded = (manifests.load_manifest(path, compose),)
     for each in loaded:
         manifests.check_size(each)
-    results = [
-        {"file": each.file, "name": each.name, "workloads": [w.name for w in each.workloads]}
+    return [
+        ValidationResult(
+            file=each.file,
+            valid=True,
+            name=each.name,
+            workloads=tuple(workload.name for workload in each.workloads),
+        )
         for each in loaded
     ]
-    text = "\n".join(f"{each.file}: deployment {each.name} is valid" for each in loaded)
-    opts.print_result(results if file.is_dir() else results[0], text)
 
 
 @click.command()
@@ -51,7 +90,7 @@ def schema(opts: GlobalOptions) -> None:
     """Print the JSON Schema of the manifest, for completion in editors.
 
     Save it with `edgectl schema > tutti.schema.json`, and start the manifest with the
-    line `#:schema ./tutti.schema.json`.
+    line `#:schema ./tutti.schema.json`. `edgectl validate` checks more than the schema.
     """
     from edge.manifest import json_schema
 

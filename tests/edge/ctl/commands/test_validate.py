@@ -32,8 +32,10 @@ def edgectl(tmp_path, monkeypatch, capsys):
 def test_init_writes_a_valid_manifest(edgectl):
     assert json.loads(edgectl("init", "-o", "json").out)["file"] == "tutti.toml"
     result = json.loads(edgectl("validate", "-o", "json").out)
-    assert result == {"file": "tutti.toml", "name": "project", "workloads": ["web"]}
-    assert json.loads(edgectl("validate", ".", "-o", "json").out) == [result]
+    assert result == [
+        {"file": "tutti.toml", "valid": True, "name": "project", "workloads": ["web"], "errors": []}
+    ]
+    assert json.loads(edgectl("validate", ".", "-o", "json").out) == result
 
 
 def test_init_never_overwrites(edgectl):
@@ -53,10 +55,10 @@ def test_init_writes_nothing_for_a_bad_image_or_context(edgectl):
 
 def test_a_manifest_is_preferred_to_a_compose_file(edgectl):
     Path("docker-compose.yml").write_text(COMPOSE)
-    assert json.loads(edgectl("validate", "-o", "json").out)["name"] == "shop"
+    assert json.loads(edgectl("validate", "-o", "json").out)[0]["name"] == "shop"
     assert "docker-compose.yml" in edgectl("init").err
     output = edgectl("validate", "-o", "json")
-    assert json.loads(output.out)["name"] == "project"
+    assert json.loads(output.out)[0]["name"] == "project"
     assert "tutti.toml" in output.err
 
 
@@ -109,3 +111,23 @@ def test_an_embedded_kubernetes_object_does_not_hide_the_real_error(edgectl):
 
 def test_schema_prints_json(edgectl):
     assert "workload" in json.loads(edgectl("schema").out)["properties"]
+
+
+def test_validate_checks_every_argument(edgectl):
+    Path("a.toml").write_text("name =")
+    Path("b.yml").write_text(COMPOSE)
+    Path("c.toml").write_text('name = "c"')
+    output = edgectl("validate", "a.toml", "b.yml", "c.toml", "-o", "json", code=1)
+    results = json.loads(output.out)
+    assert [each["valid"] for each in results] == [False, True, False]
+    assert [bool(each["errors"]) for each in results] == [True, False, True]
+    assert all(name in output.err for name in ("a.toml", "c.toml"))
+    assert "a.toml" in edgectl("validate", "missing.toml", "a.toml", code=3).err
+
+
+@pytest.mark.parametrize("name", ["BAD.TOML", "shop.Yml"])
+def test_a_file_skipped_for_the_case_of_its_extension_is_reported(edgectl, name):
+    Path("compose.yaml").write_text(COMPOSE)
+    Path(name).write_text("name =")
+    assert name in edgectl("validate", ".").err
+    assert name in edgectl("apply", ".", "--context", "unknown", code=3).err
