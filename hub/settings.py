@@ -86,20 +86,21 @@ class Settings:
     dashboard: str = ""
     """The ``https://name:port`` URL of the shared dashboard, for phones and wall displays.
 
-    The hub serves this URL with a TLS certificate that you install with `edge-hub certificate`. If
-    empty, the dashboard is available only through `edgectl dashboard`.
+    The hub serves the shared dashboard with a TLS certificate that you install with `edge-hub
+    certificate`. If empty, the dashboard is available only through `edgectl dashboard`.
     """
     relay: str = ""
     """The public ``host:port`` of the hub's UDP relay, which carries traffic between sites.
 
-    The relay uses a range of UDP ports that starts at this port. Defaults to the host of ``url``
-    and port 8500. With ``off``, containers cannot connect to other sites.
+    The relay uses a range of UDP ports that starts at this port. The relay's address defaults to
+    the host name in the hub's ``url`` setting, with port 8500. With ``off``, containers cannot
+    connect to other sites.
     """
     certificate_days: float = 90.0
     """Lifetime of device certificates, in days.
 
-    A shorter lifetime limits the use of a stolen certificate. Devices renew after two thirds of the
-    lifetime, and can still renew long after expiry.
+    A shorter lifetime limits the use of a stolen certificate. A device renews its certificate after
+    two thirds of the certificate's lifetime, and can renew even a long-expired certificate.
     """
 
     @property

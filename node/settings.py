@@ -79,11 +79,14 @@ class Settings:
     """Everything an operator may set on a device."""
 
     state: Path = Path("/var/lib/tutti-node")
-    """The folder for keys, signed config and the event log. The folder must survive a reboot."""
+    """The folder for keys, signed config and the event log.
+
+    The ``state`` folder must survive a reboot.
+    """
     run: Path = Path("/run/tutti-node")
     """The folder for decrypted secrets and status.
 
-    The folder must be on a tmpfs, so that a reboot empties it.
+    The ``run`` folder must be on a tmpfs, so that a reboot erases the decrypted secrets.
     """
     podman: str = "unix:///run/podman/podman.sock"
     """Podman's API socket. systemd socket activation (`podman.socket`) is supported."""
@@ -102,8 +105,10 @@ class Settings:
     uplink: UplinkType = "lan"
     """The bandwidth profile; ``metered`` sends telemetry only every six hours."""
     guard: LeaseGuardMode = "process"
-    """Who starts the process that kills ``strict`` containers when their lease expires: the daemon
-    (``process``) or systemd (``unit``).
+    """A guard process kills a ``failover = "strict"`` container when the device's permission to run
+    it expires.
+
+    With ``process``, ``edge-node`` starts the guard; with ``unit``, systemd does.
     """
     mesh_port: int = 8445
     """The UDP port for gossip between devices.
@@ -115,12 +120,13 @@ class Settings:
     telemetry_budget: float = 0.0
     """Bytes a day that telemetry may use.
 
-    0 uses the uplink profile's value, or no limit if ``telemetry_every`` is set.
+    With 0, the ``uplink`` setting determines the daily limit, but there is no limit if
+    ``telemetry_every`` is set.
     """
     resync_every: float = 300.0
     """Seconds between an idle device's checks that its containers match the desired state.
 
-    Each check starts Podman's service (0.1 s of CPU).
+    Each check of the containers starts Podman's API service, which uses 0.1 s of CPU time.
     """
 
     @property

@@ -81,14 +81,15 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "device", "A device is moving its replicas to other devices before it shuts down."
     ),
     "left": EventKind(
-        "device", "After a blue-green update, the old revision's `keep_for` time has expired."
+        "device",
+        "After a blue-green update, the time for keeping the old revision (`keep_for`) has ended.",
     ),
     "link": EventKind("hub", "A dashboard link was created or revoked."),
     "lost": EventKind(
-        "hub", "A hub restored from backup could not recover newer configuration from any device."
+        "hub", "A restored hub could not recover the changes made since its backup from any device."
     ),
     "moved": EventKind(
-        "device", "The reporting device learned that a replica moved from one neighbour to another."
+        "device", "The device learned that a replica moved between two other devices at its site."
     ),
     "orphan": EventKind("device", "A container that Podman lost track of was killed."),
     "paused": EventKind(
