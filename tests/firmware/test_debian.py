@@ -149,6 +149,7 @@ def test_the_device_joins_and_runs_a_workload(device: Device) -> None:
     wait(lambda: firmware.members(device.lab), "the guest is ready", within=TIMEOUT)
     device.run(f"echo 0 >{IP_FORWARD_SYSCTL}; systemctl restart edge-node")
     assert device.run(f"cat {IP_FORWARD_SYSCTL}") == "1"
+    wait(lambda: firmware.members(device.lab), "the guest is ready again", within=TIMEOUT)
     secret = ("secret", "set", "app/key", "--from-file", "-", "--yes")
     device.lab.edgectl(*secret, given="hunter2")
     device.deploy(APP)
