@@ -96,7 +96,7 @@ class MessageHandler(Struct, kw_only=True):
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The names of the signed documents that a device has but the hub lacks, by device ID."""
     stale_reports: Counter[str] = field(default_factory=Counter)
-    """How many outdated reports each device sent after being told to raise its boot counter."""
+    """How many outdated reports each device sent since the hub asked for a higher boot counter."""
     reconnects: Counter[str] = field(default_factory=Counter)
     """How often each device has reconnected since the hub started, by name."""
     last_counters: dict[str, dict[str, enrolment.BootAndSequence]] = field(default_factory=dict)
