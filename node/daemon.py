@@ -259,7 +259,8 @@ class _Daemon:
         """Periodically check for a firewall that blocks the containers' traffic."""
         veths = self.runtime.veths
         while veths.is_ready:
-            interval = FIREWALL_RECHECK_INTERVAL if veths.is_blocked else FIREWALL_CHECK_INTERVAL
+            is_blocking = bool(self.agent.facts.firewall)
+            interval = FIREWALL_RECHECK_INTERVAL if is_blocking else FIREWALL_CHECK_INTERVAL
             await asyncio.sleep(interval)
             await self._check_firewall()
 
@@ -267,7 +268,7 @@ class _Daemon:
         """Put new containers on Podman's network while a host firewall blocks Tutti's network."""
         if self.runtime.veths.is_ready:
             blocker = firewalls.blocking_firewall(await asyncio.to_thread(nft.list_ruleset))
-            self.runtime.veths.is_blocked = bool(blocker)
+            self.runtime.veths.is_blocked = firewalls.blocks_forwarding(blocker)
             if blocker != self.agent.facts.firewall:
                 self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
                 self.report_due.set()

@@ -1,87 +1,145 @@
-"""Detects third-party firewalls that block containers, and suggests the fix.
+"""Detects host firewalls that block containers, and suggests the fix.
 
-They drop unknown traffic, and container addresses are unknown to them. Tested with
-Docker 20.10, ufw 0.36, firewalld 1.3 and a chain in /etc/nftables.conf.
+A device reports its findings as one string: entries separated by commas. An entry is the
+name of a known firewall, or ``FAMILY TABLE CHAIN`` for any other. It ends in `INPUT_SUFFIX`
+if it is about traffic to the device itself and not about forwarded traffic.
 """
 
 import re
 
-CONTAINER_NETWORK = "240.0.0.0/7"
-"""The address range of containers and services.
+from edge.services import nft_trace
+from edge.services.nft_trace import Packet, Table
 
-An nftables table that mentions this range is assumed to allow their traffic.
-"""
+CONTAINER_NETWORK = "240.0.0.0/7"
+"""The address range of containers and services."""
+INPUT_SUFFIX, SEPARATOR = " (input)", ", "
+MAX_REPORT_CHARS = 256  # the limit of `Facts.firewall`
 FIREWALLD = "firewalld"
-CHAIN_BY_FIREWALL = {
-    "Docker": "DOCKER-USER",
-    "ufw": "ufw-user-forward",
-    FIREWALLD: "filter_FORWARD_ZONES",
+CHAIN_BY_FIREWALL = {"ufw": "ufw-user-forward", "Docker": "DOCKER-USER"}
+"""Firewall → a chain that identifies it. With both installed, the drop policy is ufw's."""
+NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) \w[\w.-]* \w[\w.-]*", re.ASCII)
+
+NEW_CONNECTION: Packet = {
+    "meta nfproto": "ipv4",
+    "meta iifname": "tt2",
+    "ip saddr": "240.0.0.2",
+    "meta l4proto": "tcp",
+    "ct state": "new",
+    "ct status": "dnat",
 }
-"""Firewall name → an nftables chain that identifies that firewall."""
+SERVICE_CALL: Packet = {**NEW_CONNECTION, "meta oifname": "tt3", "ip daddr": "240.0.0.3"}
+OUTBOUND_CALL: Packet = {**NEW_CONNECTION, "ct status": ""}
+DNS_QUERY: Packet = {
+    **NEW_CONNECTION,
+    "meta l4proto": "udp",
+    "ip daddr": "127.0.0.1",
+    "th dport": 47_011,  # dnsmasq listens on an ephemeral port
+}
+
+FORWARD_RULES = (f"ip saddr {CONTAINER_NETWORK}", f"ip daddr {CONTAINER_NETWORK}")
+INPUT_RULES = tuple(f'iifname "{e}*" ip saddr {CONTAINER_NETWORK}' for e in ("tt", "wgt"))
+SAVE_IPTABLES = "netfilter-persistent save"
 ALLOW_CONTAINERS_COMMANDS = {
     "Docker": (
-        "iptables -I DOCKER-USER -s {} -j ACCEPT",
-        "iptables -I DOCKER-USER -d {} -j ACCEPT",
+        f"iptables -I DOCKER-USER -s {CONTAINER_NETWORK} -j ACCEPT",
+        f"iptables -I DOCKER-USER -d {CONTAINER_NETWORK} -j ACCEPT",
+        # Docker sets its drop policy only if it has to enable forwarding itself.
+        "echo net.ipv4.ip_forward=1 >/etc/sysctl.d/90-ip-forward.conf",
     ),
-    "ufw": ("ufw route allow from {}", "ufw route allow to {}"),
+    "ufw": (
+        f"ufw route allow from {CONTAINER_NETWORK}",
+        f"ufw route allow to {CONTAINER_NETWORK}",
+        f"ufw allow in on tt+ from {CONTAINER_NETWORK}",
+        f"ufw allow in on wgt+ from {CONTAINER_NETWORK}",
+    ),
     FIREWALLD: (
-        "firewall-cmd --zone=trusted --add-source={}",
-        "firewall-cmd --zone=trusted --add-source={} --permanent",
+        f"firewall-cmd --zone=trusted --add-source={CONTAINER_NETWORK}",
+        f"firewall-cmd --zone=trusted --add-source={CONTAINER_NETWORK} --permanent",
+    ),
+    "ip filter FORWARD": (
+        f"iptables -I FORWARD -s {CONTAINER_NETWORK} -j ACCEPT",
+        f"iptables -I FORWARD -d {CONTAINER_NETWORK} -j ACCEPT",
+        SAVE_IPTABLES,
+    ),
+    "ip filter INPUT": (
+        f"iptables -I INPUT -i tt+ -s {CONTAINER_NETWORK} -j ACCEPT",
+        f"iptables -I INPUT -i wgt+ -s {CONTAINER_NETWORK} -j ACCEPT",
+        SAVE_IPTABLES,
     ),
 }
-"""Firewall → the commands that allow container traffic."""
-NFT_TABLE_PATTERN = re.compile(r"^table (ip|inet) (\S+) \{\n(.*?)^\}", re.MULTILINE | re.DOTALL)
-NFT_CHAIN_PATTERN = re.compile(r"^\tchain (\S+) \{\n(.*?)^\t\}", re.MULTILINE | re.DOTALL)
-DROP_POLICY_PATTERN = re.compile(r"type filter hook forward [^;]*; policy drop;")
-NFT_CHAIN_NAME_PATTERN = re.compile(r"(?:ip|inet) [\w.]+ [\w.]+", re.ASCII)
-"""Matches ``FAMILY TABLE CHAIN``, which is how an unrecognised firewall is named."""
-ACCEPT_RULE_PATTERN = re.compile(
-    r"^(?!\t\t(?:ct state|iifname \"lo\") ).*\b(?:accept|jump|goto|vmap)\b", re.MULTILINE
-)
-"""A rule that might accept container traffic."""
+"""Firewall → the commands that allow container traffic, now and after a reboot."""
 
 
 def blocking_firewall(ruleset: str) -> str:
-    """Return the firewall that blocks containers, or "" if none certainly does.
+    """Return the firewalls that certainly block containers, or "" if there is none.
 
-    ``ruleset`` is the output of ``nft list ruleset``. An unrecognised firewall is named
-    by its chain, as in ``inet filter forward``.
+    ``ruleset`` is the output of ``nft --json list ruleset``.
     """
-    for family, name, rules in NFT_TABLE_PATTERN.findall(ruleset):
-        chains = dict(NFT_CHAIN_PATTERN.findall(rules))
-        if CONTAINER_NETWORK in rules:
-            continue
-        known = [each for each, chain in CHAIN_BY_FIREWALL.items() if chain in chains]
-        drops = [each for each, body in chains.items() if DROP_POLICY_PATTERN.search(body)]
-        if known == [FIREWALLD]:
-            if _firewalld_blocks(chains):
-                return FIREWALLD
-        elif drops and known:
-            return known[0]
-        elif drops and not ACCEPT_RULE_PATTERN.search(chains[drops[0]]):
-            return f"{family} {name} {drops[0]}"
-    return ""
+    forward, inbound = [], []
+    for table in nft_trace.parse_tables(ruleset):
+        if chain := _chain_that_blocks_forwarding(table):
+            forward.append(_firewall_name(table, chain))
+        if chain := nft_trace.dropping_chain(table, "input", DNS_QUERY):
+            inbound.append(_firewall_name(table, chain))
+    entries = forward + [name + INPUT_SUFFIX for name in inbound if name not in forward]
+    while len(entries) > 1 and len(SEPARATOR.join(entries)) > MAX_REPORT_CHARS:
+        entries.pop()  # reported once the others are fixed
+    return SEPARATOR.join(entries)[:MAX_REPORT_CHARS]
 
 
-def _firewalld_blocks(zones: dict[str, str]) -> bool:
-    """Return whether firewalld rejects all forwarding from unknown interfaces."""
-    default = zones["filter_FORWARD_ZONES"].split()[-1]
-    return "reject" in zones.get(default, "") and not zones.get(f"{default}_allow")
+def _chain_that_blocks_forwarding(table: Table) -> str:
+    # An administrator who wrote rules for the range may block outbound traffic on purpose.
+    is_configured = CONTAINER_NETWORK.partition("/")[0] in str(table.rules)
+    packets = (SERVICE_CALL,) if is_configured else (SERVICE_CALL, OUTBOUND_CALL)
+    return next(filter(None, (nft_trace.dropping_chain(table, "forward", e) for e in packets)), "")
 
 
-def describe_blocking_firewall(name: str) -> str:
+def _firewall_name(table: Table, chain: str) -> str:
+    if table.name == f"inet {FIREWALLD}":
+        return FIREWALLD
+    known = [name for name, marker in CHAIN_BY_FIREWALL.items() if marker in table.chains]
+    if not known or (known[0], chain) == ("Docker", "INPUT"):  # Docker does not filter input
+        return f"{table.name} {chain}"
+    return known[0]
+
+
+def blocks_forwarding(report: str) -> bool:
+    """Return whether a reported firewall blocks more than traffic to the device itself."""
+    return bool(report) and not report.partition(SEPARATOR)[0].endswith(INPUT_SUFFIX)
+
+
+def describe_blocking_firewall(report: str) -> str:
     """Return the message that a firewall blocks containers."""
+    name = report.partition(SEPARATOR)[0].removesuffix(INPUT_SUFFIX)
     subject = f"the nftables chain {name}" if NFT_CHAIN_NAME_PATTERN.fullmatch(name) else name
-    return f"{subject} cuts containers off from the network"
+    if blocks_forwarding(report):
+        return f"{subject} cuts containers off from the network"
+    return f"{subject} drops containers' DNS queries and their calls to functions"
 
 
-def allow_containers_command(name: str) -> str:
-    """Return the shell command that allows container traffic on the device.
+def allow_containers_command(report: str) -> str:
+    """Return the shell command that allows container traffic, now and after a reboot.
 
-    ``name`` comes from the device and is untrusted, so it is only used if it is safe.
+    ``report`` comes from the device and is untrusted, so a name is only used if it is safe.
     """
-    rule = f"nft insert rule {name} ip"
-    commands = ALLOW_CONTAINERS_COMMANDS.get(name, ("nft list ruleset",))
-    if NFT_CHAIN_NAME_PATTERN.fullmatch(name):
-        commands = (f"{rule} saddr {{}} accept", f"{rule} daddr {{}} accept")
-    return " && ".join(each.format(CONTAINER_NETWORK) for each in commands)
+    commands: list[str] = []
+    for entry in report.split(SEPARATOR):
+        name = entry.removesuffix(INPUT_SUFFIX)
+        if name in ALLOW_CONTAINERS_COMMANDS:
+            commands += ALLOW_CONTAINERS_COMMANDS[name]
+        elif NFT_CHAIN_NAME_PATTERN.fullmatch(name):
+            commands.append(_nft_command(name, FORWARD_RULES if name == entry else INPUT_RULES))
+        else:
+            return "nft list ruleset"
+    commands.sort(key=lambda each: each == SAVE_IPTABLES)  # last, as it may not be installed
+    return " && ".join(dict.fromkeys(commands))
+
+
+def _nft_command(chain: str, matches: tuple[str, ...]) -> str:
+    """Return a command that inserts accept rules and appends them to /etc/nftables.conf.
+
+    ``add`` keeps the file loadable even if the chain is defined somewhere else.
+    """
+    lines = [f"add table {chain.rpartition(' ')[0]}", f"add chain {chain}"]
+    lines += [f"insert rule {chain} {each} accept" for each in matches]
+    return f"printf '\\n%s\\n' '{'; '.join(lines)}' | tee -a /etc/nftables.conf | nft -f -"

@@ -145,8 +145,10 @@ def _check_firewalls(nodes: Iterable[NodeRow], concerned: set[str]) -> Iterator[
     for row in nodes:
         if row.firewall and row.name in concerned:
             text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
-            # Calls to a service name pass firewalld; calls to the LAN do not.
-            finding = warning_finding if row.firewall == firewalls.FIREWALLD else problem_finding
+            # Calls to a service name pass firewalld, and a firewall that only drops input.
+            blocks_calls = firewalls.blocks_forwarding(row.firewall)
+            is_problem = blocks_calls and row.firewall != firewalls.FIREWALLD
+            finding = problem_finding if is_problem else warning_finding
             command = firewalls.allow_containers_command(row.firewall)
             yield finding("firewall", text, f"on {row.name}: {command}")
 
