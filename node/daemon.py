@@ -23,7 +23,7 @@ from edge.names import Slot
 from edge.placement import volumes
 from edge.services import firewalls
 from node import status
-from node.containers import private_folders, processes
+from node.containers import private_folders
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
@@ -150,7 +150,6 @@ class _Daemon:
     def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run
         return HostSettings(
-            ulimits=processes.hard_ulimits(),
             fleet=self.device.ledger.fleet,
             node=self.device.name,
             architecture=self.agent.facts.architecture,

@@ -176,7 +176,9 @@ class PodmanRuntime:
         masks = self._private.masked_paths_for_workload(replica.workload)
         devices = devfs.resolve_workload_devices(replica.workload)
         attachment = self.veths.attach(replica, container_spec.container_name(replica))
-        spec = container_spec.build_podman_spec(replica, self._host, masks, devices, attachment)
+        ulimits = processes.hard_ulimits(self._api.url) if replica.workload.ulimits else ()
+        host = msgspec.structs.replace(self._host, ulimits=ulimits)
+        spec = container_spec.build_podman_spec(replica, host, masks, devices, attachment)
         return await run_in_thread(self._create_with_volumes, spec, replica, replaces)
 
     async def reload_container_config(self, action: Reload) -> None:

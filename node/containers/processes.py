@@ -11,9 +11,10 @@ and an ID that Podman does not know.
 
 import asyncio
 import os
-import resource
 import select
 import signal
+import socket
+import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -50,16 +51,42 @@ def process_start_time(pid: int) -> float | None:
     return int(fields[19]) / os.sysconf("SC_CLK_TCK")
 
 
-def hard_ulimits() -> tuple[tuple[str, int], ...]:
-    """Return this host's hard limits for the ulimits that Podman always sets."""
-    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    count = resource.getrlimit(resource.RLIMIT_NPROC)[1]
-    limit = DEFAULT_PID_MAX if count == resource.RLIM_INFINITY else count
-    return (("nofile", files), ("nproc", min(limit, DEFAULT_PID_MAX)))
+def hard_ulimits(podman_url: str) -> tuple[tuple[str, int], ...]:
+    """Return the highest values that Podman can give the two ulimits that it always sets.
+
+    They are the hard limits of the process that opened Podman's socket, which is systemd on a
+    device. The daemon's own limits are only a fallback, because its unit lowers them.
+    """
+    pid = _socket_owner_pid(podman_url.removeprefix("unix://"))
+    limits = files.read_small_file_or_empty(f"/proc/{pid}/limits")
+    limits = limits or files.read_small_file_or_empty("/proc/self/limits")
+    return (
+        ("nofile", _hard_limit(limits, "Max open files", DEFAULT_MAX_OPEN_FILES)),
+        ("nproc", _hard_limit(limits, "Max processes", DEFAULT_PID_MAX)),
+    )
 
 
 DEFAULT_PID_MAX = 32_768
 """The kernel's default pid_max, which also caps the process ulimit that Podman sets."""
+DEFAULT_MAX_OPEN_FILES = 1_048_576
+"""Podman's default. systemd's own limit can be 2**30, which makes some programs very slow."""
+UCRED_BYTES, PID_BYTES = 12, 4  # struct ucred of unix(7) starts with the PID
+
+
+def _socket_owner_pid(path: str) -> int:
+    """Return the PID of the process that opened a listening Unix socket, or 0 if unknown."""
+    with suppress(OSError), socket.socket(socket.AF_UNIX) as client:
+        client.setblocking(False)  # noqa: FBT003 - takes no keyword
+        client.connect(path)
+        credentials = client.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED_BYTES)
+        return int.from_bytes(credentials[:PID_BYTES], sys.byteorder)
+    return 0
+
+
+def _hard_limit(limits: str, title: str, at_most: int) -> int:
+    """Return one hard limit from the text of /proc/PID/limits, capped at ``at_most``."""
+    _soft, hard, *_ = limits.partition(title)[2].split()
+    return min(int(hard), at_most) if hard.isdecimal() else at_most
 
 
 class ExitWatcher:

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from edge.model import Image, PlatformImage, Workload
-from node.containers import container_spec, processes
+from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
@@ -69,7 +69,6 @@ class Device:
         self.box = box
         self.vault = Vault(box.folder / "secrets")
         self.host = HostSettings(
-            ulimits=processes.hard_ulimits(),
             fleet="shop",
             node="n1",
             architecture=facts.architecture(),

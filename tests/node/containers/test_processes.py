@@ -2,7 +2,10 @@
 
 import asyncio
 import os
+import resource
+import socket
 import subprocess
+import sys
 
 from node.containers import processes
 from node.containers.processes import Conmon, ExitWatcher
@@ -117,3 +120,25 @@ def test_conmon_of_a_listed_container_is_not_an_orphan():
 
 def test_reads_the_real_proc():
     assert isinstance(processes.find_conmons("tutti-no-such"), tuple)
+
+
+def open_files_limit_seen_by_a_daemon_limited_to_99(podman_url: str) -> int:
+    script = (
+        "import resource, sys; from node.containers import processes;"
+        "resource.setrlimit(resource.RLIMIT_NOFILE, (99, 99));"
+        "print(dict(processes.hard_ulimits(sys.argv[1]))['nofile'])"
+    )
+    return int(subprocess.check_output([sys.executable, "-c", script, podman_url]))
+
+
+def test_containers_inherit_the_ulimits_of_podman_and_not_of_the_daemon(tmp_path):
+    with socket.socket(socket.AF_UNIX) as podman:
+        podman.bind(str(tmp_path / "s"))
+        podman.listen()
+        limit = open_files_limit_seen_by_a_daemon_limited_to_99(f"unix://{tmp_path}/s")
+    podmans = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    assert limit == min(podmans, processes.DEFAULT_MAX_OPEN_FILES)
+
+
+def test_ulimits_fall_back_to_the_daemons_own_without_a_socket(tmp_path):
+    assert open_files_limit_seen_by_a_daemon_limited_to_99(f"unix://{tmp_path}/s") == 99
