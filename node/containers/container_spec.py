@@ -360,7 +360,15 @@ def _limits(resources: Resources, host: HostSettings) -> dict[str, Any]:
 
 def _bind_mounts(workload: Workload) -> list[dict[str, Any]]:
     paths = [volume for volume in workload.volumes if volume.source.startswith("/")]
-    return [bind_mount(each.source, each.target, ("rbind", _access(each))) for each in paths]
+    return [bind_mount(each.source, each.target, _host_path_options(each)) for each in paths]
+
+
+def _host_path_options(volume: Volume) -> tuple[str, ...]:
+    """Return the mount options of a host path; a writable one follows the host's later mounts.
+
+    A read-only one does not, because the kernel would propagate those mounts as writable.
+    """
+    return ("rbind", "ro") if volume.read_only else ("rbind", "rw", "rslave")
 
 
 def _secret_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:

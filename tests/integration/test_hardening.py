@@ -13,6 +13,7 @@ import pytest
 from edge.model import MIB, Port, Resources, Security, Tmpfs, Ulimit, Volume
 from node.containers import log_config
 from node.reconcile.storage_limits import StorageLimiter
+from tests.support.podman_box import run
 from tests.support.podman_device import SLEEP, replica, until, workload_pid
 
 
@@ -239,3 +240,23 @@ async def test_non_root_user_opens_a_device_by_its_symlink(device, web, stick):
     assert (await device.plan(wanted)).actions == (), "it may come back"
     stick.symlink_to("ttyUSB1")
     assert (await device.running(wanted)).id != first.id
+
+
+async def test_disk_mounted_later_appears_only_in_writable_host_folders(device, web, tmp_path):
+    """The kernel would propagate it as writable into a read-only folder too."""
+    disk = tmp_path / "usb"
+    run("mount", "-t", "tmpfs", "--make-shared", "tutti-test", str(tmp_path))  # as under systemd
+    try:
+        disk.mkdir()
+        volumes = (
+            Volume(source=str(tmp_path), target="/above"),
+            Volume(source=str(disk), target="/at"),
+            Volume(source=str(disk), target="/read-only", read_only=True),
+        )
+        container = await device.running(replica(web, volumes=volumes, command=SLEEP))
+        run("mount", "-t", "tmpfs", "tutti-test", str(disk))
+        (disk / "photo").touch()
+        seen = device.box.podman("exec", container.id, "find", "/above", "/at", "/read-only")
+    finally:
+        run("umount", "--recursive", str(tmp_path))
+    assert {e for e in seen.split() if e.endswith("photo")} == {"/above/usb/photo", "/at/photo"}

@@ -32,6 +32,7 @@ MAX_MOUNTED_FOLDER_FILES = 32
 DOCKER_DAEMON_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
+PROPAGATION_MODES = ("shared", "rshared", "slave", "rslave", "private", "rprivate")
 _SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
 
 
@@ -42,6 +43,8 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
     target: str
     is_read_only: bool
     at: YamlCursor
+    propagation: str = ""
+    """The mount propagation mode, such as ``rslave``; "" if the file names none."""
 
     @property
     def has_host_path_source(self) -> bool:
@@ -141,7 +144,10 @@ def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
     if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
         raise at.invalid_value_error('write "name:/path/inside" or "./folder:/path/inside:ro"')
     target = posixpath.normpath(parts[1])
-    return ComposeMount(source=parts[0], target=target, is_read_only="ro" in options, at=at)
+    propagation = next((each for each in options if each in PROPAGATION_MODES), "")
+    return ComposeMount(
+        source=parts[0], target=target, is_read_only="ro" in options, at=at, propagation=propagation
+    )
 
 
 def _parse_long_mount(at: YamlCursor) -> ComposeMount:
@@ -158,7 +164,10 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     if kind == "bind" and not name.startswith(("/", ".", "~")):
         name = f"./{name}"
     target_path = posixpath.normpath(target.text())
-    return ComposeMount(source=name, target=target_path, is_read_only=is_read_only, at=at)
+    propagation = mode.text() if (mode := at.get("bind", "propagation")) is not None else ""
+    return ComposeMount(
+        source=name, target=target_path, is_read_only=is_read_only, at=at, propagation=propagation
+    )
 
 
 def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
@@ -187,6 +196,23 @@ def _host_path(mount: ComposeMount, path: str) -> Iterator[Translation]:
     yield _volume_field(mount, path)
     notice = f"{path} is a host path and must exist on the device"
     yield Notice(f"{notice}; for a named volume, write NAME:{mount.target}", mount.at)
+    if difference := _propagation_difference(mount, path):
+        yield Notice(f"{mount.propagation} is not applied: {difference}", mount.at)
+
+
+def _propagation_difference(mount: ComposeMount, path: str) -> str:
+    """Return how a device's mount propagation differs from what the file asks for, or "".
+
+    Devices mount a writable host path as ``rslave``, and a read-only one as ``rprivate``.
+    """
+    mode = mount.propagation.removeprefix("r")
+    if mount.is_read_only and mode in {"slave", "shared"}:
+        return f"a disk that is mounted at or below {path} later is seen only after a restart"
+    if mode == "shared":
+        return "the container sees the device's mounts, but the device does not see the container's"
+    if mode == "private" and not mount.is_read_only:
+        return f"the container also sees disks that are mounted at or below {path} later"
+    return ""
 
 
 def _volume_field(mount: ComposeMount, source: str) -> ManifestField:

@@ -155,3 +155,17 @@ def test_rejects_a_volume_subpath():
 def test_script_gets_a_notice_that_it_is_not_executable(volume):
     notices = conversion_notices(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
     assert "/x/go.sh is not executable" in notices
+
+
+@pytest.mark.parametrize(
+    ("volume", "mode", "is_reported"),
+    [
+        ("'/mnt:/x:rslave'", "rslave", False),
+        ("'/mnt:/x:ro,rprivate'", "rprivate", False),
+        ("'/mnt:/x:ro,rslave'", "rslave", True),
+        ("'/mnt:/x:rprivate'", "rprivate", True),
+        ("{type: bind, source: /mnt, target: /x, bind: {propagation: rshared}}", "rshared", True),
+    ],
+)
+def test_reports_mount_propagation_that_devices_do_not_apply(volume, mode, is_reported):
+    assert (mode in conversion_notices(f"volumes: [{volume}]")) == is_reported
