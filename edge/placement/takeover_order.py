@@ -26,9 +26,24 @@ def sort_failover_candidates(
     ``candidates`` and the values of ``owners`` are device ids, or else device names
     that ``device_ids`` maps to ids.
     """
-    workload = slot.rpartition(".")[0]  # empty for a slot that exists once per site
-    siblings = (other for other in owners if other != slot and other.rpartition(".")[0] == workload)
-    replicas = Counter(owners[other] for other in siblings if workload)
+    group = spread_group(slot)
+    siblings = (other for other in owners if other != slot and spread_group(other) == group)
+    replicas = Counter(owners[other] for other in siblings if group)
+    return sort_by_replica_count(slot, candidates, replicas, device_ids)
+
+
+def spread_group(slot: Slot) -> str:
+    """Return the workload of a numbered replica, or "" for a per-site or per-device one."""
+    return slot.rpartition(".")[0]
+
+
+def sort_by_replica_count(
+    slot: Slot,
+    candidates: Iterable[str],
+    replicas: Counter[str],
+    device_ids: Mapping[NodeName, str] | None = None,
+) -> tuple[str, ...]:
+    """Return the takeover order, given each device's replicas of the same `spread_group`."""
 
     def sort_key(device: str) -> tuple[int, bytes, str]:
         device_id = device if device_ids is None else device_ids.get(NodeName(device), "")

@@ -27,7 +27,7 @@ BENCHES = {
     "once": "duplicate runs of a once-per-site schedule (simulated)",
     "machines": "boot time, memory overhead and shutdown time of a virtual machine",
     "failover": "time from a device failure until its workloads respond elsewhere",
-    "plan": "duration of edgectl plan for 1,000 devices",
+    "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
     "scale": "enrolment, deploys, listings and restarts with up to 10,000 devices",

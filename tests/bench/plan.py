@@ -1,4 +1,4 @@
-"""Time `edgectl plan` of a new revision for 1,000 devices.
+"""Time `edgectl plan` of a new revision for 1,000 devices, and of 10,000 replicas on two.
 
 The hub, broker and registry are real. The devices are fakes that enrol, connect and report revision
 1 as running. The plan lists every device with its wave and its image pull. The time covers the
@@ -19,7 +19,7 @@ from tests.support.fake_devices import FakeDeviceRunner
 from tests.support.hubs import Site
 from tests.support.registries import Registry
 
-LIMIT = 2.0
+LIMIT, REPLICAS_LIMIT = 2.0, 3.0
 PROGRESS_EVERY = 100
 TIMEOUT = 300.0
 MANIFEST = """
@@ -29,6 +29,13 @@ name = "web"
 image = "{image}"
 every = "*"
 health = {{ http = "http://:80/healthz", every = "1s" }}
+"""
+REPLICAS_MANIFEST = """
+name = "many"
+
+[workload.web]
+image = "{image}"
+replicas = {replicas}
 """
 ROLLOUT = """
 [rollout]
@@ -40,6 +47,7 @@ max_unavailable = "5%"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--devices", type=int, default=1000)
+    parser.add_argument("--replicas", type=int, default=10_000)
     parser.add_argument("--rounds", type=int, default=7)
 
 
@@ -52,7 +60,13 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     ):
         for tag in ("1", "2"):
             registry.image("web", tag)
-        enrol(stage, create_fleet(site, args.devices), args.devices)
+        join = create_fleet(site, args.devices)
+        enrol(stage, join, 2)
+        many = site.folder / "many.toml"
+        image = f"{registry.name}/web:1"
+        many.write_text(REPLICAS_MANIFEST.format(image=image, replicas=args.replicas))
+        took_many = [_time_plan(site, str(many), args.replicas) for _ in range(args.rounds)]
+        enrol(stage, join, args.devices, first=3)
         argv = (_manifest(site, registry, "1"), "--yes", "--timeout", "1s")
         site.edgectl("deploy", *argv, code=7)  # the fake devices are slow; the rollout continues
         wait_all_run(site, args.devices)
@@ -61,7 +75,10 @@ def run_benchmark(args: argparse.Namespace) -> Report:
     what = f"edgectl plan for {args.devices} devices"
     figure = Measurement(what=what, who="tutti", unit="s", values=tuple(took))
     target = Target(what=what, value=figure.median, at_most=LIMIT, unit="s")
-    return Report(bench="plan", figures=(figure,), targets=(target,))
+    what = f"edgectl plan for {args.replicas} replicas on 2 devices"
+    replicas = Measurement(what=what, who="tutti", unit="s", values=tuple(took_many))
+    replicas_target = Target(what=what, value=replicas.median, at_most=REPLICAS_LIMIT, unit="s")
+    return Report(bench="plan", figures=(figure, replicas), targets=(target, replicas_target))
 
 
 def make_folder(parent: Path, name: str) -> Path:
@@ -86,9 +103,9 @@ def create_fleet(site: Site, devices: int) -> str:
     return site.edgectl(*argv).stdout
 
 
-def enrol(stage: FakeDeviceRunner, join: str, devices: int) -> None:
+def enrol(stage: FakeDeviceRunner, join: str, devices: int, first: int = 1) -> None:
     """Enrol the devices one after another."""
-    for number in range(1, devices + 1):
+    for number in range(first, devices + 1):
         stage.join(f"n{number}", join)
         if number % PROGRESS_EVERY == 0:
             measure.progress(f"{number} of {devices} devices are enrolled")
@@ -104,7 +121,7 @@ def wait_all_run(site: Site, devices: int) -> None:
         time.sleep(1)
 
 
-def _time_plan(site: Site, path: str, devices: int) -> float:
+def _time_plan(site: Site, path: str, changes: int) -> float:
     measure.wait_quiet()
     home = {**os.environ, "EDGE_HOME": str(site.home)}
     environment = measure.packaged_environment(home)
@@ -112,7 +129,7 @@ def _time_plan(site: Site, path: str, devices: int) -> float:
     output = measure.run((*measure.EDGECTL, "plan", path, "-o", "json"), env=environment)
     took = time.monotonic() - began
     plan = json.loads(output)
-    if len(plan["changes"]) != devices:
-        raise BenchFailed(f"the plan names {len(plan['changes'])} devices")
+    if len(plan["changes"]) != changes:
+        raise BenchFailed(f"the plan names {len(plan['changes'])} changes instead of {changes}")
     measure.progress(f"{took:.2f} s")
     return took

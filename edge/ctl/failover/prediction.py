@@ -1,109 +1,25 @@
 """Predicts and describes how each workload fails over at its sites.
 
 It covers where replicas go if one device fails while all others are online, how many devices must
-be connected, and how many quorum members a lease needs. The code that ranks standby devices is
-shared with the devices. The other rules mirror `node.failover.takeover_order` and
-`node.lease.protocol` without importing them; tests keep them consistent.
+be connected, and how many quorum members a lease needs. The rules mirror
+`node.failover.takeover_order` and `node.lease.protocol` without importing them; tests keep them
+consistent.
 """
 
 from collections.abc import Iterator, Mapping
 
 import msgspec
-from msgspec.structs import replace
 
-from edge import placement
+from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.failover.voters import quorum_size
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, replica_of, workload_of
-from edge.placement import Ask, Held, Load, NodeView, colocation, slot_kinds, volumes
-from edge.placement.takeover_order import sort_failover_candidates
+from edge.placement import Held, NodeView, slot_kinds, volumes
 from edge.text_utils import join_truncated
-
-
-class PredictedTakeover(msgspec.Struct, frozen=True, kw_only=True):
-    """The standby device that a replica would fail over to.
-
-    If there is none, ``standby`` is "" and ``reasons`` says why each device is unsuitable.
-    """
-
-    slot: Slot
-    standby: NodeName
-    reasons: Mapping[NodeName, str]
-
-
-class SiteSnapshot(msgspec.Struct, frozen=True, kw_only=True):
-    """One site after the deploy: its approved devices and the replicas on them."""
-
-    name: str
-    nodes: tuple[NodeView, ...]
-    running: Mapping[Slot, Held]
-    ids: Mapping[NodeName, str]
-    voters: tuple[str, ...]
-    colocated: frozenset[str] = frozenset()
-    """Deployments whose workloads are co-located on one device."""
-
-    def colocated_replica_ids(self, slot: Slot) -> tuple[Slot, ...]:
-        """Return the sorted IDs of a replica and of all replicas that must share its device."""
-        if deployment_of(slot) not in self.colocated:
-            return (slot,)
-        siblings = (e for e in self.running if deployment_of(e) == deployment_of(slot))
-        group = colocation.colocation_group_key(slot)
-        return tuple(sorted(e for e in siblings if colocation.colocation_group_key(e) == group))
-
-
-def predict_takeovers(site: SiteSnapshot, lost: NodeName) -> tuple[PredictedTakeover, ...]:
-    """Return the device that each replica fails over to if the device ``lost`` goes down.
-
-    Replicas are assigned one by one, as on the devices, so no two get the same port.
-    """
-    holders = {slot: member.node for slot, member in site.running.items()}
-    loads: dict[NodeName, Load] = {}
-    for slot, held in site.running.items():
-        loads.setdefault(held.node, Load()).add(slot, held.workload)
-    takeovers: list[PredictedTakeover] = []
-    for slot, held in sorted(site.running.items()):
-        if held.node != lost or held.workload.failover == "none" or "@" in slot:
-            continue
-        slots = site.colocated_replica_ids(slot)
-        if slot != slots[0]:
-            continue  # it moves with the first slot of its group
-        takeover = _predict_takeover(site, slots, loads, holders)
-        for member in slots:
-            takeovers.append(replace(takeover, slot=member))
-            if takeover.standby:
-                holders[member] = takeover.standby
-                load = loads.setdefault(takeover.standby, Load())
-                load.add(member, site.running[member].workload)
-    return tuple(takeovers)
-
-
-def _predict_takeover(
-    site: SiteSnapshot,
-    slots: tuple[Slot, ...],
-    loads: Mapping[NodeName, Load],
-    holders: Mapping[Slot, NodeName],
-) -> PredictedTakeover:
-    """Return the first device that can take over a group of co-located replicas."""
-    slot, held = slots[0], site.running[slots[0]]
-    asks = [Ask(deployment=deployment_of(s), workload=site.running[s].workload) for s in slots]
-    ask = replace(asks[0], beside=tuple(asks[1:]))
-    reasons: dict[NodeName, str] = {}
-    eligible: list[str] = []
-    for node in site.nodes:
-        if node.name == held.node:
-            continue
-        if why := placement.reason(ask, node, loads.get(node.name, Load())):
-            reasons[node.name] = why
-        else:
-            eligible.append(node.name)
-    standby = next(iter(sort_failover_candidates(slot, eligible, holders, site.ids)), "")
-    return PredictedTakeover(slot=slot, standby=NodeName(standby), reasons=reasons)
-
 
 TWO_DEVICE_SITE_SIZE = 2
 NO_FAILOVER_MESSAGE = "cannot fail over"
-MAX_SIMULATED_FAILURES = 50  # per site; simulating 1,000 devices would take minutes
 MAX_SITES_SHOWN = 3  # a thousand similar sites need not print a thousand lines
 
 
@@ -126,21 +42,27 @@ class FailoverInput(msgspec.Struct, frozen=True, kw_only=True):
 
 def describe_failover(inputs: FailoverInput) -> tuple[str, ...]:
     """Return lines that describe how each scheduled workload fails over if a device goes down."""
-    sites = _sites(inputs)
+    placed: dict[str, list[tuple[FailureSimulator, list[Slot]]]] = {}
+    for site in _sites(inputs):
+        own = _slots_by_workload(site, inputs.deployment.name)
+        if own:
+            simulator = FailureSimulator(site)
+            for name, slots in own.items():
+                placed.setdefault(name, []).append((simulator, slots))
     return tuple(
         f"{workload.name}: {text}"
         for workload in inputs.deployment.workloads
-        for text in _describe_workload(inputs, workload, sites)
+        for text in _describe_workload(inputs, workload, placed.get(workload.name, []))
     )
 
 
 def sites_with_strict_failover(inputs: FailoverInput) -> frozenset[str]:
     """Return the sites that will run an at-most-once (``strict``) replica and need a quorum."""
-    strict = [w for w in inputs.deployment.workloads if w.failover == "strict"]
+    strict = {w.name for w in inputs.deployment.workloads if w.failover == "strict"}
     if not strict:
         return frozenset()
     name, sites = inputs.deployment.name, _sites(inputs)
-    return frozenset(s.name for s in sites if any(_slots(s, name, w.name) for w in strict))
+    return frozenset(s.name for s in sites if strict & _slots_by_workload(s, name).keys())
 
 
 def min_devices_for_failover(site_size: int) -> int:
@@ -152,10 +74,8 @@ def min_devices_for_failover(site_size: int) -> int:
 
 
 def _describe_workload(
-    inputs: FailoverInput, workload: Workload, sites: tuple[SiteSnapshot, ...]
+    inputs: FailoverInput, workload: Workload, placed: list[tuple[FailureSimulator, list[Slot]]]
 ) -> Iterator[str]:
-    name = inputs.deployment.name
-    placed = [(site, own) for site in sites if (own := _slots(site, name, workload.name))]
     if placed and slot_kinds.is_per_device(workload):
         yield "runs on every matching device, so it does not fail over"
     elif placed and (services := _volume_sharers(inputs.deployment, workload)):
@@ -163,9 +83,9 @@ def _describe_workload(
     elif placed and workload.failover == "none":
         yield "no failover; if its device goes down, the replica waits for it to return"
     else:
-        for site, slots in placed[:MAX_SITES_SHOWN]:
-            at = f"at {site.name}, " if len(placed) > 1 else ""
-            yield at + _on_site(site, slots, workload)
+        for simulator, slots in placed[:MAX_SITES_SHOWN]:
+            at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
+            yield at + _on_site(simulator, slots, workload)
         if len(placed) > MAX_SITES_SHOWN:
             yield f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
 
@@ -175,21 +95,22 @@ def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
     return [] if deployment.together else [service.name for service in services]
 
 
-def _on_site(site: SiteSnapshot, slots: tuple[Slot, ...], workload: Workload) -> str:
+def _on_site(simulator: FailureSimulator, slots: list[Slot], workload: Workload) -> str:
     if workload.failover == "strict":
-        return _describe_strict(site, slots)
-    moves = _describe_moves(site, slots)
+        return _describe_strict(simulator, slots)
+    moves = _describe_moves(simulator, slots)
     if moves.startswith(NO_FAILOVER_MESSAGE):
         return moves
-    return f"{moves}; {_describe_split_brain(len(site.nodes), workload.name)}"
+    return f"{moves}; {_describe_split_brain(len(simulator.site.nodes), workload.name)}"
 
 
-def _describe_strict(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
+def _describe_strict(simulator: FailureSimulator, slots: list[Slot]) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
+    site = simulator.site
     voters, count, need = site.voters, len(site.voters), quorum_size(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters (quorum); see `edgectl site voters`"
-    moves = _describe_moves(site, slots)
+    moves = _describe_moves(simulator, slots)
     if count == 1:
         return f"stops if {voters[0]}, the only quorum voter, goes down; otherwise {moves}"
     if count == TWO_DEVICE_SITE_SIZE:
@@ -215,13 +136,14 @@ def _describe_split_brain(site_size: int, workload: str) -> str:
     return f"needs {quorum} connected, and may run twice during a network split"
 
 
-def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
+def _describe_moves(simulator: FailureSimulator, slots: list[Slot]) -> str:
     """Describe where the replicas would fail over to, or why they cannot."""
+    site = simulator.site
     if len(site.nodes) == 1:
         return f"{NO_FAILOVER_MESSAGE}: its site has only one device"
     holders = sorted({site.running[slot].node for slot in slots})
-    simulated = holders[:MAX_SIMULATED_FAILURES]
-    by_slot = {each.slot: each for name in simulated for each in predict_takeovers(site, name)}
+    simulated = simulator.sample(holders)
+    by_slot = {each.slot: each for name in simulated for each in simulator.takeovers(name)}
     takeovers = [by_slot[slot] for slot in slots if slot in by_slot]
     moved = [each for each in takeovers if each.standby]
     stuck = [each for each in takeovers if not each.standby]
@@ -231,8 +153,8 @@ def _describe_moves(site: SiteSnapshot, slots: tuple[Slot, ...]) -> str:
     moves = f"fails over if a device goes down ({targets})"
     if len(slots) == 1:
         moves = f"fails over to {moved[0].standby} if {holders[0]} goes down"
-    if len(holders) > MAX_SIMULATED_FAILURES:
-        moves = f"{moves}, checked for {MAX_SIMULATED_FAILURES} of {len(holders)} devices"
+    if len(holders) > len(simulated):
+        moves = f"{moves}, checked for {len(simulated)} of {len(holders)} devices"
     if not stuck:
         return moves
     replicas = join_truncated(replica_of(each.slot) for each in stuck)
@@ -265,9 +187,13 @@ def _sites(inputs: FailoverInput) -> tuple[SiteSnapshot, ...]:
     )
 
 
-def _slots(site: SiteSnapshot, deployment: str, workload: str) -> tuple[Slot, ...]:
-    own = (s for s in site.running if deployment_of(s) == deployment and workload_of(s) == workload)
-    return tuple(sorted(own, key=lambda slot: (len(slot), slot)))
+def _slots_by_workload(site: SiteSnapshot, deployment: str) -> dict[str, list[Slot]]:
+    """Return a deployment's replica IDs at a site, in numerical order."""
+    own = (slot for slot in site.running if deployment_of(slot) == deployment)
+    slots: dict[str, list[Slot]] = {}
+    for slot in sorted(own, key=lambda slot: (len(slot), slot)):
+        slots.setdefault(workload_of(slot), []).append(slot)
+    return slots
 
 
 def _why(reasons: Mapping[NodeName, str]) -> str:

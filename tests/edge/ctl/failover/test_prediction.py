@@ -6,7 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge.ctl.failover import prediction
-from edge.ctl.failover.prediction import FailoverInput, SiteSnapshot, predict_takeovers
+from edge.ctl.failover.prediction import FailoverInput
+from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.failover.voters import quorum_size
 from edge.model import MIB, Port, Resources
 from edge.names import NodeName, Slot
@@ -16,6 +17,11 @@ from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
 from node.lease.protocol import LeaseGranted, LeaseHolder
 from tests.support import builders as a
+from tests.support.call_count import count_calls
+
+
+def predict_takeovers(site, lost):
+    return FailureSimulator(site).takeovers(lost)
 
 
 def node(name, site="home", **changes):
@@ -304,3 +310,14 @@ def test_colocated_workloads_fail_over_together():
     assert [each.standby for each in predict_takeovers(site, "n1")] == ["n2", ""]
     joined = msgspec.structs.replace(site, colocated=frozenset({"shop"}))
     assert [each.standby for each in predict_takeovers(joined, "n1")] == ["", ""]
+
+
+@pytest.mark.parametrize("devices", [2, 20])
+def test_work_grows_in_proportion_to_the_replicas(devices):
+    names = [f"n{number}" for number in range(devices)]
+
+    def calls(replicas):
+        inputs = failover_input(*names, places=names * (replicas // devices), failover="available")
+        return count_calls(lambda: prediction.describe_failover(inputs))
+
+    assert calls(400) < 4.5 * calls(100)
