@@ -68,7 +68,7 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         took_many = [_time_plan(site, str(many), args.replicas) for _ in range(args.rounds)]
         enrol(stage, join, args.devices, first=3)
         argv = (_manifest(site, registry, "1"), "--yes", "--timeout", "1s")
-        site.edgectl("deploy", *argv, code=7)  # the fake devices are slow; the rollout continues
+        site.edgectl("deploy", *argv, code=None)  # may time out; the rollout continues
         wait_all_run(site, args.devices)
         path = _manifest(site, registry, "2", ROLLOUT)
         took = [_time_plan(site, path, args.devices) for _ in range(args.rounds)]

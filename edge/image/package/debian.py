@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from edge.install import packages
 
 LIB_DIR = "/usr/lib"
-PYTHON_VERSIONS = ("3.11", "3.13")
-"""The Python versions of Debian 12 and 13.
+PYTHON_VERSIONS = ("3.11", "3.12", "3.13", "3.14")
+"""The Python versions of Debian 12, Ubuntu 24.04, Debian 13 and Ubuntu 26.04.
 
 They share one site-packages directory, because compiled modules have different file
 names for each version.
 """
-FIRST_UNSUPPORTED_PYTHON = "3.14"
+FIRST_UNSUPPORTED_PYTHON = "3.15"
 """The first Python version for which the Debian packages contain no compiled modules."""
 
 

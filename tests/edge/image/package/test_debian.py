@@ -1,4 +1,5 @@
 import itertools
+import re
 import subprocess
 
 import pytest
@@ -13,7 +14,7 @@ def test_control_file_lists_the_dependencies():
     text = debian.render_control(NODE_PACKAGE, "1.2.3", "arm64", 17000)
     fields = dict(line.split(": ", 1) for line in text.splitlines())
     assert (fields["Package"], fields["Architecture"]) == ("tutti-node", "arm64")
-    assert {"python3 (>= 3.11)", "python3 (<< 3.14)", "podman", "iptables"} <= set(
+    assert {"python3 (>= 3.11)", "python3 (<< 3.15)", "podman", "iptables"} <= set(
         fields["Depends"].split(", ")
     )
 
@@ -64,3 +65,9 @@ def test_dpkg_sorts_a_development_version_before_its_release():
     releases = ("0.1.0", "0.3.0.dev0", "0.3.0.dev1", "0.3.0rc1", "0.3.0", "0.3.1.dev0")
     for older, newer in itertools.pairwise(map(debian.package_version, releases)):
         subprocess.run(("dpkg", "--compare-versions", older, "lt", newer), check=True)
+
+
+def test_every_python_that_apt_accepts_has_compiled_modules():
+    text = debian.render_control(NODE_PACKAGE, "1.2.3", "arm64", 1)
+    first, end = map(int, re.findall(r"python3 \([<>=]+ 3\.(\d+)\)", text))
+    assert {f"3.{minor}" for minor in range(first, end)} == set(debian.PYTHON_VERSIONS)
