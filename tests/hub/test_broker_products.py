@@ -1,5 +1,6 @@
 import asyncio
 import os
+import re
 
 import pytest
 from msgspec.structs import replace
@@ -8,6 +9,7 @@ from edge.errors import ConfigError
 from edge.names import FleetName
 from hub import cli
 from hub.broker import export, mosquitto_config
+from hub.broker.products import grants
 from hub.broker.products.grants import ExternalBroker
 from tests.support import offline_hub
 
@@ -67,3 +69,16 @@ def test_warns_about_untested_brokers(product, warns, tmp_path, capsys):
         os.umask(umask)
     assert ("has not been tested" in capsys.readouterr().err) is warns
     assert (folder / "ca.pem").exists()
+
+
+def test_a_read_only_client_may_publish_only_home_assistants_last_will():
+    (viewer,) = (each for each in grants.list_topic_permissions(BROKER) if each.user == "view.tv")
+    assert viewer.writes == ("homeassistant/status",)
+    for product in ("vernemq", "hivemq"):
+        assert "homeassistant/status" in "".join(export.render_config(product, BROKER).values())
+
+
+def test_emqx_lets_the_hubs_whole_queue_wait_in_its_mailbox():
+    config = export.render_config("emqx", BROKER)["tutti-emqx.conf"]
+    limits = dict(re.findall(r"(max_mailbox_size|max_mqueue_len) = (\d+)", config))
+    assert int(limits["max_mailbox_size"]) >= int(limits["max_mqueue_len"])

@@ -17,6 +17,7 @@ from edge.ctl.options import NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
 from edge.documents import Integration
+from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 
 TOKEN_BYTES = 32
 PROMETHEUS, HOME_ASSISTANT = "prometheus", "home-assistant"
@@ -54,7 +55,9 @@ def enable(opts: GlobalOptions, kind: str, name: str | None, folder: Path) -> No
             _write_for_prometheus(fleet, folder, token)
         else:
             fleet.submit(_document(fleet, name, kind))
-            _print_home_assistant_steps(mqtt_certificates.issue_certificate(fleet, name, folder))
+            _print_home_assistant_steps(
+                name, mqtt_certificates.issue_certificate(fleet, name, folder)
+            )
 
 
 @integrations.command()
@@ -141,12 +144,13 @@ def _write_for_prometheus(fleet: Fleet, folder: Path, token: str) -> None:
     terminal.print_message(f"keep {folder / prometheus.TOKEN_FILE} secret: it grants read access")
 
 
-def _print_home_assistant_steps(issued: mqtt_certificates.IssuedCertificate) -> None:
+def _print_home_assistant_steps(name: str, issued: mqtt_certificates.IssuedCertificate) -> None:
     broker = urlsplit(issued.broker)
     key = issued.certificate.with_suffix(".key")
     terminal.print_message("in Home Assistant, turn on Advanced mode in your profile")
     terminal.print_message("then add the MQTT integration with these advanced options:")
     terminal.print_message(f"  broker {broker.hostname}, port {broker.port or 8883}")
+    terminal.print_message(f"  client ID {READ_ONLY_CLIENT_PREFIX}{name}")
     authority = issued.certificate.with_name(mqtt_certificates.CA_FILE)
     terminal.print_message(f"  client certificate {issued.certificate}, private key {key}")
     terminal.print_message(f"  broker certificate: custom, {authority}")

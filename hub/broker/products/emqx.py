@@ -34,6 +34,12 @@ mqtt {{
   max_mqueue_len = {limits.queued_max}
   mqueue_store_qos0 = false
 }}
+# By default EMQX disconnects a client with 1,000 waiting messages or 32 MB, which the hub
+# exceeds when a large fleet reports at once.
+force_shutdown {{
+  max_mailbox_size = {limits.queued_max}
+  max_heap_size = 1GB
+}}
 retainer.max_payload_size = {megabytes}MB
 authorization {{
   no_match = deny

@@ -1,6 +1,6 @@
 """Topic permissions for external brokers, independent of any product's format.
 
-They match the ACL of the built-in Mosquitto.
+They match the ACL of the built-in Mosquitto, except for Home Assistant's status topic.
 """
 
 from msgspec import Struct
@@ -16,6 +16,8 @@ from hub.broker.mosquitto_config import (
 
 USERNAME_PLACEHOLDER = "%u"
 """Stands for the client's user name in a topic."""
+HOME_ASSISTANT_STATUS = f"{topics.HOME_ASSISTANT}/status"
+"""Home Assistant's last will. Some brokers refuse the login of a client that may not send it."""
 
 
 class ExternalBroker(Struct, frozen=True, kw_only=True):
@@ -51,6 +53,9 @@ def list_topic_permissions(
     viewers = (READ_ONLY_CLIENT_PREFIX + each for each in broker.viewers)
     return (
         TopicGrant(user=HUB_IDENTITY, reads=under("#"), writes=(*under("#"), discovery)),
-        *(TopicGrant(user=each, reads=viewer_topics) for each in viewers),
+        *(
+            TopicGrant(user=each, reads=viewer_topics, writes=(HOME_ASSISTANT_STATUS,))
+            for each in viewers
+        ),
         TopicGrant(user="", reads=under(*DEVICE_READ_TOPICS), writes=under(*DEVICE_WRITE_TOPICS)),
     )
