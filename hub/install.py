@@ -8,6 +8,7 @@ import shutil
 import socket
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 from msgspec import Struct
@@ -15,6 +16,7 @@ from msgspec import Struct
 from edge.errors import ConfigError, Unreachable
 from edge.install import packages, runner, steps, system
 from edge.install.steps import FileSpec, InstallRequirements
+from hub.broker import apparmor
 from hub.keys import identity
 from hub.settings import DEFAULT_STATE_FOLDER, LOOPBACK, WILDCARD_HOSTS, Settings
 
@@ -48,6 +50,7 @@ def install(options: InstallOptions) -> None:
     init_step = f"create the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     starts = tuple(each for each in pending if isinstance(each, steps.StartSystemdUnit))
     before = tuple(each for each in pending if each not in starts)
+    before += _edit_apparmor(apparmor.add_rules)
     if options.dry_run:
         keys = (init_step,) if is_new else ()
         runner.print_install_steps((*before, *keys, *starts), as_json=options.as_json)
@@ -73,6 +76,20 @@ def _requirements() -> InstallRequirements:
     )
 
 
+def _edit_apparmor(edit: Callable[[str], str]) -> tuple[steps.InstallStep, ...]:
+    """Return the steps that edit Mosquitto's local AppArmor rules, if AppArmor is installed.
+
+    The rules are added even if Mosquitto has no profile yet: a system upgrade may bring one.
+    """
+    path = apparmor.LOCAL_RULES_FILE
+    old = system.read_file(path) or FileSpec(path=path, text="")
+    if not Path(path).parent.is_dir() or edit(old.text) == old.text:
+        return ()
+    write = steps.WriteFile(replace(old, text=edit(old.text)))
+    has_profile = Path(apparmor.PROFILE_FILE).exists()
+    return (write, steps.ReloadAppArmorProfile(apparmor.PROFILE_FILE)) if has_profile else (write,)
+
+
 def _wait_until_listening(settings: Settings) -> None:
     api = settings.api_address
     host = LOOPBACK[1] if api.host in WILDCARD_HOSTS else api.host
@@ -94,6 +111,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> None:
     """Undo `install`; ``purge`` also removes the hub's keys and data."""
     needs = _requirements()
     pending = steps.plan_uninstall(needs, system.inspect_system(needs))
+    pending += _edit_apparmor(apparmor.remove_rules)
     purge_step = f"remove the hub's keys and database in {DEFAULT_STATE_FOLDER}"
     if options.dry_run:
         planned = (*pending, purge_step) if purge else pending

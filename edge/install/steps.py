@@ -114,6 +114,16 @@ class ReloadSystemd:
 
 
 @dataclass(frozen=True, slots=True)
+class ReloadAppArmorProfile:
+    """Step: load a profile into the kernel again, if AppArmor is enabled."""
+
+    path: str
+
+    def __str__(self) -> str:
+        return f"reload the AppArmor profile {self.path}"
+
+
+@dataclass(frozen=True, slots=True)
 class StartSystemdUnit:
     """Step: enable and start a unit, or restart it if its unit file has changed."""
 
@@ -142,6 +152,7 @@ InstallStep = (
     | BackUpUnitFile
     | RemoveFile
     | ReloadSystemd
+    | ReloadAppArmorProfile
     | StartSystemdUnit
     | StopSystemdUnit
 )

@@ -16,7 +16,7 @@ from typing import TextIO, assert_never
 
 from edge import files
 from edge.errors import ConfigError
-from edge.install import extras, steps
+from edge.install import apparmor, extras, steps
 from edge.install.steps import FileSpec, InstallRequirements, InstallStep, SystemState
 from edge.units import MIB
 
@@ -94,7 +94,7 @@ def inspect_system(needs: InstallRequirements) -> SystemState:
     services = (*needs.shared_services, *needs.services)
     return SystemState(
         missing_packages=missing_packages(needs.packages),
-        files={path: file for path in paths if (file := _read_file(path))},
+        files={path: file for path in paths if (file := read_file(path))},
         links={path: _link_target(path) for path in needs.links},
         started=frozenset(each for each in services if _is_started(each)),
     )
@@ -122,7 +122,8 @@ def _exists(name: str) -> bool:
     return Path(name).exists() if "/" in name else bool(shutil.which(name, path=search_path))
 
 
-def _read_file(path: str) -> FileSpec | None:
+def read_file(path: str) -> FileSpec | None:
+    """Return a configuration file, or None if it does not exist."""
     if not Path(path).is_file():
         return None
     content = files.read(Path(path), at_most=MAX_CONFIG_FILE_BYTES) or b""
@@ -158,6 +159,8 @@ def perform_install_step(step: InstallStep) -> None:
             files.remove(Path(path))
         case steps.ReloadSystemd():
             _systemctl_if_booted("daemon-reload")
+        case steps.ReloadAppArmorProfile(path=path):
+            _reload_apparmor_profile(path)
         case steps.StartSystemdUnit():
             run_command("systemctl", "--quiet", "enable", step.unit)
             _systemctl_if_booted("restart" if step.restart else "start", step.unit)
@@ -166,6 +169,11 @@ def perform_install_step(step: InstallStep) -> None:
             _systemctl_if_booted("stop", step.unit)
         case _:
             assert_never(step)
+
+
+def _reload_apparmor_profile(path: str) -> None:
+    if apparmor.LOADED_PROFILES_FILE.exists():
+        run_command("apparmor_parser", "--replace", path)
 
 
 def _systemctl_if_booted(*args: str) -> None:

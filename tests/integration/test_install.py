@@ -12,12 +12,16 @@ import pytest
 
 from edge import joinfile
 from edge.install import apparmor
+from hub.broker.hub_client import BROKER_FOLDER
+from hub.broker.mosquitto_config import STATE_FOLDER
+from hub.settings import DEFAULT_STATE_FOLDER
 from tests.edge.test_joinfile import a_join
 from tests.support.bare_root import Root, bare_root, link_checkout
 
 UNITS = "/etc/systemd/system"
 WANTS = f"{UNITS}/multi-user.target.wants"
 JOIN = "/root/join.toml"
+LOCAL_RULES, OWN_RULE = "/etc/apparmor.d/local/mosquitto", "/srv/mqtt/** r,\n"
 
 
 @pytest.fixture(scope="module")
@@ -66,8 +70,20 @@ def test_second_install_repairs_and_keeps_the_keys(root: Root) -> None:
     assert json.loads(hub(root, "status", "-o", "json"))["key"] == key
 
 
+def test_a_confined_mosquitto_gets_rules_for_each_of_its_files(root: Root) -> None:
+    root.write("/etc/apparmor.d/mosquitto", "profile mosquitto /usr/sbin/mosquitto {}\n")
+    root.write(LOCAL_RULES, OWN_RULE)
+    assert "reload the AppArmor profile" in hub(root, "install")
+    own, _comment, *rules = root.run("cat", LOCAL_RULES).splitlines(keepends=True)
+    assert own == OWN_RULE
+    folder = f"/var/lib/{{,private/}}{DEFAULT_STATE_FOLDER.name}/{BROKER_FOLDER}"
+    assert rules == [f"{folder}/* r,\n", f"{folder}/{STATE_FOLDER}/{{,*}} rwk,\n"]
+    assert hub(root, "install", "--dry-run") == "nothing to do\n"
+
+
 def test_uninstall_keeps_the_keys_unless_purged(root: Root) -> None:
     hub(root, "uninstall")
+    assert root.run("cat", LOCAL_RULES) == OWN_RULE
     assert not {each for each in root.changed() if "edge-hub" in each}
     assert hub(root, "status")
     assert "--yes" in hub(root, "uninstall", "--purge", code=1)
