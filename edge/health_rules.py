@@ -6,7 +6,9 @@ only after a delay.
 
 from typing import NamedTuple
 
-DAY = 86_400.0
+from edge.api.hub import HubStorage
+from edge.units import DAY, MIB
+
 KEY_EXPIRY_WARNING_SECONDS = 30 * DAY
 """How long before an operator's key expires the warning starts."""
 CLOCK_SKEW_MAX = 60.0
@@ -15,6 +17,14 @@ CLOCK_SKEW_MAX = 60.0
 Join tokens tolerate five minutes, but comparing logs across devices needs more accuracy.
 """
 CLOCK_SYNC_COMMAND = "timedatectl set-ntp true"
+DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES, DISK_LOW_MIN_BYTES = 0.10, 1024 * MIB, 160 * MIB
+"""The low disk space threshold: 10 % of the disk, but between 160 MiB and 1 GiB.
+
+The minimum is a typical image plus the 64 MiB that `node.device.disk_space` reserves.
+"""
+HUB_DISK_FULL_BYTES = MIB
+"""With less free space, small writes may still fit into the hub's database, but not for long."""
+HUB_DISK_ADVICE = "on the hub: free space on the disk of its state folder"
 
 
 class Diagnosis(NamedTuple):
@@ -43,6 +53,31 @@ def diagnose_missing_secret(name: str) -> Diagnosis:
 def low_disk_space_advice(device: str) -> str:
     """Return the advice for a device that is low on disk space."""
     return f"run `podman system df -v` on {device} to see what uses the space"
+
+
+def low_disk_threshold(total: int) -> float:
+    """Return the free bytes below which a disk of ``total`` bytes is low on space."""
+    return max(min(total * DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES), DISK_LOW_MIN_BYTES)
+
+
+def check_hub_writes(storage: HubStorage) -> Diagnosis | None:
+    """Return a diagnosis if the hub's disk is full or its last database write failed."""
+    if storage.disk_total and storage.disk_free < HUB_DISK_FULL_BYTES:
+        return Diagnosis("the hub cannot store changes: its disk is full", HUB_DISK_ADVICE)
+    if storage.write_error:
+        advice = "on the hub: journalctl -u edge-hub; workloads keep running meanwhile"
+        return Diagnosis(f"the hub cannot store changes: {storage.write_error}", advice)
+    return None
+
+
+def check_hub_disk(storage: HubStorage, margin: float = 1.0) -> Diagnosis | None:
+    """Return a diagnosis if the hub has less than ``margin`` times the low disk threshold free."""
+    free, total = storage.disk_free, storage.disk_total
+    if not total or free >= low_disk_threshold(total) * margin:
+        return None
+    return Diagnosis(
+        f"the hub's disk has {free // MIB} of {total // MIB} MiB left", HUB_DISK_ADVICE
+    )
 
 
 def format_expiry(seconds_left: float) -> str:

@@ -18,7 +18,7 @@ import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -83,7 +83,8 @@ RETRY_DELAY = 1.0
 
 def log(text: str) -> None:
     """Write a line to stderr, which systemd sends to the journal."""
-    print(text, file=sys.stderr, flush=True)  # noqa: T201 - the journal reads it
+    with suppress(OSError):  # stderr may be a file on a full disk
+        print(text, file=sys.stderr, flush=True)  # noqa: T201 - the journal reads it
 
 
 async def run(settings: Settings) -> None:

@@ -46,10 +46,19 @@ class HubRow(Struct, frozen=True, kw_only=True):
         return f"{self.address} {roles.get(self.role, f'is {self.role}')}"
 
 
+class HubStorage(Struct, frozen=True, kw_only=True):
+    """Whether the leader hub can store data."""
+
+    disk_free: Annotated[Counter, doc("bytes free on the disk of the hub's state folder")] = 0
+    disk_total: Annotated[Counter, doc("size of that disk in bytes; 0 if unknown")] = 0
+    write_error: Annotated[str, doc("why the last database write failed; empty if it did not")] = ""
+
+
 class Hubs(Struct, frozen=True, kw_only=True):
     """The hubs that share a database, leader first; empty for a standalone hub."""
 
     hubs: tuple[HubRow, ...] = ()
+    storage: HubStorage = HubStorage()
 
 
 class Packages(Struct, frozen=True, kw_only=True):

@@ -160,6 +160,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""
     job: JobRow | None = None
     data_left_on: Annotated[str, doc("a device on which this replica left its data behind")] = ""
+    ended: Annotated[
+        Counter, doc("a job's last successful run on any device: its scheduled time or revision")
+    ] = 0
 
 
 class Replicas(Struct, frozen=True, kw_only=True):

@@ -1,7 +1,8 @@
 """The checks of `edgectl doctor`: turn one fleet snapshot into findings with advice.
 
 A *problem* breaks something now; a *warning* will break something later. Both come with
-the next command to run. Rules shared with the hub's alerts are in `edge.health_rules`.
+the next command to run. Rules shared with the hub's alerts are in `edge.health_rules` and
+`edge.workload_health`.
 """
 
 import re
@@ -9,15 +10,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 
-from edge import health_rules
+from edge import health_rules, workload_health
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
-from edge.api.hub import Event, HubRow
+from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
-from edge.documents import schemas
+from edge.documents import Deployment, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
@@ -25,6 +26,7 @@ from edge.placement.left_behind import LeftBehindVolume
 from edge.services import firewalls
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
+from edge.workload_health import WorkloadInput
 
 CERTIFICATE_WARNING_SECONDS = 14 * DAY  # the hub renews long before this
 MAX_LISTED = 5
@@ -40,6 +42,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     certificate_ends_at: float | None = None
     hubs: tuple[HubRow, ...] = ()
     """The hub's instances: the leader and any standbys."""
+    hub_storage: HubStorage = HubStorage()
     hub_clock: float | None = None
     hub_asks_for: str = ""
     """The data that a restored hub is still recovering from the devices; "" if none."""
@@ -48,6 +51,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     broker_problem: str = ""
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
+    deployments: Mapping[str, Deployment] = field(default_factory=dict)
     left_behind: tuple[LeftBehindVolume, ...] = ()
     detached: tuple[str, ...] = ()
     """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
@@ -107,6 +111,13 @@ def _hubs(fleet: DoctorInput) -> Iterator[Finding]:
             yield warning_finding("hubs", text, "on that hub: systemctl restart edge-hub")
         else:
             yield passed_finding("hubs", text if fleet.hubs[1:] else f"{text}; no standby")
+
+
+def _hub_storage(fleet: DoctorInput) -> Iterator[Finding]:
+    if diagnosis := health_rules.check_hub_writes(fleet.hub_storage):
+        yield problem_finding("hub", *diagnosis)
+    elif diagnosis := health_rules.check_hub_disk(fleet.hub_storage):
+        yield warning_finding("hub", *diagnosis)
 
 
 def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
@@ -220,10 +231,28 @@ def _disks(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("devices", f"{name}: {what}", advice)
 
 
+DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
+    {"data-left-behind", "job-failed", "job-missed", "hub-write-failed", "hub-disk-filling"}
+)
+
+
+def _is_checked_directly(alert: AlertRow, fleet: DoctorInput) -> bool:
+    """Return whether another check reports the current state; an alert outlasts its cause."""
+    if alert.kind != "workload-down":
+        return alert.kind in DIRECTLY_CHECKED_ALERT_KINDS
+    # Only the hub knows that a per-device workload matches no device.
+    without_replicas = {
+        f"{name}/{workload.name}"
+        for name, deployment in fleet.deployments.items()
+        for workload in deployment.workloads
+        if workload.every
+    } - {f"{row.deployment}/{row.workload}" for row in fleet.replicas}
+    return without_replicas.isdisjoint(alert.subjects)
+
+
 def _alerts(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the hub's active alerts, and the sites whose alerts are silenced."""
-    # `_volumes` reports the current state; an alert outlasts its cause.
-    alerts = [alert for alert in fleet.alerts if alert.kind != "data-left-behind"]
+    alerts = [alert for alert in fleet.alerts if not _is_checked_directly(alert, fleet)]
     for alert in alerts[:MAX_LISTED]:
         text = f"{alert.text}, since {tables.format_time(alert.began_at)}"
         yield warning_finding("alerts", text, alert.advice)
@@ -268,8 +297,26 @@ def extract_suggested_command(text: str, default: str) -> str:
     return match[1] if match else default
 
 
+def _workloads(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report workloads without a healthy replica, and jobs that failed or missed a run."""
+    snapshot = WorkloadInput(
+        now=fleet.hub_clock or fleet.now,
+        replicas=fleet.replicas,
+        deployments=fleet.deployments,
+        device_states={row.name: row.state for row in fleet.nodes},
+    )
+    problems = [each for each in workload_health.find_problems(snapshot) if each.is_confirmed]
+    for problem in problems[:MAX_LISTED]:
+        subject = "workloads" if problem.kind == "workload-down" else "jobs"
+        yield problem_finding(subject, problem.summary, problem.advice)
+    if len(problems) > MAX_LISTED:
+        text = f"and {len(problems) - MAX_LISTED} more workloads that are down, failed or late"
+        yield problem_finding("workloads", text, "edgectl ps")
+
+
 def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
-    unhealthy = [row for row in fleet.replicas if not row.healthy]
+    replicas = workload_health.current_replicas(fleet.replicas)
+    unhealthy = [row for row in replicas if not row.healthy]
     for row in unhealthy[:MAX_LISTED]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
@@ -280,8 +327,8 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"and {len(unhealthy) - MAX_LISTED} more replicas that are not healthy"
         yield problem_finding("replicas", text, "edgectl ps")
     if not unhealthy:
-        count = pluralise(len(fleet.replicas), "replica")
-        yield passed_finding("replicas", f"{count}, all healthy" if fleet.replicas else "none")
+        count = pluralise(len(replicas), "replica")
+        yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
 
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
@@ -374,6 +421,7 @@ def _voters(fleet: DoctorInput) -> Iterator[Finding]:
 _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _key,
     _hubs,
+    _hub_storage,
     _recovery,
     _clock,
     _certificate,
@@ -388,6 +436,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _logins,
     _voters,
     _deployments,
+    _workloads,
     _replicas,
     _volumes,
     _alerts,

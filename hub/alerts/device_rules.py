@@ -6,7 +6,7 @@ the rules therefore use its last reported disk space and clock skew.
 
 from collections.abc import Iterator
 
-from edge import placement
+from edge import health_rules, placement
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND, low_disk_space_advice
 from edge.model import WELL
 from edge.names import deployment_of
@@ -24,11 +24,6 @@ be rebooting or have a brief uplink outage.
 """
 UNSCHEDULABLE_ALERT_DELAY = 300.0
 """Seconds before an unschedulable replica raises an alert, so the operator can fix it first."""
-DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES, DISK_LOW_MIN_BYTES = 0.10, 1024 * MIB, 160 * MIB
-"""The low disk space threshold: 10 % of the disk, but between 160 MiB and 1 GiB.
-
-The minimum is a typical image plus the 64 MiB that `node.device.disk_space` reserves.
-"""
 DISK_ALERT_HYSTERESIS = 1.5
 """A low disk space alert ends when free space reaches this multiple of the threshold."""
 RECONNECTS_MAX, RESTARTS_MAX = 6, 5
@@ -97,7 +92,7 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         facts = device.latest.facts if device.latest else None
         if facts is None or not facts.disk_total:
             continue
-        low = max(min(facts.disk_total * DISK_LOW_FRACTION, DISK_LOW_MAX_BYTES), DISK_LOW_MIN_BYTES)
+        low = health_rules.low_disk_threshold(facts.disk_total)
         if facts.disk >= low * DISK_ALERT_HYSTERESIS:
             continue
         name, free = device.name, facts.disk // MIB
@@ -131,7 +126,8 @@ def _restarting_replicas(snapshot: AlertInput, device: DeviceStatus) -> Iterator
     report = device.latest.report if device.latest else None
     for replica in report.replicas if report else ():
         subject = f"{replica.slot} on {device.name}"
-        count = snapshot.restarts.get(subject, 0)
+        # An update resets the replica's counter, and may have fixed the cause.
+        count = min(snapshot.restarts.get(subject, 0), replica.restarts)
         if count:
             yield DetectedProblem(
                 kind="flapping",

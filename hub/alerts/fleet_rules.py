@@ -1,4 +1,4 @@
-"""Alert rules for expiring keys and certificates, stuck rollouts and secrets."""
+"""Alert rules for the hub's storage, expiring keys and certificates, rollouts and secrets."""
 
 from collections.abc import Iterator
 
@@ -7,6 +7,7 @@ from edge.health_rules import format_expiry
 from edge.text_utils import join_truncated
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import DAY
+from hub.alerts.device_rules import DISK_ALERT_HYSTERESIS
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 from hub.keys.enrolment import IssuedCertificate
@@ -20,6 +21,22 @@ Devices start renewing when a third is left.
 PROMOTION_ALERT_DELAY = DAY  # the operator may be asleep
 """Seconds that a rollout may wait for an operator to promote it before an alert is raised."""
 DEFAULT_ALERT_DELAY = 60.0
+
+
+def check_hub_storage(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield a problem if the hub cannot write, and one if its disk is low on space."""
+    if failure := health_rules.check_hub_writes(snapshot.storage):
+        yield DetectedProblem(
+            kind="hub-write-failed", subject="hub", text=failure.summary, advice=failure.advice
+        )
+    if low := health_rules.check_hub_disk(snapshot.storage, DISK_ALERT_HYSTERESIS):
+        yield DetectedProblem(
+            kind="hub-disk-filling",
+            subject="hub",
+            text=low.summary,
+            advice=low.advice,
+            only_sustains=bool(failure) or not health_rules.check_hub_disk(snapshot.storage),
+        )
 
 
 def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from edge.api.hub import HubStorage
 from edge.names import NodeName
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
@@ -27,6 +28,9 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     """Device name → number of reconnects to the broker."""
     restarts: Mapping[str, int] = field(default_factory=dict)
     """Container restarts in the last hour, keyed by ``"<replica ID> on <device name>"``."""
+    just_restarted: frozenset[str] = frozenset()
+    """The keys of `restarts` whose count has risen since the previous evaluation."""
+    storage: HubStorage = HubStorage()
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()
@@ -57,6 +61,10 @@ class HourlyCounters(Struct, frozen=True, kw_only=True):
     def counts(self) -> dict[str, int]:
         """Return how much each device's or replica's counter increased in the last hour."""
         return {key: sum(count for _, count in each) for key, each in self.increases.items()}
+
+    def increased_at(self, now: float) -> frozenset[str]:
+        """Return the devices or replicas whose counter increased in the update at ``now``."""
+        return frozenset(key for key, each in self.increases.items() if each[-1][0] == now)
 
 
 def update_counters(old: HourlyCounters, counters: Mapping[str, int], now: float) -> HourlyCounters:

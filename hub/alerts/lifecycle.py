@@ -48,6 +48,11 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
+    "workload-down": ("workloads have no healthy replica", "edgectl ps"),
+    "job-failed": ("jobs failed in their last run", "edgectl ps"),
+    "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
+    "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
+    "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
 }
 """Alert kind → summary and advice for an alert that affects several objects."""
 

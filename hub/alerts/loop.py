@@ -1,11 +1,13 @@
 """The alert loop: evaluates the rules, stores the alerts and queues notifications.
 
-It waits until devices have had time to reconnect. A hub that has just started, or is
+Most rules wait until devices have had time to reconnect. A hub that has just started, or is
 recovering lost data from devices, would otherwise mistake silence for an outage.
+Alerts are published and queued before they are stored, so a full disk does not stop them.
 """
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
@@ -18,20 +20,21 @@ from edge.text_utils import join_truncated
 from hub.alerts import inputs, lifecycle, rules
 from hub.alerts.inputs import AlertInput, HourlyCounters
 from hub.alerts.lifecycle import AlertState
-from hub.alerts.models import Alert, AlertList
+from hub.alerts.models import Alert, AlertList, DetectedProblem
 from hub.alerts.notifications.delivery import AlertNotifier, LogFunction
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 from hub.store.state import HubState
+from hub.store.storage_status import read_storage_status
 
 ALERTS_DB_KEY = "alerts"
 """Key of the stored alerts in the database's metadata."""
 CLOCK_OFFSET_METRIC = "clock_offset_s"
 """The device metric for how far the hub's clock is ahead of the device's."""
-EVALUATION_INTERVAL = 20.0
-"""Seconds between evaluations of the alert rules. With 1,000 devices, one takes about 10 ms."""
+EVALUATION_INTERVAL = 10.0
+"""Seconds between evaluations of the alert rules, so that an outage shows within a minute."""
 STARTUP_GRACE = 120.0
-"""Seconds after a hub or broker start without alert checks, so that devices can reconnect.
+"""Seconds after a hub or broker start without most alert rules, so that devices can reconnect.
 
 This is twice the grace period in `hub.fleet.devices`.
 """
@@ -48,8 +51,7 @@ class AlertEvaluator(Struct, kw_only=True):
     restarts: HourlyCounters = field(default_factory=HourlyCounters)
     published: AlertList = field(default_factory=AlertList)
     """The alerts that were last published to API and MQTT clients."""
-    unwritten: Mapping[str, str] = field(default_factory=dict)
-    """Database entries (alerts and notifications) that are not saved yet."""
+    has_unsaved_changes: bool = False
 
     def load_stored_alerts(self) -> None:
         """Load the stored alerts; start with none if they are corrupt."""
@@ -65,28 +67,43 @@ class AlertEvaluator(Struct, kw_only=True):
 
     async def evaluate(self) -> None:
         """Evaluate the rules once; raise `StoreError` if the result is not stored."""
-        state, now = self.writer.state, self.writer.clock()
-        if is_ready_to_evaluate(state, now):
-            problems = rules.evaluate_alert_rules(self._snapshot(now))
-            self.state = lifecycle.update_alerts(self.state, problems, now)
+        with suppress(StoreError):  # an unreadable database must not stop the alert about it
+            await self.writer.roll_back()
+        now = self.writer.clock()
+        self.state = lifecycle.update_alerts(self.state, self._detect_problems(now), now)
         if self.state.alerts != self.published:
             self._notify()
-        if self.unwritten:
-            await self.writer.database.commit(WriteBatch(meta=self.unwritten))
-            self.unwritten = {}
+        # After a failed write, only another write shows whether the database works again.
+        if self.has_unsaved_changes or self.writer.database.write_error:
+            meta = {ALERTS_DB_KEY: msgspec.json.encode(self.published).decode(), **self.enqueue(())}
+            await self.writer.database.commit(WriteBatch(meta=meta))
+            self.has_unsaved_changes = False
+
+    def _detect_problems(self, now: float) -> tuple[DetectedProblem, ...]:
+        """Run the rules that the hub has enough information for, and keep other alerts open."""
+        state, snapshot = self.writer.state, self._snapshot(now)
+        if is_ready_to_evaluate(state, now):
+            return rules.evaluate_alert_rules(snapshot)
+        has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
+        usable = rules.STARTUP_RULES if has_reports else rules.HUB_RULES
+        kinds = rules.STARTUP_KINDS if has_reports else rules.HUB_KINDS
+        unchecked = (
+            DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
+            for alert in self.state.alerts.open
+            for subject in (() if alert.kind in kinds else alert.subjects)
+        )
+        return (*unchecked, *rules.evaluate_alert_rules(snapshot, usable))
 
     def _notify(self) -> None:
-        """Emit an event for each changed alert, and prepare to save alerts and notifications."""
-        alerts, changed = (self.state.alerts, alerts_to_notify(self.published, self.state.alerts))
+        """Emit an event for each changed alert, and queue its notifications."""
+        changed = alerts_to_notify(self.published, self.state.alerts)
         for alert in changed:
             change = "ended" if alert.ended_at else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.writer.state)
             self.writer.emit_event("alert", join_truncated(alert.subjects), text, **parts)
-        self.unwritten = {
-            ALERTS_DB_KEY: msgspec.json.encode(alerts).decode(),
-            **self.enqueue(tuple(alert.row for alert in changed)),
-        }
+        self.enqueue(tuple(alert.row for alert in changed))
+        self.has_unsaved_changes = True
         self._publish()
 
     def _publish(self) -> None:
@@ -112,6 +129,10 @@ class AlertEvaluator(Struct, kw_only=True):
             stranded={name: each.stranded for name, each in state.evidence.items()},
             reconnects=self.reconnects.counts,
             restarts=self.restarts.counts,
+            just_restarted=self.restarts.increased_at(now),
+            storage=read_storage_status(
+                self.writer.identity.folder, self.writer.database.write_error
+            ),
             clock_skews={name: self._clock_skew(name) for name in names},
             maintenance_sites=frozenset(state.ledger.quiet(now)),
         )
@@ -139,7 +160,7 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
 
 
 def is_ready_to_evaluate(state: HubState, now: float) -> bool:
-    """Return whether alert rules can run, which requires knowing which devices are online."""
+    """Return whether all alert rules can run, which requires knowing which devices are online."""
     is_past_grace = now - state.subscribed_since >= STARTUP_GRACE
     return state.is_trusted_by_fleet and is_past_grace and not state.recovery.is_recovering
 

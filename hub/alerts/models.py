@@ -19,6 +19,11 @@ AlertKind = Literal[
     "rollout-stuck",
     "secret-unsealed",
     "data-left-behind",
+    "workload-down",
+    "job-failed",
+    "job-missed",
+    "hub-write-failed",
+    "hub-disk-filling",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

@@ -1,14 +1,28 @@
 """The list of all alert rules, and the function that evaluates them."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import structs
 
-from hub.alerts import device_rules, fleet_rules
+from hub.alerts import device_rules, fleet_rules, workload_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 
-RULES: tuple[Callable[[AlertInput], Iterator[DetectedProblem]], ...] = (
+Rule = Callable[[AlertInput], Iterator[DetectedProblem]]
+
+HUB_RULES: tuple[Rule, ...] = (fleet_rules.check_hub_storage,)
+"""The rules that need no information from devices."""
+STARTUP_RULES: tuple[Rule, ...] = (
+    *HUB_RULES,
+    workload_rules.check_workloads,
+    workload_rules.check_unmatched,
+)
+"""The rules that do not mistake a device that has yet to reconnect for a failure."""
+HUB_KINDS = frozenset({"hub-write-failed", "hub-disk-filling"})
+STARTUP_KINDS = HUB_KINDS | {"workload-down", "job-failed", "job-missed"}
+"""The alert kinds that `STARTUP_RULES` detect."""
+RULES: tuple[Rule, ...] = (
+    *STARTUP_RULES,
     device_rules.check_devices_down,
     device_rules.check_unschedulable,
     device_rules.check_data_left_behind,
@@ -22,12 +36,14 @@ RULES: tuple[Callable[[AlertInput], Iterator[DetectedProblem]], ...] = (
 )
 
 
-def evaluate_alert_rules(snapshot: AlertInput) -> tuple[DetectedProblem, ...]:
-    """Run all alert rules. Problems at a site under maintenance start no new alert."""
+def evaluate_alert_rules(
+    snapshot: AlertInput, rules: Iterable[Rule] = RULES
+) -> tuple[DetectedProblem, ...]:
+    """Run alert rules. Problems at a site under maintenance start no new alert."""
     return tuple(
         structs.replace(finding, only_sustains=True)
         if finding.site in snapshot.maintenance_sites
         else finding
-        for rule in RULES
+        for rule in rules
         for finding in rule(snapshot)
     )

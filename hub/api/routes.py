@@ -49,6 +49,7 @@ from hub.intake.writer import StateWriter
 from hub.integrations import asyncapi
 from hub.keys import authority, enrolment
 from hub.store.state import FleetView
+from hub.store.storage_status import read_storage_status
 
 RATE_LIMIT = RateLimit(burst=200.0, per_second=20.0)
 """Rate limit on rejected, duplicate and unauthenticated requests, per client address.
@@ -144,8 +145,10 @@ class Api:
         )
 
     async def list_hubs(self, _request: Request) -> Response:
-        """Return the leader hub and its followers."""
-        return requests.as_json(Hubs(hubs=self._writer.hubs))
+        """Return the leader hub, its followers, and the status of its storage."""
+        writer = self._writer
+        storage = read_storage_status(writer.identity.folder, writer.database.write_error)
+        return requests.as_json(Hubs(hubs=writer.hubs, storage=storage))
 
     async def get_trust_documents(self, request: Request) -> Response:
         """Return the fleet's signed lists of operator and hub keys, after version ``since``."""

@@ -262,6 +262,7 @@ def _replicas_on(
             wanted=wanted[slot].version if slot in wanted else 0,
             scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
             job=JobRow(**structs.asdict(status.job)) if status.job else None,
+            ended=status.ended,
         )
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
@@ -284,6 +285,7 @@ def _waiting(place: ReplicaPlace) -> ReplicaStatus:
         version=place.version,
         state="waiting",
         term=place.term,
+        ended=place.ended,
         reason="scheduled; waiting for the device to report",
     )
 

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Self, TypeVar
 
 from edge.api.hub import Event
+from edge.errors import StoreError
 from edge.events.query import EventFilter
 from hub.store.database import NO_EVENT_FILTER, Database
 from hub.store.records import WriteBatch
@@ -24,6 +25,8 @@ class DatabaseThread:
     def __init__(self, store: Database) -> None:
         self._store = store
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="database")
+        self.write_error = ""
+        """Why the latest write failed; "" if it succeeded."""
 
     async def __aenter__(self) -> Self:
         return self
@@ -34,8 +37,14 @@ class DatabaseThread:
 
     async def commit(self, batch: WriteBatch) -> None:
         """Write a batch of rows in one transaction; raise `StoreError` if that fails."""
-        if batch:
+        if not batch:
+            return
+        try:
             await self._run(lambda: self._store.commit(batch))
+        except StoreError as error:
+            self.write_error = str(error)
+            raise
+        self.write_error = ""
 
     async def read(self) -> DatabaseSnapshot:
         """Return the database content from which the hub's state is built."""

@@ -80,7 +80,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     distribution.fetch_devices_and_secrets(fleet)
     fleet.fetch("deployment/", "voters/", "maintenance/")
     hub = fleet.hub
-    info = hub.info()
+    info, status = hub.info(), hub.get_hub_status()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     operator, ends_at = _operator(fleet)
@@ -89,13 +89,15 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         operator=operator,
         key_ends_at=ends_at,
         certificate_ends_at=_certificate_expiry(fleet),
-        hubs=hub.list_leader_and_standbys(),
+        hubs=status.hubs,
+        hub_storage=status.storage,
         hub_clock=hub.get_hub_time(),
         hub_asks_for=info.asks_for,
         are_hub_keys_backed_up=not info.box,
         broker_problem=_broker_problem(fleet),
         nodes=rows.nodes,
         replicas=rows.replicas,
+        deployments=fleet.ledger.deployments,
         left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.unused_image_volumes(
             fleet.ledger.deployments, device_rows.scheduler_views(rows.nodes, fleet.ledger)

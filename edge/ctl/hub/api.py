@@ -22,7 +22,7 @@ from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
-from edge.api.hub import Error, Event, Events, HubRow, HubWord, Result, Results
+from edge.api.hub import Error, Event, Events, HubWord, Result, Results
 from edge.api.links import LinkMade, LinkRow, Links, LinkWish
 from edge.api.nodes import NodeRow, Nodes, ReplicaRow, Replicas, VoucherRow, Vouchers
 from edge.api.telemetry import Figures, FiguresRow
@@ -106,10 +106,10 @@ class HubClient:
         """Return the hub's version, key and addresses, without logging in."""
         return _decode(self._connection.get("/v1/hub"), HubWord)
 
-    def list_leader_and_standbys(self) -> tuple[HubRow, ...]:
-        """Return the leader and standby hub instances; empty if the hub is too old to say."""
+    def get_hub_status(self) -> hub_api.Hubs:
+        """Return the hub's instances and storage status; empty if the hub is too old to say."""
         reply = self._get_raw("/v1/hubs")
-        return () if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Hubs).hubs
+        return hub_api.Hubs() if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Hubs)
 
     def list_device_packages(self) -> tuple[str, ...]:
         """Return the edge-node packages that the hub offers for download, if any."""

@@ -59,8 +59,6 @@ class AlertNotifier(Struct, kw_only=True):
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue alert notifications; return the database entries to save with the alerts."""
-        if not rows:
-            return {}
         self.queue = outbox.add_notifications(self.queue, rows, self.writer.clock())
         return self._serialise()
 

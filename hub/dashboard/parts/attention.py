@@ -30,8 +30,13 @@ SITE_OUTAGE_WINDOW = 2.0
 DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuration."
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the "Needs attention" list omits, as it already shows the same problems."""
-DEPLOYMENT_ALERT_KINDS = frozenset({"rollout-stuck", "secret-unsealed"})
-"""Alert kinds whose subject is a deployment or secret, not a device."""
+DEPLOYMENT_ALERT_KINDS = frozenset(
+    {"rollout-stuck", "secret-unsealed", "workload-down", "job-failed", "job-missed"}
+)
+"""Alert kinds whose subject is a deployment or a part of one, not a device."""
+HUB_ALERT_KINDS = frozenset({"hub-write-failed", "hub-disk-filling"})
+OUTAGE_ALERT_KINDS = frozenset({"workload-down", "job-failed"})
+"""Alert kinds that are omitted while the list shows the same replicas as down."""
 
 
 class AttentionItem(Struct, frozen=True, kw_only=True):
@@ -291,12 +296,18 @@ def _maintenance(snapshot: DashboardSnapshot, site: str) -> Iterator[AttentionIt
 
 
 def _alerts(snapshot: DashboardSnapshot) -> Iterator[AlertRow]:
-    return (each for each in snapshot.extras.alerts if each.kind not in REDUNDANT_ALERT_KINDS)
+    down = [each.row for each in snapshot.replicas.values() if each.badge == "down"]
+    shown = {f"{row.deployment}/{name}" for row in down for name in (row.workload, row.replica)}
+    for alert in snapshot.extras.alerts:
+        names = {subject.partition(" at ")[0] for subject in alert.subjects}
+        is_shown = alert.kind in OUTAGE_ALERT_KINDS and names <= shown
+        if alert.kind not in REDUNDANT_ALERT_KINDS and not is_shown:
+            yield alert
 
 
 def _devices(alert: AlertRow) -> set[str]:
     """Return the names of the devices that an alert affects, such as n1 for "web/web.1 on n1"."""
-    if alert.kind in DEPLOYMENT_ALERT_KINDS:
+    if alert.kind in DEPLOYMENT_ALERT_KINDS | HUB_ALERT_KINDS:
         return set()
     return {each.rpartition(" on ")[2] for each in alert.subjects}
 
@@ -304,7 +315,7 @@ def _devices(alert: AlertRow) -> set[str]:
 def _alert_item(alert: AlertRow, snapshot: DashboardSnapshot) -> AttentionItem:
     title, _, more = alert.text.partition(": ")
     return AttentionItem(
-        badge="warning",
+        badge="down" if alert.kind in {"workload-down", "hub-write-failed"} else "warning",
         title=_capitalise(alert, title),
         href=_href(alert, snapshot),
         at=alert.began_at,

@@ -5,7 +5,7 @@ from msgspec import structs
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.api.hub import Event
+from edge.api.hub import Event, HubStorage
 from edge.api.nodes import FactsRow, NodeRow, ReplicaRow
 from edge.ctl import diagnostics
 from edge.ctl.diagnostics import DoctorInput
@@ -275,3 +275,24 @@ def test_reports_a_broker_without_mqtt_5_until_the_hub_connects():
 def test_revoking_a_cloned_device_clears_its_problem():
     clone = node(name="twin", state="revoked", alarm="two machines, one key")
     assert not issues(nodes=(node(), clone))
+
+
+@pytest.mark.parametrize(
+    ("free", "error", "levels"),
+    [
+        (0, "", ["problem"]),
+        (4000, "read-only", ["problem"]),
+        (100, "", ["warning"]),
+        (4000, "", []),
+    ],
+)
+def test_reports_the_hubs_storage(free, error, levels):
+    storage = HubStorage(disk_free=free * MIB, disk_total=8000 * MIB, write_error=error)
+    assert [each.level for each in issues(hub_storage=storage)] == levels
+
+
+def test_is_quiet_about_an_outage_alert_that_outlasts_its_cause():
+    alert = AlertRow(id="a", kind="workload-down", text="down", began_at=1, subjects=("web/web",))
+    assert issues(alerts=(alert,)) == []
+    per_device = a.deployment(workloads=(a.workload(replicas=0, every="role=gate"),))
+    assert issues(alerts=(alert,), deployments={"web": per_device})

@@ -3,6 +3,10 @@
 import math
 from pathlib import Path
 
+import pytest
+
+from edge.api.alerts import AlertRow
+from edge.errors import StoreError
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.alerts import loop
 from hub.alerts.loop import (
@@ -14,6 +18,7 @@ from hub.alerts.loop import (
 )
 from hub.fleet.devices import DevicePresence
 from hub.intake.writer import StateWriter
+from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import builders, metric_samples, offline_hub
 from tests.support.builders import Device, signed
@@ -113,3 +118,48 @@ async def test_clock_skew_comes_from_the_device_metrics(tmp_path: Path) -> None:
         (row,) = writer.alerts.alerts
         assert row.text == "the clock of n1 is 3600 s behind"
         assert CLOCK_OFFSET_METRIC in METRICS_BY_NAME
+
+
+async def test_outage_raises_an_alert_within_a_minute_even_after_a_hub_start(
+    tmp_path: Path,
+) -> None:
+    clock = Clock()
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        crashed = builders.status("web/web.1", state="backing-off", healthy=False)
+        offline_hub.report(writer, N1, replicas=(crashed,))
+        await offline_hub.post(writer, signed(builders.deployment()))
+        writer.state.subscribed_since = clock.now
+        evaluator = AlertEvaluator(writer=writer)
+        await evaluate_for(evaluator, clock, 60)
+        assert [each.kind for each in writer.alerts.alerts] == ["workload-down"]
+        offline_hub.report(writer, N1, 2, replicas=(builders.status("web/web.1"),))
+        await evaluate_for(evaluator, clock, 140)
+        assert writer.alerts.alerts == ()
+
+
+async def test_failing_writes_are_notified_and_resolve_without_other_writes(tmp_path: Path) -> None:
+    clock, notified = Clock(), []
+    offline_hub.init_hub(tmp_path)
+
+    def enqueue(rows: tuple[AlertRow, ...]) -> dict[str, str]:
+        notified.extend((row.kind, bool(row.ended_at)) for row in rows)
+        return {}
+
+    def full(_: WriteBatch) -> None:
+        raise StoreError("the disk is full")
+
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        evaluator = AlertEvaluator(writer=writer, enqueue=enqueue)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Database, "commit", staticmethod(full))
+            with pytest.raises(StoreError):
+                await offline_hub.post(writer, signed(builders.deployment()))
+            for _ in range(6):
+                with pytest.raises(StoreError):
+                    await evaluate_for(evaluator, clock, EVALUATION_INTERVAL)
+        assert notified == [("hub-write-failed", False)]
+        await evaluate_for(evaluator, clock, 160)
+        assert notified[1:] == [("hub-write-failed", True)]

@@ -1,0 +1,160 @@
+"""Alerts and `doctor` findings for workloads that are down, and for failed and missed jobs."""
+
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from edge.ctl import diagnostics
+from edge.model import Neighbour, Run
+from edge.model.jobs import JobStatus
+from edge.units import DAY, HOUR
+from hub.alerts import rules
+from hub.alerts.inputs import AlertInput
+from hub.api import rows
+from hub.store.state import HubState
+from tests.edge.ctl.test_diagnostics import HEALTHY
+from tests.hub.alerts.test_device_rules import N1, N2, disconnect, hub
+from tests.support import builders
+from tests.support.builders import NOW, signed
+from tests.support.fleets import received_report
+
+SLOT = "web/web.1"
+KINDS = {"workload-down", "job-failed", "job-missed"}
+NIGHTLY = Run(at="0 2 * * *")
+FIRST_RUN = NOW + 18 * HOUR  # NOW is 08:00 UTC
+
+
+def fleet(status: dict[str, Any] | None, **workload: Any) -> HubState:
+    """Return a hub with one workload, for which n1 reports ``status``."""
+    deployment = builders.deployment(workloads=(builders.workload(**workload),), issued_at=NOW)
+    replicas = () if status is None else (builders.status(SLOT, **status),)
+    return hub(signed(deployment), replicas=replicas, schemas=("10",))
+
+
+def kill_n1(state: HubState, *replicas: Any) -> None:
+    disconnect(state, N1)
+    dead = Neighbour(device=N1.id, name="n1", state="dead")
+    state.reports[N2.id] = received_report(N2, neighbours=(dead,), replicas=replicas)
+
+
+def at(state: HubState, now: float) -> HubState:
+    """Keep the devices' reports fresh until ``now``."""
+    state.reports = {k: structs.replace(e, received_at=now) for k, e in state.reports.items()}
+    return state
+
+
+def alerts(state: HubState, now: float = NOW, **changes: Any) -> list[str]:
+    problems = rules.evaluate_alert_rules(AlertInput(view=state.view(now), now=now, **changes))
+    return [each.kind for each in problems if each.kind in KINDS and not each.only_sustains]
+
+
+def doctor(state: HubState, now: float = NOW) -> set[str]:
+    """Return the subjects of the problems that `doctor` finds."""
+    view = state.view(now)
+    snapshot = structs.replace(
+        HEALTHY,
+        now=now,
+        hub_clock=now,
+        nodes=rows.paginate_devices(view, "", 10).nodes,
+        replicas=rows.replica_rows(view),
+        deployments=view.ledger.deployments,
+    )
+    return {each.subject for each in diagnostics.run_checks(snapshot) if each.level == "problem"}
+
+
+@pytest.mark.parametrize("replica_state", ["backing-off", "waiting", "starting", "running"])
+def test_workload_without_a_healthy_replica_is_down(replica_state: str) -> None:
+    state = fleet({"state": replica_state, "healthy": False})
+    assert alerts(state) == ["workload-down"]
+    assert "workloads" in doctor(state)
+
+
+def test_one_healthy_replica_is_enough() -> None:
+    assert alerts(fleet({}, replicas=2)) == []
+
+
+def test_unschedulable_workload_is_down() -> None:
+    state = fleet(None, require={"role": "gate"})
+    assert alerts(state) == ["workload-down"]
+    assert "workloads" in doctor(state)
+    assert alerts(fleet(None, replicas=0, every="role=gate")) == ["workload-down"]
+
+
+def test_stopped_and_paused_workloads_are_not_down() -> None:
+    assert alerts(fleet({"state": "stopping", "healthy": False}, replicas=0)) == []
+    assert alerts(fleet({"state": "ready"})) == []
+
+
+def test_crash_loop_is_down_even_while_its_container_runs() -> None:
+    restarted = frozenset({f"{SLOT} on n1"})
+    assert alerts(fleet({}), just_restarted=restarted) == ["workload-down"]
+
+
+def test_workload_is_down_only_if_neighbours_confirm_that_its_device_is() -> None:
+    state = fleet({})
+    disconnect(state, N1)
+    assert alerts(state) == []
+    kill_n1(state)
+    assert alerts(state) == ["workload-down"]
+    assert "workloads" in doctor(state)
+
+
+def test_replica_that_failed_over_is_no_problem() -> None:
+    state = fleet({})
+    kill_n1(state, builders.status(SLOT, term=2))
+    assert (alerts(state), doctor(state)) == ([], set())
+
+
+def test_site_without_a_healthy_replica_is_down_although_another_has_one() -> None:
+    state = fleet({"healthy": False}, replicas=2)
+    state.reports[N2.id] = received_report(N2, replicas=(builders.status("web/web.2"),))
+    view = state.view(NOW)
+    statuses = {n: structs.replace(each, site=f"site-{n}") for n, each in view.statuses.items()}
+    snapshot = AlertInput(view=structs.replace(view, statuses=statuses), now=NOW)
+    (problem,) = rules.evaluate_alert_rules(snapshot)
+    assert (problem.kind, problem.site) == ("workload-down", "site-n1")
+
+
+@pytest.mark.parametrize(
+    ("replica_state", "outcome", "expected"),
+    [
+        ("failed", "failed", ["job-failed"]),
+        ("failed", "interrupted", ["job-failed"]),
+        ("running", "failed", ["job-failed"]),
+        ("backing-off", "done", []),
+        ("ready", "done", []),
+        ("done", "failed", []),
+    ],
+)
+def test_job_has_failed_until_a_run_succeeds(replica_state, outcome, expected) -> None:
+    job = JobStatus(outcome=outcome, ended_at=NOW)
+    is_healthy = replica_state not in {"failed", "backing-off"}
+    state = fleet({"state": replica_state, "healthy": is_healthy, "job": job}, run=NIGHTLY)
+    assert alerts(state) == expected
+    assert ("jobs" in doctor(state)) == bool(expected)
+
+
+def idle_job(next_at: float, ended_at: float = NOW, **status: Any) -> HubState:
+    job = JobStatus(outcome="done", ended_at=ended_at, next_at=next_at)
+    return fleet({"state": "ready", "job": job, **status}, run=NIGHTLY)
+
+
+def test_job_on_a_dead_device_is_missed_once_it_is_too_late_to_start() -> None:
+    state, too_late = idle_job(FIRST_RUN), FIRST_RUN + NIGHTLY.late + 1
+    kill_n1(state)
+    assert alerts(at(state, too_late - 2), too_late - 2) == []
+    assert alerts(at(state, too_late), too_late) == ["job-missed"]
+    assert "jobs" in doctor(state, too_late)
+
+
+def test_job_stays_missed_after_its_device_returns_until_it_runs() -> None:
+    now, next_at = FIRST_RUN + 3 * HOUR, FIRST_RUN + DAY
+    assert alerts(at(idle_job(next_at, since=now), now), now) == ["job-missed"]
+    assert alerts(at(idle_job(next_at, ended_at=now), now), now) == []
+
+
+def test_run_on_another_device_or_not_yet_reported_is_not_missed() -> None:
+    now = FIRST_RUN + 3 * HOUR
+    assert alerts(at(idle_job(FIRST_RUN + DAY, ended=int(FIRST_RUN)), now), now) == []
+    assert alerts(at(idle_job(FIRST_RUN), now), now) == []
