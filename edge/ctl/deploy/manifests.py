@@ -119,7 +119,10 @@ class ProjectFolder:
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
-        with self._resolve(name).open("rb") as file:
+        path = self._resolve(name)
+        if path.exists() and not (path.is_file() or path.is_dir()):  # a pipe would block forever
+            raise OSError(EINVAL, "it is a pipe, socket or device; use a regular file")
+        with path.open("rb") as file:
             content = file.read(MAX_PROJECT_FILE_BYTES + 1)
         if len(content) > MAX_PROJECT_FILE_BYTES:
             raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")

@@ -1,5 +1,6 @@
 """Loading manifests and Compose files, and the positions in their errors."""
 
+import os
 import sys
 from pathlib import Path
 
@@ -65,4 +66,12 @@ def test_does_not_read_outside_the_project_folder(tmp_path):
     path = tmp_path / "home/compose.yaml"
     path.write_text("services: {web: {image: a.b/c, env_file: ../key}}")
     with pytest.raises(ManifestError, match="not in the folder"):
+        manifests.load_manifest(path)
+
+
+def test_a_named_pipe_is_refused_instead_of_blocking(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    path = tmp_path / "a.toml"
+    path.write_text('name = "a"\n[workload.a]\nimage = "a:1"\nfiles = { "/etc/a" = "pipe" }\n')
+    with pytest.raises(ManifestError, match="regular file"):
         manifests.load_manifest(path)
