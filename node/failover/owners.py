@@ -84,6 +84,8 @@ class OwnershipTable(Struct):
             since={**self.since},
             rivals={slot: {*devices} for slot, devices in self.rivals.items()},
             raised={**self.raised},
+            versions={**self.versions},
+            ended={**self.ended},
         )
 
     def last_revisions(self, slots: Iterable[Slot], planned: Mapping[Slot, int]) -> dict[Slot, int]:

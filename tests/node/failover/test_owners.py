@@ -62,3 +62,13 @@ def test_saved_state_round_trips_and_rejects_damage() -> None:
         owners.decode(b'{"owners": 3}')
     with pytest.raises(WireError, match="larger than"):
         owners.decode(b" " * (owners.MAX_STATE_BYTES + 1))
+
+
+def test_a_copy_has_every_field_and_shares_nothing():
+    slot = Slot("web/web.1")
+    table = OwnershipTable(rivals={slot: {"b"}}, versions={slot: 3}, ended={slot: 7})
+    copy = table.copy()
+    assert copy == table
+    table.versions.clear()
+    table.rivals[slot].clear()
+    assert (copy.versions, copy.rivals) == ({slot: 3}, {slot: {"b"}})
