@@ -167,7 +167,7 @@ def list_registries(opts: GlobalOptions) -> None:
             for name, access in registry_logins.decrypt_logins(fleet).items()
         ]
     if opts.is_json:
-        terminal.print_data(tables.to_json(rows))
+        terminal.print_data(opts.format_data(rows))
         return
     lines = (
         (
