@@ -128,3 +128,9 @@ def test_matches_a_replica_by_any_of_its_names():
     names = ("web", "web/web", "web.1", SLOT)
     assert all(explanations.replica_matches_name(replica(), name) for name in names)
     assert not explanations.replica_matches_name(replica(), "n2")
+
+
+def test_a_signer_is_named_once():
+    signed = event(1, "accepted", deployment="web", version=3, operator="ada", text="signed by ada")
+    (explanation,) = explanations.explain_replicas([replica()], [signed])
+    assert explanation.steps[0].text.count("ada") == 1
