@@ -40,11 +40,19 @@ exec postgres -h '*' --unix_socket_directories= --shared_buffers=16MB
 
 def push(lab: Lab) -> str:
     """Build the image, push it to the lab's registry as `NAME`, return its digest."""
-    installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
     root = lab.folder / "postgres-root"
+    try:
+        return images.build_and_push(lab.layout, root, NAME, write_root(root))
+    finally:
+        shutil.rmtree(root)
+
+
+def write_root(root: Path) -> images.LabImageConfig:
+    """Write the image's files into ``root``, and return its configuration."""
+    installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
     _copy_postgres(installed, root)
     _write_system(root)
-    settings = images.LabImageConfig(
+    return images.LabImageConfig(
         command=("/entrypoint",),
         environment={"PATH": f"{installed}/bin:/bin", "PGDATA": DATA},
         user="postgres",
@@ -52,10 +60,6 @@ def push(lab: Lab) -> str:
         stop_signal="SIGINT",
         volumes=(DATA,),
     )
-    try:
-        return images.build_and_push(lab.layout, root, NAME, settings)
-    finally:
-        shutil.rmtree(root)
 
 
 def sql(lab: Lab, target: str, password: str, *statements: str) -> list[str]:

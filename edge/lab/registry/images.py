@@ -86,15 +86,22 @@ def push_image(
     lab: LabLayout, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig
 ) -> str:
     """Push an image of these layers, lowest first; return its reference."""
+    return push_to_registry(lab.registry, layers, name, settings)
+
+
+def push_to_registry(
+    registry: str, layers: tuple[OciLayer, ...], name: str, settings: LabImageConfig
+) -> str:
+    """Like `push_image`, for the plain HTTP registry at ``HOST:PORT``."""
     repository, tag = _parse_name(name)
     try:
         # An empty environment, so that no HTTP proxy is used.
-        with RegistryClient(lab.registry, RegistryAccess(is_plain=True), {}) as client:
+        with RegistryClient(registry, RegistryAccess(is_plain=True), {}) as client:
             manifest = oci.push_blobs(client, repository, layers, _oci_config(settings))
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
-        raise LabError(f"cannot push {name} to {lab.registry}: {error}; is the lab up?") from error
-    return f"{lab.registry}/{repository}@{oci.sha256_digest(manifest.body)}"
+        raise LabError(f"cannot push {name} to {registry}: {error}; is the lab up?") from error
+    return f"{registry}/{repository}@{oci.sha256_digest(manifest.body)}"
 
 
 @contextmanager
