@@ -161,6 +161,10 @@ chaos SECONDS="600" SEED="0":
     {{ root }} env TUTTI_CHAOS_SECONDS={{ SECONDS }} TUTTI_CHAOS_SEED={{ SEED }} \
         pytest -p no:cacheprovider -s tests/chaos
 
+# Run a real application through random events, as root: `./dev soak 150 SEED`, `./dev soak drain,scale`
+soak EVENTS="150" SEED="":
+    {{ root }} python -m tests.soak {{ EVENTS }} {{ SEED }}
+
 # Fail the device of a `strict` replica repeatedly, as root: `./dev rounds 200`
 rounds ROUNDS="200" SEED="0":
     {{ root }} env TUTTI_ROUNDS={{ ROUNDS }} TUTTI_ROUNDS_SEED={{ SEED }} \

@@ -98,6 +98,7 @@ PARTS = {
     "tutorials": Part(5, "the commands of both tutorials", integration("tutorial first_fleet")),
     "interop": Part(25, "third-party programs", ("interop",)),
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
+    "soak": Part(30, "a real application through 150 random events", ("soak",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
     "debian-12": Part(25, "the package on Debian 12", ("debian-test -k bookworm",)),
     "debian-13": Part(25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)),

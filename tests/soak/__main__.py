@@ -1,0 +1,54 @@
+"""`./dev soak [EVENTS] [SEED]`: runs a real application through random events in a lab.
+
+EVENTS is a number, or a list such as ``update:db,link-break,power-cut:broker``.
+"""
+
+import os
+import secrets
+import signal
+import sys
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from tests.soak import events, lab_fleet, runner
+from tests.soak.session import SoakError
+
+LAST_EVENT_AFTER = 25 * 60.0
+"""Seconds. The rest of the half hour is for that event and for the alerts to resolve."""
+TIME_LIMIT = 29 * 60 + 30
+
+
+def main(selection: str = "150", seed: str = "") -> int:
+    """Return 1 if the run fails."""
+    stop_at = time.monotonic() + LAST_EVENT_AFTER
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGALRM, _time_out)
+    signal.alarm(TIME_LIMIT)
+    if selection.isdigit():
+        seed = seed or os.environ.get("TUTTI_SEED") or str(secrets.randbelow(2**31))
+        sequence = events.random_sequence(int(selection), int(seed))
+        command = f"./dev soak {selection} {seed}"
+        print(f"seed {seed}", flush=True)
+    else:
+        sequence, command = selection.split(","), f"./dev soak {selection}"
+    try:
+        for event in sequence:
+            events.parse(event)
+        with TemporaryDirectory(prefix="soak-") as folder, lab_fleet.start(Path(folder)) as fleet:
+            count = runner.run(fleet, sequence, stop_at=stop_at)
+    except SoakError as failure:
+        print(f"{failure}\nfailed; to repeat this run: {command}")
+        return 1
+    if count < len(sequence):
+        print(f"warning: the time limit left out the last {len(sequence) - count} events")
+    print(f"{count} events passed: {command}")
+    return 0
+
+
+def _time_out(*_: object) -> None:
+    raise SoakError("the run has reached its time limit of 30 minutes")
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,252 @@
+"""The events of the soak test, and their seeded random sequence.
+
+To add an event, write a function that takes the session and a target, and list it in `KINDS`.
+The runner waits for the application to recover after each event, and audits its data.
+"""
+
+import random
+import secrets
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from tests.soak import checks, images
+from tests.soak.application import DEPLOYMENTS, NAMES
+from tests.soak.observations import MESSAGES, Audit
+from tests.soak.session import FAILED_ROLLOUT, TIMEOUT, Session, SoakError
+
+SHORT_OUTAGE = 3.0
+"""Seconds without link or power: long enough for the other devices to start a failover."""
+ALERT_TIMEOUT = 30.0
+DEVICES = ("db", "broker", "other")
+"""Devices are named by what they run, so that a list of events means the same in every run."""
+EVENTS_PER_LONG_OUTAGE = 75
+
+
+def update(session: Session, target: str) -> None:
+    """Deploy the next image of the Python service, or change a variable of a deployment."""
+    if target == "api":
+        versions = images.API_VERSIONS
+        following = versions[versions.index(session.settings["shop"].version) - 1]
+        session.deploy("shop", version=following)
+    else:
+        session.deploy(target, build=session.settings[target].build + 1)
+
+
+def bad_update(session: Session, target: str) -> None:
+    """Deploy a service that crashes or a migration that fails, then correct the mistake."""
+    if target == "api":
+        session.deploy_broken("shop", version=images.BAD_API_VERSION)
+        session.settle()  # on the previous revision
+        update(session, target)
+    else:
+        session.deploy_broken(target, is_broken=True)
+        session.deploy(target)
+
+
+def rollback(session: Session, deployment: str) -> None:
+    """Return to the newest revision that differs from the current one."""
+    current = session.settings[deployment]
+    if all(settings == current for _, settings in session.history[deployment]):
+        update(session, deployment)
+        current = session.settings[deployment]
+    revision, settings = [each for each in session.history[deployment] if each[1] != current][-1]
+    session.change("rollout", "undo", deployment, f"--to={revision}")
+    session.settings[deployment] = settings
+
+
+def scale(session: Session, replicas: str) -> None:
+    session.change("scale", f"shop/{session.settings['shop'].name}", replicas)
+
+
+def stop_and_start(session: Session, deployment: str) -> None:
+    session.change("stop", deployment)
+    session.change("start", deployment)
+
+
+def rename(session: Session, deployment: str) -> None:
+    """Rename the broker, which has a volume, or the Python service, which nginx calls."""
+    (name,) = set(NAMES[deployment]) - {session.settings[deployment].name}
+    session.deploy(deployment, name=name)
+
+
+def rotate_secret(session: Session, _: str) -> None:
+    """Change the database's password, and wait until every server that has it was replaced."""
+    since = time.monotonic()
+    session.set_password(secrets.token_hex(8))
+    workloads = ("db/postgres.", f"shop/{session.settings['shop'].name}.")
+
+    def is_rotated() -> bool:
+        reports = [each for each in session.seen.reports if each.slot.startswith(workloads)]
+        started = {each.slot for each in reports if each.kind == "started" and each.at > since}
+        running = {slot for _, slot in checks.running_servers(session.seen)}
+        return bool(started) and {s for s in running if s.startswith(workloads)} <= started
+
+    session.wait(is_rotated, "the servers to restart with the new password")
+
+
+def drain(session: Session, role: str) -> None:
+    """Drain a device and uncordon it. A replica with data stays, and the exit code says so."""
+    device = session.find_device(role)
+    has_data = device in {session.find_device("db"), session.find_device("broker")}
+    _drain(session, device, code=FAILED_ROLLOUT if has_data else 0)
+    session.settle()
+    session.edgectl("node", "uncordon", device)
+
+
+def drain_leaving_data(session: Session, _: str) -> None:
+    """Move the broker away from its data, expect an alert, and follow the alert's advice."""
+    home, since = session.find_device("broker"), time.monotonic()
+    _drain(session, home, "--leave-data", code=0)
+    session.settle()
+    missing, interim = session.find_missing(MESSAGES), session.find_device("broker")
+    deadline = time.monotonic() + ALERT_TIMEOUT * session.fleet.slowdown
+    session.wait(
+        lambda: "data-left-behind" in session.alerts() or time.monotonic() > deadline, "an alert"
+    )
+    session.seen.audits.append(Audit(MESSAGES, missing, is_displaced=True, alerts=session.alerts()))
+    session.check()
+    session.edgectl("node", "uncordon", home)
+    session.change("volumes", "reattach", f"broker/data@{home}")
+    remove = ("volumes", "remove", f"broker/data@{interim}", "--yes")
+    session.wait(lambda: not session.fleet.edgectl(*remove).returncode, "the volume to be unused")
+    written = checks.acknowledged(session.seen, MESSAGES)
+    session.discarded |= {each.key for each in written if each.ended_at > since} - missing
+
+
+def restart_daemon(session: Session, role: str) -> None:
+    device = session.find_device(role)
+    session.fleet.restart_daemon(device)
+    _wait_for_devices(session, device)
+
+
+def restart_hub(session: Session, _: str) -> None:
+    session.fleet.restart_hub()
+    _wait_for_devices(session, *session.fleet.devices)
+
+
+def break_link(session: Session, role: str) -> None:
+    device = session.find_device(role)
+    session.fleet.set_link(device, is_up=False)
+    time.sleep(SHORT_OUTAGE)
+    session.fleet.set_link(device, is_up=True)
+    _wait_for_devices(session, device)
+
+
+def cut_power(session: Session, role: str) -> None:
+    _cut_power(session, role, lambda: time.sleep(SHORT_OUTAGE))
+
+
+def long_power_cut(session: Session, role: str) -> None:
+    """Leave a device with data off until check 4 applies."""
+    _cut_power(session, role, lambda: _wait_for_long_outage(session))
+
+
+def long_bad_update(session: Session, deployment: str) -> None:
+    """Leave a broker that cannot start in place until check 4 applies, then undo the update."""
+    session.deploy_broken(deployment, is_broken=True)
+    _wait_for_long_outage(session)
+    session.change("rollout", "undo", deployment)
+
+
+def _drain(session: Session, device: str, *options: str, code: int) -> None:
+    timeout = f"--timeout={TIMEOUT * session.fleet.slowdown:.0f}s"
+    session.edgectl("node", "drain", device, "--wait", timeout, *options, codes=(code,))
+
+
+def _cut_power(session: Session, role: str, stay_off: Callable[[], None]) -> None:
+    device = session.find_device(role)
+    session.fleet.power_off(device)
+    session.clients.drop_stream(device)
+    stay_off()
+    session.seen.boots.append((device, time.monotonic()))
+    session.fleet.power_on(device)
+    _wait_for_devices(session, device)
+
+
+def _wait_for_long_outage(session: Session) -> None:
+    def is_diagnosed() -> bool:
+        seen = session.seen
+        recent = [each for each in seen.diagnoses[-1:] if each.at > since]
+        return any(checks.outage_length(seen, e.at) >= checks.OUTAGE_REPORTED_AFTER for e in recent)
+
+    since = time.monotonic()
+    session.wait(is_diagnosed, "the clients to fail for 90 s")
+
+
+def _wait_for_devices(session: Session, *devices: str) -> None:
+    """Wait until the devices answer a request. The hub's view of them may be outdated."""
+    for device in devices:
+
+        def answers(device: str = device) -> bool:
+            listing = session.query("volumes", "--on", device)
+            return bool(listing) and "volumes" in listing and not listing["unheard"]
+
+        session.wait(answers, f"{device} to answer edgectl")
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """A kind of event."""
+
+    action: Callable[[Session, str], None]
+    targets: tuple[str, ...] = ("",)
+    """The first one is the default."""
+    weight: int = 2
+    """How often it occurs in each round of a random sequence."""
+    is_seamless: bool = False
+    """Whether clients must not notice it at all."""
+    is_long_outage: bool = False
+
+
+KINDS = {
+    "update": Kind(update, ("api", *DEPLOYMENTS), weight=4),
+    "bad-update": Kind(bad_update, ("api", "db")),
+    "rollback": Kind(rollback, ("shop", "db", "broker")),
+    "scale": Kind(scale, ("3", "1", "2")),
+    "stop-start": Kind(stop_and_start, DEPLOYMENTS),
+    "rename": Kind(rename, tuple(NAMES)),
+    "rotate-secret": Kind(rotate_secret),
+    "drain": Kind(drain, DEVICES),
+    "drain-leaving-data": Kind(drain_leaving_data, weight=1),
+    "daemon-restart": Kind(restart_daemon, DEVICES, is_seamless=True),
+    "hub-restart": Kind(restart_hub, is_seamless=True),
+    "link-break": Kind(break_link, DEVICES),
+    "power-cut": Kind(cut_power, DEVICES),
+    "long-power-cut": Kind(long_power_cut, ("db", "broker"), weight=0, is_long_outage=True),
+    "long-bad-update": Kind(long_bad_update, ("broker",), weight=0, is_long_outage=True),
+}
+FIRST_HALF_ONLY = frozenset({"hub-restart", "daemon-restart:other", "power-cut:other"})
+"""The hub and one device then run long enough for check 5 to see a leak in their process."""
+
+
+def parse(event: str) -> tuple[Kind, str]:
+    """Return the kind and the target of ``KIND`` or ``KIND:TARGET``."""
+    name, _, target = event.partition(":")
+    if name not in KINDS:
+        raise SoakError(f"unknown event {name!r}: use one of {', '.join(KINDS)}")
+    kind = KINDS[name]
+    if target and target not in kind.targets:
+        raise SoakError(f"unknown target in {event!r}: use one of {kind.targets}")
+    return kind, target or kind.targets[0]
+
+
+def random_sequence(count: int, seed: int) -> Sequence[str]:
+    """Return shuffled rounds of all kinds, with long outages in the first two thirds."""
+    rng = random.Random(seed)
+
+    def choose_target(name: str) -> str:
+        return f"{name}:{rng.choice(KINDS[name].targets)}".rstrip(":")
+
+    events: list[str] = []
+    while len(events) < count:
+        names = [name for name, kind in KINDS.items() for _ in range(kind.weight)]
+        for event in map(choose_target, rng.sample(names, len(names))):
+            if event not in FIRST_HALF_ONLY or len(events) < count / 2:
+                events.append(event)
+    outages = [name for name, kind in KINDS.items() if kind.is_long_outage]
+    rng.shuffle(outages)
+    early = range(max(count * 2 // 3, 1))
+    for number, index in enumerate(rng.sample(early, -(-count // EVENTS_PER_LONG_OUTAGE))):
+        events[index] = choose_target(outages[number % len(outages)])
+    return events[:count]

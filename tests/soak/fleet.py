@@ -1,0 +1,45 @@
+"""What the soak test needs from a fleet. `tests.soak.lab_fleet` implements it for a lab."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from subprocess import CompletedProcess
+from typing import Protocol
+
+
+class Fleet(Protocol):
+    """A hub and one or more enrolled devices at one site, without deployments."""
+
+    devices: Mapping[str, str]
+    """Device name → the address at which this host reaches its published ports."""
+    host_address: str
+    """The address of this host, which must be local here and reachable from containers."""
+    registry: str
+    """``HOST:PORT`` of a plain HTTP registry that this host and the devices reach."""
+    folder: Path
+    """A folder for manifests and image builds."""
+    slowdown: float
+    """The factor for all timeouts: 1 for a lab, more for an emulated device."""
+
+    def edgectl(self, *arguments: str, stdin: str = "") -> CompletedProcess[str]:
+        """Run edgectl against this fleet, whatever its exit code."""
+
+    def restart_daemon(self, device: str) -> None:
+        """Restart edge-node as `systemctl restart` does."""
+
+    def restart_hub(self) -> None:
+        """Restart edge-hub as `systemctl restart` does."""
+
+    def set_link(self, device: str, *, is_up: bool) -> None:
+        """Unplug a device's network cable, or plug it in."""
+
+    def power_off(self, device: str) -> None:
+        """Cut a device's power."""
+
+    def power_on(self, device: str) -> None:
+        """Boot a device. It need not be ready when this returns."""
+
+    def sample_resources(self) -> Mapping[tuple[str, str], int]:
+        """Return (owner, metric) → value; see `tests.soak.resources`."""
+
+    def logs(self) -> str:
+        """Return the end of the daemons' logs, for a failure report."""

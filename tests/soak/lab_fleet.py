@@ -1,0 +1,84 @@
+"""A lab as the fleet of the soak test."""
+
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+
+from edge.ctl.lab.lab_fleet import HUB_PROGRAM, NODE_PROGRAM, LabFleet
+from edge.lab.controller import LabController
+from edge.lab.layout import HUB_MACHINE_NAME
+from tests.soak import resources
+from tests.support import labs
+from tests.support.labs import Lab
+
+DEVICE_COUNT = 3
+STOP_TIMEOUT = 10.0  # TimeoutStopSec of edge-node.service
+
+
+class SoakLab:
+    """Implements `tests.soak.fleet.Fleet`."""
+
+    slowdown = 1.0
+
+    def __init__(self, lab: Lab) -> None:
+        self._lab, self._layout = lab, lab.layout
+        self._controller = LabController(self._layout)
+        self._daemons = LabFleet(self._controller, lambda _: None)
+        self.devices = {node.name: node.address for node in self._layout.nodes}
+        self.host_address = self._layout.host_address
+        self.registry = lab.registry
+        self.folder = lab.folder
+
+    def edgectl(self, *arguments: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+        return self._lab.edgectl(*arguments, given=stdin, code=None)
+
+    def restart_daemon(self, device: str) -> None:
+        self._restart(device, NODE_PROGRAM)
+
+    def restart_hub(self) -> None:
+        self._restart(HUB_MACHINE_NAME, HUB_PROGRAM)
+
+    def set_link(self, device: str, *, is_up: bool) -> None:
+        (self._controller.heal if is_up else self._controller.cut)(device)
+
+    def power_off(self, device: str) -> None:
+        self._controller.kill(device)
+
+    def power_on(self, device: str) -> None:
+        self._lab.lab("boot", device)
+
+    def sample_resources(self) -> resources.Sample:
+        hub = self._layout.hub
+        sample = self._sample_daemon(hub.name, HUB_PROGRAM, hub.state)
+        for node in self._layout.nodes:
+            containers = node.podman_storage_dir / "*-containers"
+            sample |= self._sample_daemon(node.name, NODE_PROGRAM, node.state, node.run, containers)
+            sample |= resources.sample_device(partial(self._shell, node.name), node.name)
+        return sample
+
+    def logs(self) -> str:
+        files = sorted(self._layout.logs.glob("*.edge-*.log"))
+        return "\n".join(f"--- {path.name}\n{path.read_text()[-6000:]}" for path in files)
+
+    def _restart(self, machine: str, program: str) -> None:
+        self._controller.stop_process(machine, program, within=STOP_TIMEOUT)
+        self._daemons.start(machine)
+
+    def _sample_daemon(self, machine: str, program: str, *folders: Path) -> resources.Sample:
+        pid = self._controller.pid_of(machine, program)
+        assert pid is not None, f"{program} has exited on {machine}"
+        shell = partial(self._shell, machine)
+        return resources.sample_daemon(shell, machine, pid, [str(each) for each in folders])
+
+    def _shell(self, machine: str, script: str) -> str:
+        command = self._daemons.command(machine, ("sh", "-c", script))
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+@contextmanager
+def start(folder: Path) -> Iterator[SoakLab]:
+    """Bring up a lab in ``folder``, and remove it afterwards."""
+    with labs.lab(folder, "--nodes", str(DEVICE_COUNT)) as lab:
+        yield SoakLab(lab)
