@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from msgspec import structs
 
-from edge.model import Workload
+from edge.model import Port, Workload
 from edge.text_utils import closest_match
 
 JobOutcome = Literal["done", "failed"]
@@ -66,15 +66,40 @@ def find_cycle(needed: Mapping[str, Iterable[str]]) -> tuple[str, ...]:
     return ()
 
 
-def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
-    """Return how many other workloads the named workload depends on, even indirectly."""
+def all_dependencies(workloads: Mapping[str, Workload], name: str) -> set[str]:
+    """Return the other workloads that the named workload depends on, even indirectly."""
     seen, pending = {name}, [name]
     while pending:
         known = workloads.get(pending.pop())
         more = {parse_dependency(e).workload for e in known.needs} - seen if known else set()
         seen |= more
         pending += more
-    return len(seen) - 1
+    return seen - {name}
+
+
+def count_dependencies(workloads: Mapping[str, Workload], name: str) -> int:
+    """Return how many other workloads the named workload depends on, even indirectly."""
+    return len(all_dependencies(workloads, name))
+
+
+def is_run_once_job(name: str, workloads: Mapping[str, Workload]) -> bool:
+    """Return whether a workload runs once per revision, by itself or as a workflow step."""
+    if workloads[name].run is None:
+        return False
+    trigger = workloads[first_job_of_workflow(name, workloads)].run
+    return trigger is not None and trigger.is_once
+
+
+def is_port_wanted_by_dependency(
+    ports: Iterable[Port], name: str, workloads: Mapping[str, Workload]
+) -> bool:
+    """Return whether a dependency of the named workload publishes one of these host ports.
+
+    If the workload's old container has that port, waiting for the dependency would deadlock.
+    """
+    held = {(each.host, each.protocol) for each in ports}
+    needed = all_dependencies(workloads, name) & workloads.keys() if held else ()
+    return any((e.host, e.protocol) in held for other in needed for e in workloads[other].ports)
 
 
 def is_colocated(workload: Workload, other: Workload) -> bool:

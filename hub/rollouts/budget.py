@@ -5,6 +5,10 @@
   too.
 - New replicas, and replicas that were failing before the rollout, do not count and are updated at
   once.
+- A replica is not updated before its dependencies (``needs``). If one of them was failing before
+  the rollout, the replica does not count until its own update starts.
+- A replica that is down never blocks the update of its own dependencies or co-located replicas,
+  because that update may repair it.
 - An offline replica is not updated. If it goes offline during its update, it counts until the
   progress deadline. Its update is then cancelled, unless it has started the new revision.
 - Once the rollout is done or rolling back, no replica counts beyond the deadline, so it cannot
@@ -77,12 +81,12 @@ def select_replicas_to_update(
 ) -> UpdateSelection:
     """Select the candidate replicas that the disruption budget allows to update now."""
     scope, memory = inputs.scope, inputs.memory
-    is_over = memory.verdict == "done"
+    is_over, blocked = memory.verdict == "done", scope.blocked_replica_ids
     changing = {
         unit.slot: memory.changing.get(unit.slot, inputs.now)
         for unit in scope.units
         if scope.has_new_revision(unit)
-        and not (unit.proved or unit.bad)
+        and not (unit.proved or unit.bad or unit.slot in blocked)
         and (not is_over or unit.slot in memory.changing)
     }
     withdrawn = frozenset(
@@ -93,7 +97,8 @@ def select_replicas_to_update(
         and not unit.online
         and unit.running != scope.version
     )
-    exempt = memory.ignored_replica_ids.union(memory.new)
+    stuck = scope.with_dependants(memory.failing).difference(changing)
+    exempt = memory.ignored_replica_ids.union(memory.new, stuck, blocked)
     counted = [
         unit
         for unit in scope.units
@@ -118,10 +123,11 @@ def select_replicas_to_roll_back(
     }
     unhealthy = {unit.slot: inputs.now for unit in candidates if not unit.healthy}
     rolled_back = {each.slot for each in candidates if _is_healthy_at(each, scope.fallback)}
+    failing = scope.with_dependants(memory.failing)
     counted = [
         unit
         for unit in scope.units
-        if unit.slot not in memory.failing
+        if unit.slot not in failing
         and (
             unit.slot in unhealthy
             or _counts_as_unavailable(inputs, unit, changing.get(unit.slot), is_over=True)
@@ -167,18 +173,29 @@ def _select(
     free = max(1, max_unavailable(rollout, scope)) - len(usage.counted)
     unavailable = {unit.slot for unit in usage.counted}
     sites = _SiteLimiter(rollout, usage)
+    outdated = {e.slot for e in scope.units if not (e.bad or scope.has_new_revision(e))}
+    down = [unit for unit in usage.counted if unit.slot not in usage.changing]
+    may_repair = {slot for unit in down for slot in (unit.slot, *unit.needs)}
     starting: set[str] = set()
+    is_first = True
     for units in _update_groups(scope, candidates):
+        members = {each.slot for each in units}
+        needed = {slot for each in units for slot in each.needs} - members - starting
+        if not inputs.memory.is_rollback and not needed.isdisjoint(outdated):
+            continue
         counted = [each for each in units if not _is_exempt(inputs.memory, each)]
         # Units that are already down cost nothing, or unhealthy ones would wait for ever.
         costs = sum(each.slot not in unavailable for each in counted)
-        is_alone = len(units) > 1 and not (usage.counted or starting)
+        is_repair = not members.isdisjoint(may_repair)
+        is_idle = len(down) == len(usage.counted) if is_repair else not usage.counted
+        is_alone = (is_repair or len(units) > 1) and is_idle and is_first
         if not counted:
-            starting.update(each.slot for each in units)
-        elif (is_alone or costs <= max(0, free)) and sites.has_room_for(counted[0]):
-            starting.update(each.slot for each in units)
+            starting |= members
+        elif (is_alone or costs <= max(0, free)) and sites.has_room_for(counted[0], is_repair):
+            starting |= members
             sites.add(counted[0])
             free -= costs
+            is_first = False
     return frozenset(starting)
 
 
@@ -208,9 +225,9 @@ class _SiteLimiter:
             if unit.slot in usage.changing:
                 self._changing.setdefault(unit.site, set()).add(unit.node)
 
-    def has_room_for(self, unit: RolloutReplica) -> bool:
+    def has_room_for(self, unit: RolloutReplica, is_repair: bool) -> bool:
         # Two unhealthy units must not wait for each other.
-        blockers = self._unavailable if unit.healthy else self._changing
+        blockers = self._unavailable if unit.healthy and not is_repair else self._changing
         return not blockers.get(unit.site, set()) - {unit.node}
 
     def add(self, unit: RolloutReplica) -> None:
@@ -225,7 +242,7 @@ def _is_exempt(memory: RolloutProgress, unit: RolloutReplica) -> bool:
 
 def _order(scope: RolloutScope, unit: RolloutReplica) -> tuple[int, bool, int, str, int, str]:
     position = lot(scope.deployment, unit.node)
-    return (unit.wave, unit.healthy, position, unit.node, unit.rank, unit.slot)
+    return (unit.wave, unit.healthy, position, unit.node, len(unit.needs), unit.slot)
 
 
 def _decision(

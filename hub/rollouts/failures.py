@@ -1,7 +1,8 @@
 """Decides whether a replica's failure counts against the new revision.
 
 - A device that already failed with the old revision proves nothing about the new one. It is updated
-  as usual, but neither waited for nor counted.
+  as usual, but neither waited for nor counted. The exception is a dependency or run-once job that
+  fails again on every online device: the new revision cannot work without it.
 - Every other failure counts until the rollout is done. A device that comes back later and fails
   rolls back alone, not with the whole fleet.
 - If a device was never seen healthy before (it was offline, or the record was lost), its behaviour
@@ -14,6 +15,7 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.names import workload_of
 from hub.rollouts.models import RolloutInput, RolloutProgress, RolloutReplica, RolloutScope
 
 PREEXISTING_FAILURE_MIN_SECONDS = 30.0
@@ -52,8 +54,12 @@ def initial_progress(scope: RolloutScope, now: float) -> RolloutProgress:
 def analyse_failures(inputs: RolloutInput) -> FailureAnalysis:
     """Decide which replica failures are caused by the new revision."""
     analysis = FailureAnalysis(memory=_refresh_memory(inputs.scope, inputs.memory))
-    for unit in inputs.scope.units:
-        if unit.bad and unit.slot not in analysis.memory.ignored_replica_ids:
+    units = inputs.scope.units
+    working = {workload_of(e.slot) for e in units if e.is_required and e.online and not e.bad}
+    for unit in (each for each in units if each.bad):
+        is_fatal = unit.is_required and unit.online and workload_of(unit.slot) not in working
+        memory = analysis.memory
+        if unit.slot not in (memory.harmless if is_fatal else memory.ignored_replica_ids):
             analysis = _add_failure(analysis, inputs, unit)
     return analysis
 

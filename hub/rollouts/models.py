@@ -5,7 +5,7 @@ continues from the replica assignments and the devices' status reports. That is 
 same outcome.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Literal
 
 import msgspec
@@ -36,8 +36,10 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     node: str
     site: str = ""
     wave: int = 0
-    rank: int = 0
-    """The replica's position in dependency order. Lower ranks are updated first."""
+    needs: tuple[str, ...] = ()
+    """The replicas on the same device that this one depends on, even indirectly."""
+    is_required: bool = False
+    """Whether the replica is a run-once job, or another workload depends on it."""
     running: int = 0
     """The revision that the replica runs according to its device, or 0 for none."""
     assigned: int = 0
@@ -89,6 +91,17 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     def has_new_revision(self, unit: RolloutReplica) -> bool:
         """Return whether a replica runs, or is assigned, the new revision."""
         return self.version in {unit.assigned, unit.running}
+
+    def with_dependants(self, slots: Iterable[str]) -> frozenset[str]:
+        """Return these replicas and those that depend on one of them."""
+        known = frozenset(slots)
+        return known.union(unit.slot for unit in self.units if not known.isdisjoint(unit.needs))
+
+    @property
+    def blocked_replica_ids(self) -> frozenset[str]:
+        """Return the replicas that cannot start the new revision, because a dependency failed."""
+        bad = {unit.slot for unit in self.units if unit.bad}
+        return self.with_dependants(bad) - bad if bad else frozenset()
 
     @property
     def nodes_on_new_revision(self) -> list[str]:

@@ -132,10 +132,15 @@ def _current_wave(inputs: RolloutInput) -> int:
 
 
 def _awaited(inputs: RolloutInput, wave: int) -> Iterable[RolloutReplica]:
-    """Yield the online replicas, up to a wave, that have not passed their health checks."""
-    excused = inputs.memory.ignored_replica_ids
+    """Yield the online replicas, up to a wave, that have not passed their health checks.
+
+    A dependency or run-once job is awaited until it passes or fails, even if it failed before.
+    """
+    ignored, blocked = inputs.memory.ignored_replica_ids, inputs.scope.blocked_replica_ids
     for unit in inputs.scope.units:
-        if unit.wave <= wave and unit.online and not (unit.proved or unit.slot in excused):
+        is_ignored = unit.slot in ignored and (unit.bad or not unit.is_required)
+        is_excused = is_ignored or unit.slot in blocked
+        if unit.wave <= wave and unit.online and not (unit.proved or is_excused):
             yield unit
 
 

@@ -147,7 +147,7 @@ def _rollback_revision(scope: RolloutScope, unit: RolloutReplica, budget: Update
 
 def _is_rollback_complete(inputs: RolloutInput, budget: UpdateSelection) -> bool:
     """Return whether every online replica is healthy on the old revision or timed out."""
-    scope, failing = inputs.scope, frozenset(inputs.memory.failing)
+    scope, failing = inputs.scope, inputs.scope.with_dependants(inputs.memory.failing)
     if inputs.now < (_stray_deadline(inputs) or 0.0):
         return False
     for unit in scope.units:
@@ -209,12 +209,17 @@ def _window_times(inputs: RolloutInput) -> WindowStartTimes:
     """Return the replicas that are ready to update, and when their update windows open."""
     scope, wave = inputs.scope, inputs.memory.wave
     window = maintenance_window_state(inputs.rollout, inputs.now)
-    return {
+    times = {
         unit.slot: window.earliest_update_time(unit)
         for unit in scope.units
         if unit.online and unit.wave <= wave
         if not (scope.has_new_revision(unit) or unit.bad)
     }
+    for unit in scope.units:  # a new replica has no window, but waits for its dependencies
+        for needed in unit.needs:
+            if times.get(unit.slot) == inputs.now and needed in times:
+                times[unit.slot] = times[needed]
+    return times
 
 
 def _phase(

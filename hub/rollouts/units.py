@@ -100,9 +100,6 @@ def collect_rollout_replicas(
     deployments = {newest.name: newest}
     units: list[RolloutReplica] = []
     pinned: dict[Slot, int] = {}
-    workloads = {each.name: each for each in newest.workloads}
-    dependants = (name for name, each in workloads.items() if each.needs)
-    ranks = {name: dependencies.count_dependencies(workloads, name) for name in dependants}
     wave_of = finder(newest.name, spec.rollout)
     for slot, node in sorted(places.items()):
         status = snapshot.statuses.get(node)
@@ -110,8 +107,7 @@ def collect_rollout_replicas(
         if status is None:
             continue
         if workload is not None and moves.workload_matches_device(workload, status):
-            unit = _unit(spec, snapshot, slot, status, wave_of(node))
-            units.append(replace(unit, rank=ranks.get(workload_of(slot), 0)))
+            units.append(_unit(spec, snapshot, slot, status, wave_of(node)))
         else:
             place = _source(snapshot, slot, node)[1]
             # The newest revision cannot run here; a rolled-back slot moves elsewhere.
@@ -123,7 +119,7 @@ def collect_rollout_replicas(
         version=newest.version,
         fallback=newest.fallback,
         together=newest.together,
-        units=tuple(units),
+        units=_with_dependencies(newest, units),
         strays=_strays(spec, snapshot, units),
         presence_known_at=snapshot.presence_known_at,
         control=control if is_current else None,
@@ -168,6 +164,27 @@ def _unit(
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,
     )
+
+
+def _with_dependencies(
+    deployment: Deployment, units: list[RolloutReplica]
+) -> tuple[RolloutReplica, ...]:
+    """Return the replicas with their ``needs`` and ``is_required`` filled in."""
+    workloads = {each.name: each for each in deployment.workloads}
+    needs = {name: sorted(dependencies.all_dependencies(workloads, name)) for name in workloads}
+    required = {name for name in workloads if dependencies.is_run_once_job(name, workloads)}
+    required.update(*needs.values())
+    if not required:
+        return tuple(units)
+    slots: dict[tuple[str, str], list[str]] = {}
+    for unit in units:
+        slots.setdefault((unit.node, workload_of(unit.slot)), []).append(unit.slot)
+    result = []
+    for unit in units:
+        name = workload_of(unit.slot)
+        needed = tuple(slot for each in needs[name] for slot in slots.get((unit.node, each), ()))
+        result.append(replace(unit, needs=needed, is_required=name in required))
+    return tuple(result)
 
 
 def _strays(

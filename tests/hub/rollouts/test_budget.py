@@ -65,7 +65,7 @@ def test_updates_as_many_units_as_max_unavailable_allows() -> None:
 
 def test_dependencies_are_updated_first() -> None:
     """Otherwise they and their dependants would wait for each other."""
-    waiting = [unit("a", node="n1", rank=1), unit("b", node="n1"), unit("c", node="n1")]
+    waiting = [unit("a", node="n1", needs=("b",)), unit("b", node="n1"), unit("c", node="n1")]
     assert forward(*waiting).starting == {"b", "c"}
 
 
