@@ -38,6 +38,7 @@ from edge.model import Workload
 from edge.names import NodeName
 from edge.placement import replica_counts
 from edge.rollout import strategies
+from edge.runs import dependencies
 from edge.services import egress
 from edge.trust import authority, host_access
 
@@ -251,7 +252,8 @@ def _revision_to_deploy(
     control = opened.ledger.controls.get(deployment.name)
     fallback = wave_resolution.rollback_target(before, rows.replicas, control)
     deployment = request.apply_rollout(deployment, fleet, fallback)
-    if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
+    is_forced = request.is_forced or (before is not None and _has_failed_job(before, rows))
+    if before and not is_forced and not _needs_new_revision(opened, before, deployment):
         return before, False
     _check_scope(opened, deployment)
     _check_conflicts(opened, request, before, deployment)
@@ -292,6 +294,17 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
     signers = opened.ledger.signed.get(before.stream, frozenset())
     is_orphaned = not authority.are_current_operators(opened.ledger, signers)
     return old_revisions.was_rolled_back(opened, before) or is_orphaned
+
+
+def _has_failed_job(newest: Deployment, rows: FleetStatus) -> bool:
+    """Return whether a run-once job failed in a revision; only a new revision runs it again."""
+    workloads = {each.name: each for each in newest.workloads}
+    return any(
+        (row.deployment, row.revision, row.state) == (newest.name, newest.version, "failed")
+        and row.workload in workloads
+        and dependencies.is_run_once_job(row.workload, workloads)
+        for row in rows.replicas
+    )
 
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:

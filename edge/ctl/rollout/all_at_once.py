@@ -46,9 +46,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
 def awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
-    jobs = (each.name for each in workloads if each.run)
-    causes = {name: known[dependencies.first_job_of_workflow(name, known)].run for name in jobs}
-    return {name for name, cause in causes.items() if cause and cause.is_once}
+    return {name for name in known if dependencies.is_run_once_job(name, known)}
 
 
 def _unit(
