@@ -162,14 +162,28 @@ def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> I
         return "waiting", False, awaited
     if job.run.at and not now.has_clock:
         return "waiting", True, "waiting for clock sync"
-    if job.step in {"waiting", "due"}:
+    return _waiting_for_run_status(record, job)
+
+
+def _waiting_for_run_status(record: JobRecord, job: JobConfig) -> IdleJobStatus | None:
+    """Return the status of a job that has not had its turn in a revision or workflow, or None."""
+    last = _deciding_run(record, job)
+    has_succeeded = record.ended == job.version or (last is not None and last.state == "done")
+    if job.runs_once_per_revision and has_succeeded:
+        return None
+    step = job.step
+    if step and job.runs_once_per_revision and last is None:
+        # The workflow's latest run may belong to the previous revision, or to a rolled-back one.
+        began_in = job.workflow_version or job.version
+        if began_in != job.version:
+            step = "waiting" if began_in < job.version else "passed over"
+    if step in {"waiting", "due"}:
         # A deploy waits for all steps of a run-once workflow, but not a scheduled one.
         state: ReplicaState = "waiting" if job.runs_once_per_revision else "ready"
         return state, not job.runs_once_per_revision, "waiting for earlier steps"
-    if job.step == "passed over":
+    if step == "passed over":
         return "ready", True, "skipped in this workflow run"
-    has_run = _deciding_run(record, job) is not None or record.ended == job.version
-    if job.runs_once_per_revision and not has_run:
+    if job.runs_once_per_revision and last is None:
         return "waiting", False, "waiting for its first run"
     return None
 
@@ -177,12 +191,20 @@ def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> I
 def _deciding_run(record: JobRecord, job: JobConfig) -> JobRun | None:
     """Return the run that determines a job's status.
 
-    That is the current revision's run for a run-once job, and otherwise the latest run.
+    That is the latest run. For a run-once job, only the current revision's runs count, and a
+    success is final.
     """
-    if job.runs_once_per_revision and job.step is None:
-        name = state_machine.revision_run_name(job.name, job.version)
-        return next((each for each in record.runs if each.name == name), None)
-    return record.runs[-1] if record.runs else None
+    if not job.runs_once_per_revision:
+        return record.runs[-1] if record.runs else None
+    name = state_machine.revision_run_name(job.name, job.version)
+    own = [
+        run
+        for run in reversed(record.runs)
+        if run.name == name
+        or (run.version == job.version and state_machine.counts_for_revision(run, job))
+    ]
+    has_ended = record.ended == job.version
+    return next((e for e in own if e.state == "done"), own[0] if own and not has_ended else None)
 
 
 def _format_next_run(job: JobConfig, at: float, due_in: float) -> str:

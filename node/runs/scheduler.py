@@ -281,6 +281,7 @@ class JobScheduler(Struct, kw_only=True):
                     first=leader.workload.run if leader else None,
                     step=workflow.state(name) if each.inputs else None,
                     workflow_run=workflow.current_run_id(name),
+                    workflow_version=workflow.began_in(name),
                     has_pending_steps=workflow.has_pending_steps(name),
                 )
                 yield each.slot, job

@@ -9,6 +9,7 @@ Rules:
   is retried after 10 s, 20 s, 40 s … 10 min while retries are left.
 - An attempt finishes in the revision that it started in, and the next uses the new one.
   A run-once job's pending run of an older revision is abandoned.
+- A successful manual run of a run-once job counts as the run of its revision.
 - A scheduled run is skipped while another runs. Missed ones are reported, not made up.
 - Schedules do not run until the clock is set.
 - Messages run one after another, about one per second, as each costs a process and
@@ -76,6 +77,8 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """For a workflow step: its state in the current run."""
     workflow_run: str = ""
     """The ID of the current workflow run: the part of a run's name after the ``@``."""
+    workflow_version: int = 0
+    """The revision in which the current workflow run began; 0 if unknown."""
     has_pending_steps: bool = False
     """Whether workflow steps that follow this job are still pending or running."""
 
@@ -408,7 +411,7 @@ class _StateMachine(Struct, kw_only=True):
         self.record = replace(self.record, done_at=max(0.0, self.now.wall))
         if run.due_at:
             self.record = replace(self.record, ended=int(run.due_at))
-        elif run.name == revision_run_name(self.job.name, run.version):
+        elif counts_for_revision(run, self.job):
             self.record = replace(self.record, ended=run.version)
 
     def _emit_result(self, run: JobRun, outcome: str, text: str) -> None:
@@ -424,6 +427,16 @@ class _StateMachine(Struct, kw_only=True):
     def _record_end(self, run: JobRun) -> None:
         over = replace(run, ended_at=max(0.0, self.now.wall), since=self.now.since_boot)
         self.record = self.record.with_run(over)
+
+
+def counts_for_revision(run: JobRun, job: JobConfig) -> bool:
+    """Return whether a run is its revision's single run, or a manual repeat of that run."""
+    if run.name == revision_run_name(job.name, run.version):
+        return True
+    is_of_other_revision = run.name.startswith(f"{job.name}@r")
+    is_manual = not (is_of_other_revision or run.due_at or run.letter)
+    # A run that is only known from the voters has no start time, and its revision is a guess.
+    return job.runs_once_per_revision and is_manual and run.began_at > 0
 
 
 def revision_run_name(job: str, version: int) -> str:

@@ -81,11 +81,12 @@ class Workflow(Struct, frozen=True, kw_only=True):
         if not (run and before) or any(state in PENDING_STEP_STATES for state, _ in before):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
-        is_late = not runs and self._began_in(name, run) < self.version
+        is_late = not runs and self.began_in(name) < self.version
         return "due" if is_wanted and not is_late else "passed over"
 
-    def _began_in(self, name: str, run: str) -> int:
-        """Return the deployment revision in which a workflow run began."""
+    def began_in(self, name: str) -> int:
+        """Return the deployment revision in which a job's current workflow run began."""
+        run = self.current_run_id(name)
         first = self.records.get(self.first_job_in_chain(name), JobRecord())
         revisions = (e.version for e in first.runs if parse_workflow_run_id(e.name) == run)
         return next(revisions, self.version)
