@@ -49,6 +49,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """A digest of the names and versions of the replica's secrets, or "" if it has none."""
     waits_for: str = ""
     """Why the replica cannot start yet, as a message for users, or "" if it can start."""
+    update_note: str = ""
+    """Why the replica is not updated to a newer revision yet, as a message for users, or ""."""
     starts_first: bool = False
     """Whether the old container keeps running until the new container is healthy."""
     has_baked: bool = False

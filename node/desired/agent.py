@@ -21,7 +21,7 @@ from edge.names import Slot
 from edge.trust import Ledger
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.desired import assigned, decide, desired_replicas
+from node.desired import assigned, decide, desired_replicas, update_order
 from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
@@ -60,6 +60,9 @@ class Agent:
     """Revision changes that wait for their maintenance window."""
     disruptive_updates: AssignedReplicas = field(default_factory=dict)
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
+    blocked_by: Mapping[str, str] = field(default_factory=dict)
+    """Replica ID → the workload (``needs``) that its update waits for."""
+    _awaiting_dependencies: AssignedReplicas = field(default_factory=dict)
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
     """The desired replicas, cached until replicas, revisions or secrets change."""
@@ -127,6 +130,7 @@ class Agent:
             assignment=ledger.assignment,
             rollback_policy=policy,
             site=self.site_decision,
+            statuses=self.observed.statuses,
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
@@ -152,6 +156,8 @@ class Agent:
         self._offered = decision.offered
         self.disruptive_updates = decision.disruptive_updates
         self._awaiting_permit = decision.awaiting_permit
+        self._awaiting_dependencies = decision.awaiting_dependencies
+        self.blocked_by = decision.blocked_by
         if decision.given_up:  # drop them until the site's next decision
             self.given_up |= decision.given_up
             ownership = self.site_decision.ownership.without_local_replicas(decision.given_up)
@@ -221,10 +227,19 @@ class Agent:
     def replicas(self) -> tuple[Replica, ...]:
         """Return the replicas that this device should run now."""
         if self._desired is None:
-            self._desired = self._replicas(self.assigned.values())
+            self._desired = tuple(
+                map(self._with_update_note, self._replicas(self.assigned.values()))
+            )
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         return desired_replicas.apply_start_conditions(replicas, site.waits, site.lapsed)
+
+    def _with_update_note(self, replica: Replica) -> Replica:
+        update = self._awaiting_dependencies.get(replica.slot)
+        if update is None:
+            return replica
+        note = f"revision {update.version} is waiting for {self.blocked_by[replica.slot]}"
+        return replace(replica, update_note=note)
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
@@ -246,7 +261,8 @@ class Agent:
         slots = self.site_decision.standby
         if self._standbys is None or slots != self._standbys[0]:
             taken = assigned.failover_candidate_replicas(slots, self._rollback_policy().limits)
-            places = (*self.deferred.values(), *self._awaiting_permit.values(), *taken)
+            pending = (self.deferred, self._awaiting_dependencies, self._awaiting_permit)
+            places = (*(place for updates in pending for place in updates.values()), *taken)
             self._standbys = (slots, self._replicas(places))
         return self._standbys[1]
 
@@ -299,12 +315,23 @@ class Agent:
         return signed is None or signed.rollout is not None
 
     def apply_due_updates(self) -> bool:
-        """Apply updates whose maintenance window has opened; return whether there were any."""
-        deferred = self.deferred
-        if not deferred or not self.rollouts.has_update_in_open_window(deferred, self.device.name):
+        """Apply updates whose window has opened or whose dependencies are ready.
+
+        Returns whether the desired state was recomputed.
+        """
+        deferred, name = self.deferred, self.device.name
+        is_open = bool(deferred) and self.rollouts.has_update_in_open_window(deferred, name)
+        if not (is_open or self._have_dependencies_changed()):
             return False
         self.recompute_desired_state()
         return True
+
+    def _have_dependencies_changed(self) -> bool:
+        if not self.blocked_by:
+            return False
+        places, statuses = {**self.assigned, **self._awaiting_dependencies}, self.observed.statuses
+        blocked = update_order.blocked_updates(places, self.assigned, self.revisions, statuses)
+        return blocked != self.blocked_by
 
     def _clear_cache(self) -> None:
         self._desired, self._standbys = None, None

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from msgspec import Struct, field, structs
 
 from edge.documents import Assignment
-from edge.model import ReplicaPlace
+from edge.model import ReplicaPlace, ReplicaStatus
 from edge.trust import Refused
-from node.desired import assigned, desired_replicas
+from node.desired import assigned, desired_replicas, update_order
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
@@ -46,6 +46,8 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
     site: FailoverDecision
+    statuses: tuple[ReplicaStatus, ...] = ()
+    """The replicas' latest statuses, which updates of their dependants wait for."""
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
@@ -62,6 +64,10 @@ class DesiredState(Struct, frozen=True, kw_only=True):
     """Updates that stop a replica, and so must fit into the site's disruption budget."""
     awaiting_permit: AssignedReplicas
     """Updates that the disruption budget does not allow yet; the old replicas keep running."""
+    awaiting_dependencies: AssignedReplicas
+    """Updates that wait for a dependency (``needs``); the old replicas keep running."""
+    blocked_by: Mapping[str, str]
+    """Replica ID → the workload that its update waits for."""
     refused: tuple[Refused, ...]
 
 
@@ -74,9 +80,11 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     validated = assigned.apply_failover(validated, inputs.places, limits)
     places = {**inputs.unreadable, **validated.places}
     places = inputs.rollback_policy.roll_back_failed_revisions(places, inputs.places)
-    updates = {s: each for s, each in places.items() if _needs_permit(each, inputs)}
+    blocked = update_order.blocked_updates(places, inputs.places, limits.revisions, inputs.statuses)
+    held = {slot: places[slot] for slot in blocked}
+    updates = {s: e for s, e in places.items() if s not in held and _needs_permit(e, inputs)}
     waiting = {s: each for s, each in updates.items() if (s, each.version) not in site.permits}
-    for slot, each in waiting.items():
+    for slot, each in (held | waiting).items():
         places[slot] = structs.replace(each, version=inputs.places[slot].version)
     return DesiredState(
         places=places,
@@ -85,6 +93,8 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
         deferred=validated.deferred,
         disruptive_updates=updates,
         awaiting_permit=waiting,
+        awaiting_dependencies=held,
+        blocked_by=blocked,
         refused=validated.refused,
     )
 

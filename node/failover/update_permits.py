@@ -9,11 +9,12 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from edge.model import ReplicaPlace
 from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
 from node.desired.site_config import SiteConfig
-from node.rollout import budget_messages, update_permits
+from node.rollout import budget_messages, limits, update_permits
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.update_permits import LocalReplica, UpdatePermitInput, UpdatePermits
 
@@ -112,4 +113,17 @@ class UpdatePermitExchange(Struct, kw_only=True):
             version=place.version,
             healthy_revision=self.agent.observed.healthy_revision(slot),
             can_move=inputs.site_config.find_movable_replica(slot) is not None,
+            is_exempt=self._is_exempt(place),
         )
+
+    def _is_exempt(self, place: ReplicaPlace) -> bool:
+        """Return whether a replica is a job, or may be down until a dependency is updated."""
+        newest = self.agent.ledger.deployments.get(place.deployment)
+        workload = limits.workload_of_replica(place, newest) if newest else None
+        if newest is None or workload is None:
+            return False
+        if workload.run or not workload.needs:
+            return workload.run is not None
+        statuses = self.agent.observed.statuses
+        is_waiting = any(each.slot == place.slot and each.state == "waiting" for each in statuses)
+        return is_waiting or place.version < newest.version

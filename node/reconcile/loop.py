@@ -139,7 +139,8 @@ class Reconciler(Struct, kw_only=True):
         now, containers = self.clock(), self._snapshot.containers
         newer = self.runs.advance(newer, containers, self._flight.unsettled_replicas, self._history)
         self.runs.prune(self.agent.active_deployments())
-        newer = start_order.wait_for_dependencies(self._in_hours(newer), self.statuses)
+        newer = self._in_hours(newer)
+        newer = start_order.wait_for_dependencies(newer, self.statuses, containers, self.host)
         newer = start_order.wait_for_removed_workloads(newer, containers)
         # If blue and green share a container, green's health check wins.
         replicas = (*older, *newer)
@@ -457,7 +458,7 @@ class Reconciler(Struct, kw_only=True):
         if plan.statuses != self.statuses:
             self.statuses = plan.statuses
             self.report_due.set()
-            if any(status.workload.needs for status in self.agent.replicas()):
+            if self.agent.blocked_by or any(e.workload.needs for e in self.agent.replicas()):
                 self.wakeup.request_replan()  # a replica that others need may be healthy now
 
 

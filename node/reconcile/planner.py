@@ -264,7 +264,7 @@ class _Planner:
             since=record.reported_at,
             restarts=record.restarts,
             proved=replica.has_baked,
-            reason=step.reason or self.blue_notes.get(replica.slot, ""),
+            reason=step.reason or replica.update_note or self.blue_notes.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
         )

@@ -258,7 +258,7 @@ class DisruptionBudget(Struct, kw_only=True):
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
             own = f"{inputs.down} other replicas on this device are not ready"
-            return f"waiting: {own}" if inputs.down >= allowed else ""
+            return f"waiting: {own}" if inputs.down >= allowed and not inputs.is_down else ""
         if now < self.started_at + BUDGET_PROMISE_TTL:
             return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)

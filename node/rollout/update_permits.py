@@ -6,12 +6,15 @@ granted replica counts as down until it is healthy at the new revision.
 - Only one replica per deployment waits at a time.
 - A replica that stays unhealthy past its rollout's progress deadline stops counting, so
   it cannot block the site forever.
+- A job, or a replica that may be down because of a dependency, counts only while it has a grant.
+  Otherwise it would block the update that repairs it.
 - An unused grant is released, and is not requested again immediately.
 
 Not every change needs a permit:
 
 - A revision that failed here is not serving, so it is replaced at once.
 - A start-first update stops nothing until the new replica is healthy.
+- A job's update stops nothing, because a running attempt finishes in its old revision.
 - A rollback always stops the newer revision first (`node.reconcile.next_step`), so it
   needs a permit unless the older one is already running next to it.
 """
@@ -57,6 +60,8 @@ class LocalReplica(Struct, frozen=True, kw_only=True):
     """The revision at which the replica is healthy, or 0."""
     can_move: bool = False
     """Whether the replica can fail over to a neighbour."""
+    is_exempt: bool = False
+    """Whether the replica may be unhealthy without blocking the updates of other replicas."""
 
     @property
     def is_up_to_date(self) -> bool:
@@ -229,7 +234,7 @@ class UpdatePermits(Struct, kw_only=True):
             wants_update=slot is not None,
             replicas=len(own),
             fixed=sum(not each.can_move for each in own.values()),
-            down=len(down - {slot}),
+            down=sum(each in self._granted or not own[each].is_exempt for each in down - {slot}),
             is_down=slot in down,
             others=_budget_peers(self.me, name, inputs) if needs_others else {},
             limit=rollout.max_unavailable if rollout else disruption_budget.DEFAULT_MAX_UNAVAILABLE,
@@ -306,6 +311,8 @@ def needs_update_permit(change: RevisionChange) -> bool:
     if current is None or current.version == place.version or newest is None:
         return False
     if newest.rollout is None or not newest.fallback or change.has_failed:
+        return False
+    if any(each.name == place.workload and each.run for each in newest.workloads):
         return False
     is_rollback = place.version < current.version
     return not (change.is_running_as_blue if is_rollback else change.starts_first)

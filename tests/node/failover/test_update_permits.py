@@ -5,6 +5,7 @@ import pytest
 
 from edge import envelope
 from edge.errors import StoreError
+from edge.model import Run
 from edge.names import Slot
 from netmesh.view import MeshView, Peer, SiteMemberEntry, SiteMemberList
 from node.containers import container_spec
@@ -187,3 +188,21 @@ def test_intent_counts_replicas_that_cannot_move(start: Start) -> None:
     runs(site, {SLOT: 1, fixed: 1})
     site.step()
     assert announced_intent(site) == UpdateIntent(fixed=1)
+
+
+def test_dependants_that_are_down_do_not_block_the_update_that_repairs_them(start):
+    site = start()
+    workloads = (
+        a.workload("db"),
+        a.workload("migrate", run=Run(), needs=("db",)),
+        a.workload("api", needs=("migrate",)),
+    )
+    for version in (1, NEW):
+        settings = {"rollout": a.rollout(order="stop-first"), "fallback": version - 1}
+        document = a.deployment("web", version, workloads=workloads, together=True, **settings)
+        places = (a.place(f"web/{each.name}.1", version) for each in workloads)
+        assignment = assigned(site.agent, *places, seq=version)
+        assert site.agent.receive(envelope.bundle([a.signed(document), assignment]))
+        runs(site, {"web/db.1": 1})
+    site.step()
+    assert site.agent.assigned_revision("web/db.1") == NEW

@@ -12,6 +12,7 @@ from node.reconcile import job_step, outcome, planner, start_order
 from node.runs.scheduler import JobScheduler
 from tests.support.planning import Device, kinds
 from tests.support.replicas import (
+    HOST,
     PodmanModel,
     a_container,
     a_port,
@@ -49,7 +50,7 @@ class JobDevice(Device):
         """Plan once, as the daemon does."""
         here = self.model.sighting.containers
         jobs = self.runs.advance(wanted, here, frozenset(), self.history)
-        ready = start_order.wait_for_dependencies(jobs, self.statuses)
+        ready = start_order.wait_for_dependencies(jobs, self.statuses, here, HOST)
         plan = self.plan(ready, jobs=self.runs.states)
         self.statuses = plan.statuses
         return plan
@@ -228,3 +229,39 @@ def test_rolled_back_revision_keeps_its_earlier_result(device):
     device.end(1)
     assert device.work(three).statuses[0].state == "failed"
     assert device.work(two).statuses[0].state == "done"
+
+
+def finish(device, name: str, code: int = 0) -> None:
+    (running,) = device.model.running(f"web/{name}.1")
+    device.model.add(exited(running, code, exited_at=9))
+
+
+def test_successful_manual_run_counts_for_the_revision(device):
+    wanted = (workflow_step(name="migrate"), a_replica(workload=a_workload(needs=("migrate",))))
+    device.work(*wanted)
+    finish(device, "migrate", 1)
+    device.work(*wanted)
+    assert not device.model.running("web/web.1")
+    for code in (0, 1):  # a later failure does not undo it
+        device.runs.trigger_job_run("web/migrate.1")
+        device.work(*wanted)
+        finish(device, "migrate", code)
+        migrate, _ = device.work(*wanted).statuses
+        assert (migrate.state, migrate.ended) == ("done", 1)
+        assert device.model.running("web/web.1")
+    device.work(*(replace(each, version=2) for each in wanted))
+    assert device.model.running("web/migrate.1")
+
+
+def test_step_is_done_only_in_the_revision_that_it_ran_for(device):
+    first = (workflow_step(name="migrate"), workflow_step("migrate", name="seed"))
+    for name in ("migrate", "seed"):
+        device.work(*first)
+        finish(device, name)
+    device.work(*first)
+    second = [replace(each, version=2) for each in first]
+    assert device.look(*second).statuses[1].state == "waiting"
+    device.work(*second)
+    finish(device, "migrate", 1)
+    device.work(*second)
+    assert [each.state for each in device.work(*first).statuses] == ["done", "done"]

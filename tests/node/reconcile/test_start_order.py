@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaState, ReplicaStatus, Run
 from node.reconcile import start_order
-from tests.support.replicas import a_container, a_replica, a_workload, exited
+from tests.support.replicas import HOST, a_container, a_port, a_replica, a_workload, exited
 from tests.support.stateful import DATA
 
 MIGRATE = a_replica("web/migrate.1", workload=a_workload(name="migrate", run=Run()))
@@ -35,26 +35,64 @@ def status(
         ([status("db"), status("migrate")], "waiting for migrate"),
         ([status("db"), status("migrate", "done", 2)], "waiting for migrate"),
         ([status("db"), status("migrate", "done")], ""),
-        ([status("db", version=7), status("migrate", "done")], ""),
+        ([status("db", version=7), status("migrate", "done")], "waiting for db"),
     ],
 )
 def test_service_waits_for_its_needs(statuses, waits_for):
-    """A needed service may have any revision; a needed job must have the same."""
-    *others, web = start_order.wait_for_dependencies([MIGRATE, DB, WEB], statuses)
+    *others, web = start_order.wait_for_dependencies([MIGRATE, DB, WEB], statuses, (), HOST)
     assert web.waits_for == waits_for
     assert others == [MIGRATE, DB]
 
 
+def wait_reason(*replicas, statuses, containers=()) -> str:
+    """Return what the last replica waits for."""
+    return start_order.wait_for_dependencies(replicas, statuses, containers, HOST)[-1].waits_for
+
+
+@pytest.mark.parametrize("db_version", [1, 2])
+def test_migration_waits_for_the_new_revision_of_its_database(db_version):
+    """The database's update may have just arrived, or still be pending."""
+    job = replace(MIGRATE, version=2, workload=replace(MIGRATE.workload, needs=("db",)))
+    last_run = [exited(a_container(replace(job, version=1)), 0)]
+    db = replace(DB, version=db_version)
+    assert wait_reason(db, job, statuses=[status("db")], containers=last_run)
+    assert not wait_reason(replace(DB, version=2), job, statuses=[status("db", version=2)])
+
+
+def test_old_service_restarts_after_its_database_although_the_new_migration_failed():
+    replicas = (replace(DB, version=2), replace(MIGRATE, version=2), WEB)
+    failed, stopped = status("migrate", "failed", 2, healthy=False), [exited(a_container(WEB))]
+    db = status("db", version=2)
+    assert wait_reason(*replicas, statuses=[failed], containers=stopped) == "waiting for db"
+    assert not wait_reason(*replicas, statuses=[db, failed], containers=stopped)
+    assert not wait_reason(replicas[0], WEB, statuses=[db], containers=stopped)  # job removed
+    assert wait_reason(*replicas, statuses=[db, failed]) == "waiting for migrate"
+
+
+def test_service_that_rolls_back_alone_accepts_the_newer_migration():
+    statuses = [status("db", version=2), status("migrate", "done", 2)]
+    assert not wait_reason(
+        replace(DB, version=2), replace(MIGRATE, version=2), WEB, statuses=statuses
+    )
+
+
+def test_service_does_not_wait_for_a_dependency_that_takes_over_its_port():
+    old = a_container(a_replica(workload=a_workload(ports=(a_port(80),))))
+    proxy = a_replica("web/proxy.1", 2, workload=a_workload(name="proxy", ports=(a_port(80),)))
+    web = a_replica(version=2, workload=a_workload(needs=("proxy",)))
+    assert not wait_reason(proxy, web, statuses=[], containers=[old])
+
+
 def test_existing_wait_reason_is_kept():
     waiting = replace(WEB, waits_for="waiting for secret web/t")
-    assert start_order.wait_for_dependencies([waiting], []) == (waiting,)
+    assert start_order.wait_for_dependencies([waiting], [], (), HOST) == (waiting,)
 
 
 def test_workflow_steps_are_not_ordered_here():
     step = a_replica(
         "web/s.1", workload=a_workload(name="s", run=Run(), needs=("migrate",)), inputs=("migrate",)
     )
-    assert start_order.wait_for_dependencies([MIGRATE, step], []) == (MIGRATE, step)
+    assert start_order.wait_for_dependencies([MIGRATE, step], [], (), HOST) == (MIGRATE, step)
 
 
 def test_a_renamed_workload_opens_its_volume_after_the_old_one_stopped() -> None:
