@@ -49,7 +49,7 @@ PARTS = {
         integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
-    "jobs": Part(10, "jobs and functions", integration("runs runs_power functions")),
+    "jobs": Part(12, "jobs and functions", integration("runs runs_power update_order functions")),
     "failover": Part(
         15,
         "failover, gossip and alerts",
