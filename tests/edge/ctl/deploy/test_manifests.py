@@ -72,6 +72,6 @@ def test_does_not_read_outside_the_project_folder(tmp_path):
 def test_a_named_pipe_is_refused_instead_of_blocking(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     path = tmp_path / "a.toml"
-    path.write_text('name = "a"\n[workload.a]\nimage = "a:1"\nfiles = { "/etc/a" = "pipe" }\n')
+    path.write_text('name = "a"\n[workload.a]\nimage = "r.io/a"\nfiles = { "/etc/a" = "pipe" }\n')
     with pytest.raises(ManifestError, match="regular file"):
         manifests.load_manifest(path)
