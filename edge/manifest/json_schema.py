@@ -209,6 +209,13 @@ def _job() -> Schema:
         "called": (BOOLEAN, "Run only when started with `edgectl run`. Default: false."),
         "topic": (TEXT, 'The MQTT topic that triggers the job: "mqtt://broker/press/+/done".'),
         "http": (_integer(1, converters.PORT_MAX), "The port on which a POST triggers the job."),
+        "methods": (
+            {"type": "array", "items": {"enum": list(sections.HTTP_METHODS)}},
+            'The HTTP methods that trigger the job. Default: ["POST"].',
+        ),
+        "username": (TEXT, "The user name for the MQTT broker."),
+        "password_secret": (NAME, "The entry of `secrets` that holds the broker's password."),
+        "ca_file": (TEXT, "The entry of `files` that holds the CA of an mqtts:// broker."),
         "retries": (_integer(0, sections.RETRIES_MAX), "Retries after a failure. Default: 0."),
         "timeout": (DURATION, 'The maximum duration of an attempt. Default: "1h".'),
     }

@@ -3,7 +3,7 @@
 import re
 
 from edge import virtual_machines
-from edge.manifest import converters, cron, kernel, rollout, scalars
+from edge.manifest import config_files, converters, cron, kernel, mounts, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
 from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
 from edge.names import deployment_of, is_name
@@ -44,12 +44,21 @@ JOB_KEY_HINTS = {
     "backoffLimit": "write `retries`",
     "cron": "write `at`",
     "http_private": "remove this key; to expose a function to the LAN, use `ports`",
+    "password": "write `password_secret`, the name of a secret that holds the password",
     "schedule": "write `at`",
     "startingDeadlineSeconds": "write `late`",
     "timezone": "write `zone`",
 }
 """Hints for invalid keys in a job's ``run`` table, such as those of Kubernetes and Nomad."""
 JOB_TRIGGER_KEYS = ("at", "called", "topic", "http")
+HTTP_METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE")
+REQUIRED_JOB_KEYS = {
+    "methods": "http",
+    "username": "topic",
+    "password_secret": "username",
+    "ca_file": "topic",
+}
+"""A key of the ``run`` table → the key that it requires."""
 KEYS_INVALID_FOR_JOBS = {
     "health": "a job's exit code decides its success",
     "reload": "a job reads its files at each start",
@@ -152,9 +161,14 @@ def read_job_settings(table: TomlTable) -> Run | None:
         topic=inner.read("topic", _topic, ""),
         http=inner.read("http", scalars.int_parser(1, converters.PORT_MAX), 0),
         http_private="http" in inner,
+        methods=tuple(sorted({*inner.read_list("methods", scalars.choice_parser(HTTP_METHODS))})),
+        username=inner.read("username", scalars.parse_text, ""),
+        password_secret=inner.read("password_secret", scalars.parse_text, ""),
+        ca_file=inner.read("ca_file", converters.parse_path, ""),
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
         timeout=inner.read_seconds("timeout", JOB_TIMEOUT_RANGE, default.timeout),
     )
+    _check_trigger_options(table, inner, job)
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
 
@@ -165,6 +179,27 @@ def read_job_settings(table: TomlTable) -> Run | None:
         if key in table:
             raise table.error(key, f"cannot have `{key}` with `run`: {why}; remove it")
     return job
+
+
+def _check_trigger_options(workload: TomlTable, run: TomlTable, job: Run) -> None:
+    """Raise if an option of a function's trigger has no effect, or refers to something missing."""
+    for key, required in REQUIRED_JOB_KEYS.items():
+        if key in run and not run.content.get(required):
+            raise run.error(key, f"cannot use `{key}` without `{required}`: add it to `run`")
+    if "methods" in run and not job.methods:
+        raise run.error("methods", 'cannot use an empty list: write methods = ["POST"]')
+    if (name := job.password_secret) and name not in mounts.read_secrets(workload):
+        problem = "cannot find this name in the workload's `secrets`"
+        advice = 'write the name of a secret, such as "mqtt", not the password itself, and add '
+        advice += 'secrets = { mqtt = "/run/secrets/mqtt" }'
+        raise run.error("password_secret", f"{problem}: {advice}")
+    if not job.ca_file:
+        return
+    if not job.topic.startswith("mqtts://"):
+        raise run.error("ca_file", "cannot use `ca_file` without TLS: start `topic` with mqtts://")
+    if job.ca_file not in {each.target for each in config_files.read_files(workload)}:
+        advice = f'add files = {{ "{job.ca_file}" = "ca.pem" }}'
+        raise run.error("ca_file", f"cannot find {job.ca_file} in the workload's `files`: {advice}")
 
 
 def read_operating_hours(table: TomlTable) -> Hours | None:

@@ -234,7 +234,7 @@ class Run(Value, frozen=True):
     """Seconds after its scheduled time in which a missed run may still start."""
     called: bool = False
     """Whether the job runs only when an operator starts it."""
-    topic: Text = ""
+    topic: Annotated[Text, Since(11, text="mqtts://", called="mqtts://")] = ""
     """The MQTT topic whose messages trigger the job: ``mqtt://broker/press/+/done``."""
     http: Annotated[int, Meta(ge=0, le=65535)] = 0
     """The port on which each HTTP POST triggers the job; 0 for none."""
@@ -247,6 +247,14 @@ class Run(Value, frozen=True):
 
     If False, as in older deployments, it is a port of the host.
     """
+    methods: Annotated[tuple[Short, ...], Meta(max_length=8), Since(11)] = ()
+    """The HTTP methods that trigger the job; empty for POST only."""
+    username: Annotated[Short, Since(11)] = ""
+    """The user name for the MQTT broker."""
+    password_secret: Annotated[Short, Since(11)] = ""
+    """The name of the workload's secret that holds the password for the MQTT broker."""
+    ca_file: Annotated[Text, Since(11)] = ""
+    """The entry of `Workload.files` with the broker's CA; "" for the device's trust store."""
 
     @property
     def is_once(self) -> bool:

@@ -150,6 +150,20 @@ class MqttClient:
         if self._connection is not None:
             await self._subscribe(self._connection, fresh)
 
+    async def replace_subscription(self, topic: str, previous: str) -> PublishResult:
+        """Subscribe on the current connection only, and return the broker's answer.
+
+        ``previous`` is the topic filter that a resumed session may still have, or "". It is
+        removed, because a broker delivers a message once for each filter that matches.
+        """
+        connection = self._connection
+        if connection is None:
+            return PublishResult.OFFLINE
+        result = await connection.subscribe([topic])
+        if result and previous not in {"", topic} and connection.session_present:
+            return await connection.unsubscribe(previous)
+        return result
+
     async def reload(self, settings: MqttSettings) -> None:
         """Reconnect with new settings, for example after a certificate renewal.
 

@@ -39,6 +39,7 @@ PACKET_OVERHEAD = 64  # bytes: fixed header, lengths, packet id, properties
 # Reason codes, MQTT 5.0 section 2.4: failures start at FAILURE.
 FAILURE_REASON_CODE, SESSION_TAKEN_OVER, DISCONNECT_WITH_WILL = 0x80, 0x8E, 0x04
 UNSUPPORTED_VERSION_CODE = 0x84
+SEND_RETAINED, SKIP_RETAINED = 0, 2  # retain handling, MQTT 5.0 section 3.8.3.1
 ACCESS_DENIED_CODES = frozenset({0x85, 0x86, 0x87, 0x8A, 0x8C, 0x98})
 TLS_ALERT_ERROR_MARKER = "ALERT_"  # in OpenSSL's error when the peer rejects our certificate
 
@@ -51,6 +52,16 @@ class LastWill(Struct, frozen=True, kw_only=True):
     topic: str
     payload: bytes
     retain: bool = True
+
+
+class MqttLogin(Struct, frozen=True, kw_only=True):
+    """A user name and password for a broker."""
+
+    username: str
+    password: bytes | None = None
+
+    def __repr__(self) -> str:
+        return f"MqttLogin(username={self.username!r})"
 
 
 class MqttSettings(Struct, frozen=True, kw_only=True):
@@ -66,7 +77,8 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     through: tuple[str, int] | DialTarget | None = None
     """Address and port of a proxy to connect through; None for a direct connection."""
     tls: ssl.SSLContext | None = None
-    """The TLS context (`edge.tls.client_context`); None means plain TCP, for tests."""
+    """The TLS context (`edge.tls.client_context`); None means plain TCP."""
+    login: MqttLogin | None = None
     check_certificate: CertificateCheck | None = None
     """Inspects the broker's certificate (`ssl.SSLSocket.getpeercert`) before any data
     is sent, and may raise `edge.errors.TrustError`. Use `edge.tls.check_validity` here,
@@ -81,6 +93,8 @@ class MqttSettings(Struct, frozen=True, kw_only=True):
     clean_start: bool = True
     session_for: int = 0
     """Seconds for which the broker keeps subscriptions and queued messages after a disconnect."""
+    receives_retained: bool = True
+    """Whether a subscription begins with the retained messages (MQTT 5 retain handling 0, or 2)."""
     packet_max: int = 1024 * 1024
     """Largest packet sent or accepted, in bytes."""
     queue_max: int = 16
@@ -170,22 +184,30 @@ class MqttConnection:
                 raise WireError(f"cannot publish to {topic!r}: {error}") from error
             code = await self._wait_for_ack(sent.rc, sent.mid)
         debug("mqtt", "PUBLISH %s, %s bytes: reason code %s", topic, len(payload), code)
-        if code is None:
-            return PublishResult.OFFLINE
-        if qos:  # at QoS 0 the acknowledgement is generated locally
+        if qos and code is not None:  # at QoS 0 the acknowledgement is generated locally
             self._postpone_ping()
-        return PublishResult.REFUSED if code >= FAILURE_REASON_CODE else PublishResult.ACCEPTED
+        return _result(code)
 
-    async def subscribe(self, topics: list[str], qos: int = 1) -> None:
+    async def subscribe(self, topics: list[str], qos: int = 1) -> PublishResult:
         """Subscribe, and wait for the broker's acknowledgement."""
-        if topics and not self.ended.done():
-            debug("mqtt", "SUBSCRIBE %s", " ".join(topics))
-            filters = [(topic, SubscribeOptions(qos=qos)) for topic in topics]
-            try:
-                code, packet = self._client.subscribe(filters)
-            except ValueError as error:
-                raise WireError(f"cannot subscribe to {topics}: {error}") from error
-            await self._wait_for_ack(code, packet or 0)
+        if not topics or self.ended.done():
+            return PublishResult.OFFLINE
+        debug("mqtt", "SUBSCRIBE %s", " ".join(topics))
+        handling = SEND_RETAINED if self._settings.receives_retained else SKIP_RETAINED
+        filters = [(topic, SubscribeOptions(qos=qos, retainHandling=handling)) for topic in topics]
+        try:
+            code, packet = self._client.subscribe(filters)
+        except ValueError as error:
+            raise WireError(f"cannot subscribe to {topics}: {error}") from error
+        return _result(await self._wait_for_ack(code, packet or 0))
+
+    async def unsubscribe(self, topic: str) -> PublishResult:
+        """Remove a subscription from the session, and wait for the broker's acknowledgement."""
+        if self.ended.done():
+            return PublishResult.OFFLINE
+        debug("mqtt", "UNSUBSCRIBE %s", topic)
+        code, packet = self._client.unsubscribe(topic)
+        return _result(await self._wait_for_ack(code, packet or 0))
 
     def acknowledge(self, received: ReceivedPacket) -> None:
         """Acknowledge a message that the consumer has processed."""
@@ -229,6 +251,7 @@ class MqttConnection:
         client.on_message = self._on_message
         client.on_publish = self._on_publish
         client.on_subscribe = self._on_subscribe
+        client.on_unsubscribe = self._on_unsubscribe
         client.on_socket_close = self._on_socket_close
         client.on_socket_register_write = self._on_want_write
         client.on_socket_unregister_write = self._on_wrote
@@ -347,6 +370,11 @@ class MqttConnection:
         self.refused_subscriptions += sum(code.is_failure for code in codes)
         self._resolve_ack(packet, max((code.value for code in codes), default=0))
 
+    def _on_unsubscribe(
+        self, _: mqtt.Client, __: object, packet: int, codes: list[ReasonCode], ___: object
+    ) -> None:
+        self._resolve_ack(packet, max((code.value for code in codes), default=0))
+
     def _resolve_ack(self, packet: int, code: int) -> None:
         waiting = self._pending_acks.get(packet)
         if waiting is not None and not waiting.done():
@@ -366,6 +394,13 @@ class MqttConnection:
             self._loop.remove_writer(self._descriptor)
 
 
+def _result(code: int | None) -> PublishResult:
+    """Return the outcome for an acknowledgement's reason code; None means that none arrived."""
+    if code is None:
+        return PublishResult.OFFLINE
+    return PublishResult.REFUSED if code >= FAILURE_REASON_CODE else PublishResult.ACCEPTED
+
+
 class _Client(mqtt.Client):
     """A paho client on a socket that asyncio opened; paho's own connect would block."""
 
@@ -380,6 +415,8 @@ class _Client(mqtt.Client):
         self._opened = opened
         self.max_inflight_messages_set(settings.in_flight)
         self.max_queued_messages_set(2 * settings.in_flight)
+        if login := settings.login:
+            self.username_pw_set(login.username, login.password)  # type: ignore[arg-type]
         if will := settings.will:
             self.will_set(will.topic, will.payload, qos=1, retain=will.retain)
 

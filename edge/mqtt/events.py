@@ -46,7 +46,7 @@ MqttEvent = Connected | Disconnected | MqttMessage
 
 
 class PublishResult(Enum):
-    """The outcome of a publish; only `ACCEPTED` is truthy."""
+    """The outcome of a publish or a subscription; only `ACCEPTED` is truthy."""
 
     ACCEPTED = "accepted"
     """The broker acknowledged the message (QoS 1), or it was written to the socket (QoS 0)."""

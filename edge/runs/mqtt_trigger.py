@@ -3,12 +3,14 @@
 The host is a service name that the function may call, or an address with a port.
 """
 
+import re
 from typing import NamedTuple
 from urllib.parse import unquote, urlsplit
 
-DEFAULT_PORT = 1883
-SCHEME = "mqtt"
+DEFAULT_PORT, DEFAULT_TLS_PORT = 1883, 8883
+SCHEME, TLS_PREFIX = "mqtt", "mqtts://"
 TOPIC_BYTES_MAX = 1024
+_CREDENTIALS = re.compile(r"[^/]*//[^/]+@")
 TRIGGER_URL_HINT = 'write "mqtt://broker/press/+/done"'
 
 
@@ -18,6 +20,7 @@ class MqttTriggerSource(NamedTuple):
     host: str
     port: int
     topic: str
+    has_tls: bool = False
 
     @property
     def has_non_service_host(self) -> bool:
@@ -26,23 +29,29 @@ class MqttTriggerSource(NamedTuple):
 
 
 def parse_trigger_url(text: str) -> MqttTriggerSource:
-    """Parse an ``mqtt://`` trigger URL; raise ValueError with a message for users."""
+    """Parse an ``mqtt://`` or ``mqtts://`` URL; raise ValueError with a message for users."""
+    if _CREDENTIALS.match(text):  # checked first, because other errors quote the URL
+        problem = "cannot use credentials in the URL, because the manifest is not secret"
+        raise ValueError(f"{problem}; set `username` and `password_secret`, and {TRIGGER_URL_HINT}")
+    has_tls = text.startswith(TLS_PREFIX)  # exactly the text that requires a newer schema
     try:
         parts = urlsplit(text)
-        host, port = parts.hostname or "", parts.port or DEFAULT_PORT
+        host, port = (
+            parts.hostname or "",
+            parts.port or (DEFAULT_TLS_PORT if has_tls else DEFAULT_PORT),
+        )
     except ValueError as error:
         raise ValueError(f"cannot read {text!r}: {error}; {TRIGGER_URL_HINT}") from None
-    if parts.scheme != SCHEME or not host:
+    if not (host and (has_tls or parts.scheme == SCHEME)):
         raise ValueError(f"cannot subscribe to {text!r}: {TRIGGER_URL_HINT}")
-    if parts.username or parts.password or parts.query:
-        problem = "cannot use credentials or a query in the URL: workloads need no login"
-        raise ValueError(f"{problem}; {TRIGGER_URL_HINT}")
+    if parts.query:
+        raise ValueError(f"cannot use a query in the URL: {TRIGGER_URL_HINT}")
     topic = unquote(parts.path.removeprefix("/"))
     if parts.fragment or text.endswith("#"):  # a URL parser takes MQTT's wildcard for a fragment
         topic += f"#{unquote(parts.fragment)}"
     if problem := _filter_problem(topic):
         raise ValueError(f"cannot subscribe to {topic!r}: {problem}; {TRIGGER_URL_HINT}")
-    return MqttTriggerSource(host, port, topic)
+    return MqttTriggerSource(host, port, topic, has_tls)
 
 
 def _filter_problem(topic: str) -> str:

@@ -35,6 +35,8 @@ class TriggerMessage(Struct, frozen=True, kw_only=True):
     topic: str
     """The MQTT topic; "" for an HTTP request or a remote call."""
     payload: bytes
+    request: bytes = b""
+    """For an HTTP request: the line ``METHOD TARGET``, then a ``name: value`` line per header."""
 
 
 class Replica(Struct, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""The HTTP trigger: each POST to a function's port starts a run.
+"""The HTTP trigger: each request to a function's port starts a run.
 
 It uses the standard library's threaded server, which is loaded only on devices that
 have such a function.
@@ -15,7 +15,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socketserver import TCPServer
 from typing import NamedTuple
 
-from edge.model import MESSAGE_MAX
+from node.containers.replica import TriggerMessage
+from node.functions import http_body
+from node.runs.inbox import MAX_REQUEST_HEAD_BYTES
 
 MAX_CONCURRENT_REQUESTS = 32
 """The most requests served at once per listener. Further requests get HTTP 503."""
@@ -23,8 +25,6 @@ READ_TIMEOUT = 30.0
 """Seconds of silence after which a connection is closed."""
 SHUTDOWN_POLL_INTERVAL = 86_400.0
 """Seconds between the server's shutdown checks. The default of 0.5 s would wake idle devices."""
-MAX_CONTENT_LENGTH_DIGITS = 12
-"""The longest Content-Length value that is parsed."""
 RETRY_AFTER = "1"
 ASYNC_PARAM = "later"
 ATTACH_FILTER, DETACH_FILTER = 26, 27  # SO_ATTACH_FILTER, SO_DETACH_FILTER
@@ -37,15 +37,21 @@ class FunctionResponse(NamedTuple):
     content: bytes = b""
 
 
-InvokeHandler = Callable[[bytes, bool], FunctionResponse]
-"""Runs a function, given the request body and whether to respond before the run finishes."""
+InvokeHandler = Callable[[TriggerMessage, bool], FunctionResponse]
+"""Runs a function, given the request and whether to respond before the run finishes."""
 
 
 class HttpTrigger:
     """An HTTP listener on one port, for one function."""
 
     def __init__(
-        self, port: int, serve: InvokeHandler, *, address: str = "", mark: int = 0
+        self,
+        port: int,
+        serve: InvokeHandler,
+        *,
+        address: str = "",
+        mark: int = 0,
+        methods: tuple[str, ...] = (),
     ) -> None:
         """Start listening; raises `OSError` if the port is in use.
 
@@ -54,6 +60,7 @@ class HttpTrigger:
         """
         self._server = _Server(address, port, mark)
         self._server.serve = serve
+        self._server.methods = methods or ("POST",)
         loop, args = self._server.serve_forever, (SHUTDOWN_POLL_INTERVAL,)
         threading.Thread(target=loop, args=args, name="function", daemon=True).start()
 
@@ -74,6 +81,7 @@ class _Server(ThreadingHTTPServer):
 
     daemon_threads = True
     serve: InvokeHandler
+    methods: tuple[str, ...]
 
     def __init__(self, address: str, port: int, mark: int) -> None:
         if ":" in address or (not address and socket.has_dualstack_ipv6()):
@@ -127,27 +135,38 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         """Run the function and send its response."""
-        length = self.headers.get("Content-Length", "")
-        if not (length.isascii() and length.isdecimal()):
-            self._answer(FunctionResponse(HTTPStatus.LENGTH_REQUIRED))
-        elif len(length) > MAX_CONTENT_LENGTH_DIGITS or int(length) > MESSAGE_MAX:
-            self._answer(FunctionResponse(HTTPStatus.REQUEST_ENTITY_TOO_LARGE))
+        head = self._request_head()
+        if self.command not in self.server.methods:
+            self._answer(FunctionResponse(HTTPStatus.NOT_IMPLEMENTED))
+        elif len(head) > MAX_REQUEST_HEAD_BYTES:
+            self._answer(FunctionResponse(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE))
         elif not self.server.room.acquire(blocking=False):
             self._answer(FunctionResponse(HTTPStatus.SERVICE_UNAVAILABLE))
         else:
             try:
-                self._answer(self._run(int(length)))
+                self._answer(self._run(head))
             finally:
                 self.server.room.release()
+
+    do_GET = do_PUT = do_PATCH = do_DELETE = do_POST  # noqa: N815 - the library's names
 
     def log_message(self, *_: object) -> None:
         """Suppress the HTTP access log, because each run is recorded in the event log."""
 
-    def _run(self, length: int) -> FunctionResponse:
-        payload = self.rfile.read(length)
-        if len(payload) < length:
-            return FunctionResponse(HTTPStatus.BAD_REQUEST)
-        return self.server.serve(payload, self.path.partition("?")[2] == ASYNC_PARAM)
+    def _request_head(self) -> bytes:
+        """Return `TriggerMessage.request`, with the URL and header values as they were sent."""
+        lines = [" ".join(self.requestline.split()[:2])]
+        for name, value in self.headers.items():
+            unfolded = value.replace("\r", "").replace("\n", "").strip(" \t")
+            lines.append(f"{name.lower()}: {unfolded}")
+        return "".join(f"{line}\n" for line in lines).encode("latin-1")
+
+    def _run(self, head: bytes) -> FunctionResponse:
+        body = http_body.read_body(self.command, self.headers, self.rfile)
+        if isinstance(body, HTTPStatus):
+            return FunctionResponse(body)
+        is_async = ASYNC_PARAM in self.path.partition("?")[2].split("&")
+        return self.server.serve(TriggerMessage(topic="", payload=body, request=head), is_async)
 
     def _answer(self, reply: FunctionResponse) -> None:
         self.send_response(reply.status)

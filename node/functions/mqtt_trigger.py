@@ -3,6 +3,9 @@
 A message is acknowledged once it is on disk. The broker queues further messages while
 the inbox is full or the device is offline. Messages queued for a removed deployment of
 the same name are dropped.
+
+Retained messages are not requested when subscribing. The broker would send them again for
+each new session, for example after a failover, and the function would repeat an old order.
 """
 
 import asyncio
@@ -11,15 +14,23 @@ from random import Random
 
 from msgspec import Struct
 
-from edge.errors import StoreError
-from edge.mqtt.client import Disconnected, MqttClient, MqttMessage, MqttSettings
+from edge.errors import EdgeError, StoreError
+from edge.mqtt.client import Disconnected, MqttClient, MqttMessage, MqttSettings, PublishResult
 from edge.mqtt.dial import DialTarget
 from edge.services.egress import Endpoint
+from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
 from node.runs.inbox import FunctionInbox
 
 RETRY_INTERVAL = 1.0
 """Seconds between retries while the broker is missing or the inbox is full."""
+MAX_REFUSED_RETRY_INTERVAL = 30.0
+"""The longest delay after a refusal. Brokers log failed logins, and some ban fast retries."""
+SITE_KEEPALIVE, EXTERNAL_KEEPALIVE = 10, 60
+"""Idle seconds before a ping; a dead connection is noticed after twice that.
+
+An external broker may be behind a metered link.
+"""
 SESSION_EXPIRY = 7 * 86_400
 """Seconds for which the broker queues messages for an offline device."""
 
@@ -28,8 +39,8 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
     """One function's MQTT subscription."""
 
     client_id: str
-    topic: str
     inbox: FunctionInbox
+    access: BrokerAccess
     locate_broker: Callable[[], BrokerAddress | str]
     """Returns the broker's current address, or why it cannot be reached."""
     route: Callable[[str, int], Endpoint]
@@ -41,37 +52,59 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
 
     async def run(self) -> None:
         """Receive the function's MQTT messages, reconnecting as needed, until cancelled."""
+        delay = RETRY_INTERVAL
         while True:
             broker = self.locate_broker()
-            if isinstance(broker, str):
-                self.on_problem(broker)
-            else:
-                await self._listen(broker)
-            await asyncio.sleep(RETRY_INTERVAL)
+            try:
+                end = (
+                    Disconnected(reason=broker)
+                    if isinstance(broker, str)
+                    else await self._listen(broker)
+                )
+            except EdgeError as error:
+                end = Disconnected(reason=str(error), is_refusal=True)
+            self.on_problem(end.reason)
+            delay = min(2 * delay, MAX_REFUSED_RETRY_INTERVAL) if end.is_refusal else RETRY_INTERVAL
+            await asyncio.sleep(delay)
 
-    async def _listen(self, address: BrokerAddress) -> None:
-        """Receive messages from the MQTT broker at ``address`` until it disconnects."""
+    async def _listen(self, address: BrokerAddress) -> Disconnected:
+        """Receive messages from the MQTT broker at ``address``; return why that ended."""
         settings = MqttSettings(
-            host=address.host,
+            host=self.access.source.host,
             port=address.port,
             # Only a replica of a service that the function may call has a mark.
             through=DialTarget(*address, route=None if address.mark else self.route),
             client_id=self.client_id,
             clean_start=self.inbox.is_new,
             session_for=SESSION_EXPIRY,
+            receives_retained=False,
+            keepalive=SITE_KEEPALIVE if address.mark else EXTERNAL_KEEPALIVE,
+            login=self.access.login(),
+            tls=await self.access.tls_context(),
+            check_certificate=self.access.check_expiry,
         )
         async with MqttClient(settings, rng=Random()) as broker:  # noqa: S311 - no secret
-            await broker.subscribe(self.topic)
-            async for event in broker:
-                match event:
+            while True:
+                match event := await anext(broker):
                     case MqttMessage():
                         await self._store(event)
                     case Disconnected():
-                        self.on_problem(f"cannot reach the MQTT broker: {event.reason}")
-                        return
+                        verb = "use" if event.is_refusal else "reach"
+                        reason = f"cannot {verb} the MQTT broker: {event.reason}"
+                        return Disconnected(reason=reason, is_refusal=event.is_refusal)
                     case _:
-                        self.inbox.mark_topic_subscribed()
-                        self.on_problem("")
+                        if await self._subscribe(broker) is PublishResult.REFUSED:
+                            topic = self.access.source.topic
+                            reason = f"the MQTT broker refused the subscription to {topic}"
+                            return Disconnected(reason=f"{reason}: check its ACL", is_refusal=True)
+
+    async def _subscribe(self, broker: MqttClient) -> PublishResult:
+        topic = self.access.source.topic
+        result = await broker.replace_subscription(topic, self.inbox.subscribed_topic())
+        if result is PublishResult.ACCEPTED:
+            self.inbox.mark_topic_subscribed(topic)
+            self.on_problem("")
+        return result
 
     async def _store(self, message: MqttMessage) -> None:
         """Write a message to disk, retrying until it succeeds."""

@@ -16,9 +16,10 @@ from edge.placement import ports
 from edge.runs import mqtt_trigger
 from edge.services import policy
 from node.containers.config import run_files
-from node.containers.replica import Replica
+from node.containers.replica import Replica, TriggerMessage
 from node.desired.agent import Agent
 from node.functions import broker_lookup
+from node.functions.broker_access import BrokerAccess
 from node.functions.mqtt_trigger import MqttTrigger
 from node.network import permissions
 from node.network.manager import NetworkManager
@@ -30,7 +31,7 @@ RESULT_POLL_INTERVAL = 0.05
 BIND_RETRY_INTERVAL = 5.0
 """Seconds between attempts to bind a port that is in use."""
 
-TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...]]
+TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...], tuple[str, ...]]
 """The settings of a function's trigger. The trigger is restarted only when they change."""
 
 
@@ -60,7 +61,8 @@ class FunctionTriggers(Struct, kw_only=True):
                         if before[1]:  # its ports may be wanted again at once
                             await asyncio.wait([task])
                         del self._tasks[slot]
-                        self.runs.troubles.pop(slot, None)
+                        if self.runs.troubles.pop(slot, None) is not None:
+                            self.runs.wake_reconciler()
                 for slot in wanted.keys() - self._tasks.keys():
                     task = group.create_task(self._run_trigger(wanted[slot]))
                     self._tasks[slot] = (self._config(wanted[slot]), task)
@@ -69,9 +71,13 @@ class FunctionTriggers(Struct, kw_only=True):
     def _config(self, function: Replica) -> TriggerConfig:
         run = function.workload.run
         if run and run.http:  # keep the listener open across revisions
-            run = Run(http=run.http, http_private=run.http_private)
+            run = Run(http=run.http, http_private=run.http_private, methods=run.methods)
         host_ports = ports.http_trigger_host_ports(function.workload)
-        return run, host_ports, self._broker_permissions(function)
+        credentials = (
+            function.secrets if run and run.password_secret else "",
+            function.workload.files.get(run.ca_file, "") if run else "",
+        )
+        return run, host_ports, self._broker_permissions(function), credentials
 
     def _broker_permissions(self, function: Replica) -> tuple[bool, ...]:
         """Return the network policy permissions that a function's MQTT subscription needs.
@@ -94,18 +100,27 @@ class FunctionTriggers(Struct, kw_only=True):
     async def _run_trigger(self, function: Replica) -> None:
         run = function.workload.run
         if run and run.topic:
-            await self._listen(function, run.topic)
+            await self._listen(function, run)
         else:
             await self._serve_http(function)
 
-    async def _listen(self, function: Replica, topic: str) -> None:
-        source, ledger = mqtt_trigger.parse_trigger_url(topic), self.agent.ledger
+    async def _listen(self, function: Replica, run: Run) -> None:
+        source, ledger = mqtt_trigger.parse_trigger_url(run.topic), self.agent.ledger
         deployment, workload = function.deployment, function.workload.name
         egress = partial(permissions.egress_policy, self.agent, function)
+        decrypt = partial(self.agent.device.decrypt_secret, f"{deployment}/{run.password_secret}")
+        access = BrokerAccess(
+            source=source,
+            username=run.username,
+            read_password=decrypt if run.password_secret else None,
+            ca_pem=function.workload.files.get(run.ca_file, "") if run.ca_file else None,
+            has_clock=lambda: self.runs.now().has_clock,
+            floor=self.runs.floor,
+        )
         await MqttTrigger(
             client_id=f"{function.slot} on {self.agent.device.name}",
-            topic=source.topic,
             inbox=self.runs.inbox(function.slot),
+            access=access,
             locate_broker=lambda: broker_lookup.find_broker(
                 source,
                 policy.reachable_services(ledger.deployments, deployment, workload),
@@ -127,14 +142,18 @@ class FunctionTriggers(Struct, kw_only=True):
 
         loop = asyncio.get_running_loop()
 
-        def serve(payload: bytes, is_async: bool) -> FunctionResponse:
-            answer = self._invoke(function, payload, is_async=is_async)
+        methods = function.workload.run.methods if function.workload.run else ()
+
+        def serve(message: TriggerMessage, is_async: bool) -> FunctionResponse:
+            answer = self._invoke(function, message, is_async=is_async)
             return FunctionResponse(*asyncio.run_coroutine_threadsafe(answer, loop).result())
 
         async def listen(address: str, port: int, mark: int = 0) -> HttpTrigger:
             while True:
                 try:
-                    listeners.append(HttpTrigger(port, serve, address=address, mark=mark))
+                    listeners.append(
+                        HttpTrigger(port, serve, address=address, mark=mark, methods=methods)
+                    )
                 except OSError as error:
                     which = f"port {port}" if port else "a port"
                     self._set_problem(slot, f"cannot open {which}: {error.strerror}")
@@ -163,11 +182,13 @@ class FunctionTriggers(Struct, kw_only=True):
     def _update_routes(self) -> None:
         self.traffic.set_serverless_ports(tuple(self._listeners.values()))
 
-    async def _invoke(self, function: Replica, body: bytes, *, is_async: bool) -> tuple[int, bytes]:
+    async def _invoke(
+        self, function: Replica, message: TriggerMessage, *, is_async: bool
+    ) -> tuple[int, bytes]:
         """Run the function for a message; return the HTTP status and response body."""
         slot, job = function.slot, f"{function.deployment}/{function.workload.name}"
         try:
-            number = self.runs.inbox(slot).put("", body)
+            number = self.runs.inbox(slot).put("", message.payload, message.request)
         except StoreError:
             return HTTPStatus.SERVICE_UNAVAILABLE, b""
         self.runs.wake_reconciler()
@@ -187,6 +208,6 @@ class FunctionTriggers(Struct, kw_only=True):
 
     def _set_problem(self, slot: Slot, problem: str) -> None:
         """Show in the function's status why it cannot receive messages."""
-        if self.runs.troubles.get(slot, "") != problem:
+        if self.runs.troubles.get(slot) != problem:
             self.runs.troubles[slot] = problem
             self.runs.wake_reconciler()

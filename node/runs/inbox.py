@@ -12,7 +12,8 @@ from msgspec import Struct
 from edge import files
 from edge.errors import StoreError
 from edge.model import MESSAGE_MAX
-from edge.units import MIB
+from edge.units import KIB, MIB
+from node.containers.replica import TriggerMessage
 from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS
 
 MAX_QUEUED_MESSAGES, MAX_QUEUED_BYTES = 1_000, 16 * MIB
@@ -21,6 +22,11 @@ MAX_FAILED_MESSAGES_KEPT = 100
 FAILED_MESSAGES_FOLDER = "failed"
 MAX_TOPIC_BYTES = 65_535
 """The longest topic that MQTT allows."""
+MAX_REQUEST_HEAD_BYTES = 32 * KIB
+"""The limit on the method, URL and headers of an HTTP request; nginx has the same default."""
+REQUEST_PREFIX = "request-"
+"""Marks the file with a message's HTTP request. Older releases ignore these files."""
+SUBSCRIPTION_FILE = "subscription"
 
 
 class QueuedMessage(Struct, frozen=True, kw_only=True):
@@ -31,6 +37,11 @@ class QueuedMessage(Struct, frozen=True, kw_only=True):
     """The MQTT topic; "" for an HTTP request or a remote call."""
     payload: bytes
     """The message body. An oversized one is cut to one byte over the limit, to mark it."""
+    request: bytes = b""
+    """See `TriggerMessage.request`."""
+
+    def to_trigger_message(self) -> TriggerMessage:
+        return TriggerMessage(topic=self.topic, payload=self.payload, request=self.request)
 
     @property
     def is_too_large(self) -> bool:
@@ -50,8 +61,14 @@ class FunctionInbox:
         files.remove_temporary_files(folder)
         names = (each.name for each in folder.glob("[0-9]*"))
         self._waiting = {int(e): (folder / e).stat().st_size for e in sorted(names)}
-        failed = (int(each.name) for each in self._failed.glob("[0-9]*"))
+        failed = {int(each.name) for each in self._failed.glob("[0-9]*")}
         self._last = max((after, *self._waiting, *failed))
+        for path in folder.glob(f"{REQUEST_PREFIX}[0-9]*"):
+            number = int(path.name.removeprefix(REQUEST_PREFIX))
+            if number in self._waiting:
+                self._waiting[number] += path.stat().st_size
+            elif number not in failed:  # left by a power cut or an older release
+                self._remove_request(number)
 
     @property
     def first(self) -> int:
@@ -64,11 +81,19 @@ class FunctionInbox:
         size = sum(self._waiting.values())
         return len(self._waiting) >= MAX_QUEUED_MESSAGES or size >= MAX_QUEUED_BYTES
 
-    def mark_topic_subscribed(self) -> None:
+    def subscribed_topic(self) -> str:
+        """Return the MQTT topic filter that the broker's session has, or "" if unknown."""
+        with suppress(StoreError):
+            content = files.read(self._folder / SUBSCRIPTION_FILE, at_most=MAX_TOPIC_BYTES)
+            return (content or b"").decode(errors="replace")
+        return ""
+
+    def mark_topic_subscribed(self, topic: str) -> None:
         """Record that the MQTT topic was subscribed, so reconnects resume the broker's session."""
         self.is_new = False
-        with suppress(OSError):  # otherwise the first message creates it
-            files.make_folder(self._folder)
+        if topic != self.subscribed_topic():
+            with suppress(StoreError):  # the next connection tries again
+                files.write(self._folder / SUBSCRIPTION_FILE, topic.encode())
 
     def is_message_too_large(self, number: int) -> bool:
         """Return whether a queued message exceeds the size limit."""
@@ -76,15 +101,19 @@ class FunctionInbox:
         message = self.read(number) if may_be else None
         return message is not None and message.is_too_large
 
-    def put(self, topic: str, payload: bytes) -> int:
+    def put(self, topic: str, payload: bytes, request: bytes = b"") -> int:
         """Queue a message on disk and return its number; raise `StoreError` on failure."""
         if self.is_full:
             raise StoreError(f"cannot accept more messages: {len(self._waiting)} queued")
         number = self._last + 1
         content = topic.encode() + b"\n" + payload[: MESSAGE_MAX + 1]
+        if request:  # first, so that no message is ever stored without its request
+            files.write(self._request_path(number), request)
+        else:
+            self._remove_request(number)  # a failed write may have left one
         files.write(self._path(number), content)
         self._last = number
-        self._waiting[number] = len(content)
+        self._waiting[number] = len(content) + len(request)
         return number
 
     def read(self, number: int) -> QueuedMessage | None:
@@ -95,7 +124,10 @@ class FunctionInbox:
             if content is not None:
                 topic, _, payload = content.partition(b"\n")
                 text = topic.decode(errors="replace")
-                return QueuedMessage(number=number, topic=text, payload=payload)
+                head = files.read(self._request_path(number), at_most=MAX_REQUEST_HEAD_BYTES)
+                return QueuedMessage(
+                    number=number, topic=text, payload=payload, request=head or b""
+                )
         return None
 
     def finish(self, number: int, *, is_done: bool) -> None:
@@ -104,16 +136,25 @@ class FunctionInbox:
             return
         if is_done:
             files.remove(self._path(number))
+            self._remove_request(number)
         else:
             files.make_folder(self._failed)
             self._path(number).replace(self._failed / _name(number))
             old = sorted(self._failed.glob("[0-9]*"))[:-MAX_FAILED_MESSAGES_KEPT]
             for each in old:
                 each.unlink(missing_ok=True)
+                self._remove_request(int(each.name))
         del self._waiting[number]
 
     def _path(self, number: int) -> Path:
         return self._folder / _name(number)
+
+    def _request_path(self, number: int) -> Path:
+        return self._folder / f"{REQUEST_PREFIX}{_name(number)}"
+
+    def _remove_request(self, number: int) -> None:
+        with suppress(OSError):
+            self._request_path(number).unlink()
 
 
 def _name(number: int) -> str:

@@ -53,6 +53,8 @@ WRITE_RETRY_INTERVAL = 10.0
 DAMAGED_FILE_SUFFIX, INBOX_FOLDER = ".damaged", "messages"
 BOOT_ID_FILE_SUFFIX = ".boot"
 """The suffix of the file that stores the kernel's boot ID for a workflow step's last attempt."""
+NOT_SUBSCRIBED_YET = "connecting to the MQTT broker"
+"""A function is not ready before it has subscribed, because it would miss messages."""
 BOOT_ID_PATH = "/proc/sys/kernel/random/boot_id"
 
 
@@ -161,7 +163,7 @@ class JobScheduler(Struct, kw_only=True):
             if not job.run.is_function:
                 problem = f"cannot send {slot} a message: it is not a function"
                 raise ConfigError(f"{problem}; check the workload's `run` setting in the manifest")
-            number = self.inbox(slot).put(message.topic, message.payload)
+            number = self.inbox(slot).put(message.topic, message.payload, message.request)
         self._write(slot, state_machine.add_manual_run(history, job, self.now(), number))
         self.wake_reconciler()
         return self.history(slot).runs[-1].name
@@ -174,7 +176,7 @@ class JobScheduler(Struct, kw_only=True):
             raise ConfigError(f"cannot run {name} again: its message is no longer stored")
         if message.is_too_large:
             raise ConfigError(f"cannot run {name} again: {state_machine.MESSAGE_TOO_LARGE_REASON}")
-        return TriggerMessage(topic=message.topic, payload=message.payload)
+        return message.to_trigger_message()
 
     def find_run(self, slot: Slot, name: str) -> JobRun | None:
         """Return a run by name, or None if it is no longer in the history."""
@@ -222,7 +224,7 @@ class JobScheduler(Struct, kw_only=True):
         """Return the message that triggered a job's unfinished run, or None."""
         run = self.history(slot).unfinished_run
         message = self.inbox(slot).read(run.letter) if run and run.letter else None
-        return TriggerMessage(topic=message.topic, payload=message.payload) if message else None
+        return message.to_trigger_message() if message else None
 
     def inbox(self, slot: Slot) -> FunctionInbox:
         """Return the queue of messages that trigger a job."""
@@ -266,6 +268,7 @@ class JobScheduler(Struct, kw_only=True):
                 number = self._next_message(each)
                 is_large = bool(number) and self.inbox(each.slot).is_message_too_large(number)
                 assert each.workload.run is not None  # noqa: S101 - checked by the caller
+                initial_trouble = NOT_SUBSCRIBED_YET if each.workload.run.topic else ""
                 job = JobConfig(
                     name=f"{each.deployment}/{name}",
                     node=self.node,
@@ -277,7 +280,7 @@ class JobScheduler(Struct, kw_only=True):
                     note=each.note,
                     next_message=number,
                     is_message_too_large=is_large,
-                    trouble=self.troubles.get(each.slot, ""),
+                    trouble=self.troubles.get(each.slot, initial_trouble),
                     first=leader.workload.run if leader else None,
                     step=workflow.state(name) if each.inputs else None,
                     workflow_run=workflow.current_run_id(name),

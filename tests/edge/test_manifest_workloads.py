@@ -288,6 +288,40 @@ def test_http_function_needs_a_newer_schema() -> None:
     assert "`ports`" in str(refusal("run = { http = 8095, http_private = false }"))
 
 
+@pytest.mark.parametrize(
+    "lines",
+    [
+        'run = { http = 80, methods = ["GET"] }',
+        'run = { topic = "mqtts://mqtt.lan/a" }',
+        'run = { topic = "mqtt://mqtt.lan/a", username = "me" }',
+    ],
+)
+def test_trigger_options_need_a_newer_schema(lines: str) -> None:
+    assert schemas.required_schema(workload(lines))[0] == 11
+
+
+@pytest.mark.parametrize(
+    ("keys", "wrong"),
+    [
+        ('topic = "mqtt://me:hunter2@mqtt.lan:x/a"', "topic"),
+        ('topic = "mqtt://mqtt.lan/a", username = "me", password = "hunter2"', "password"),
+        (
+            'topic = "mqtt://a.lan/a", username = "me", password_secret = "hunter2"',
+            "password_secret",
+        ),
+        ('topic = "mqtt://mqtt.lan/a", ca_file = "/ca.pem"', "ca_file"),
+        ('topic = "mqtts://mqtt.lan/a", ca_file = "/other.pem"', "ca_file"),
+        ('topic = "mqtt://mqtt.lan/a", methods = ["GET"]', "methods"),
+        ('http = 80, username = "me"', "username"),
+        ("http = 80, methods = []", "methods"),
+    ],
+)
+def test_rejects_an_unusable_trigger_option_without_quoting_a_password(keys, wrong) -> None:
+    error = refusal(f'files = {{ "/ca.pem" = "ca.pem" }}\nrun = {{ {keys} }}')
+    assert error.path == f"workload.app.run.{wrong}"
+    assert "hunter2" not in str(error)
+
+
 def test_function_supports_service_fields() -> None:
     """Its device listens for it, so it needs no network of its own."""
     lines = 'run = { http = 80 }\nnetwork = "none"\naccepts = ["a/b"]\naliases = ["x"]'

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from edge.services import addresses
-from tests.support import container_network
+from tests.support import container_network, site_broker
 from tests.support.labs import Lab, wait
 
 SITE = """
@@ -76,6 +76,41 @@ require = ["has=hook"]
 command = ["sh", "-c", "echo heard > /run/edge/out/answer"]
 run = { http = 8097 }
 """
+DOOR = """
+name = "door"
+together = true
+
+[workload.broker]
+image = "REGISTRY/mosquitto:1"
+command = ["/usr/sbin/mosquitto", "-c", "/secure.conf"]
+user = "1000"
+serves = [8883]
+
+[workload.open]
+image = "REGISTRY/web:1"
+command = ["true"]
+secrets = { mqtt = "/run/secrets/mqtt" }
+files = { "/etc/mqtt/ca.pem" = "ca.pem" }
+
+[workload.open.run]
+topic = "mqtts://broker/door/open"
+username = "printer"
+password_secret = "mqtt"
+ca_file = "/etc/mqtt/ca.pem"
+"""
+WEBHOOK = """
+name = "webhook"
+
+[workload.hook]
+image = "REGISTRY/web:1"
+user = "1000"
+command = ["sh", "-c", '''
+cd /run/edge/in
+echo $(busybox cat method) $(busybox cat path) $(busybox cat query) $(busybox cat message) \\
+  $(busybox grep ^x-signature: headers) > /run/edge/out/answer''']
+run = { http = 80, methods = ["PUT"] }
+ports = ["8098:80"]
+"""
 SIGN_AS_OLD_RELEASE = """
 from msgspec.structs import replace
 from edge.ctl.fleet.fleet import open_fleet
@@ -101,6 +136,10 @@ def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
     with lab_pool.lease(__file__, nodes=2) as lab:
         root = tmp_path_factory.mktemp("mosquitto")
         fill(root, "mosquitto", "mosquitto_pub")
+        (root / "secure.conf").write_text(
+            f"listener 8883\n{site_broker.write_credentials(root, '')}"
+        )
+        shutil.copy(root / "ca.pem", lab.folder)
         words = ("/usr/sbin/mosquitto", "-c", "/broker.conf")
         command = [f"--command={word}" for word in words]
         lab.lab("image", str(root), "mosquitto:1", *command)
@@ -165,6 +204,43 @@ def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None
     lab.edgectl("deploy", lab.manifest("site", closed), "--yes")
     wait_for("labels", "may not call")
     lab.edgectl("deploy", lab.manifest("site", SITE), "--yes")
+
+
+@pytest.mark.long
+def test_function_logs_in_with_a_secret_and_runs_a_retained_message_once(lab: Lab) -> None:
+    def status() -> dict[str, str]:
+        rows = lab.rows_or_none("ps", "door")
+        return next((row for row in rows if row["workload"] == "open"), {"reason": "", "state": ""})
+
+    def publish(options: str, run: str) -> None:
+        login = f"-u {site_broker.USER} -P {site_broker.PASSWORD} --cafile /ca.pem --insecure"
+        words = f"/usr/bin/mosquitto_pub -p 8883 -t door/open -m now -q 1 {login} {options}"
+        lab.edgectl("exec", "door/broker", "--", *words.split())
+        wait(lambda: run in str(lab.rows("runs", "door")), run)
+
+    lab.edgectl("secret", "set", "door/mqtt", given="wrong")
+    assert lab.edgectl(
+        "deploy", lab.manifest("door", DOOR), "--timeout", "3s", code=None
+    ).returncode
+    wait(lambda: "Not authorized" in status()["reason"], "the refusal to show")
+    lab.edgectl("secret", "set", "door/mqtt", given=site_broker.PASSWORD)
+    wait(lambda: status()["state"] == "ready", "the login")
+    publish("--retain", "@m1")
+    lab.edgectl("deploy", lab.manifest("door", f"{DOOR}retries = 1"))
+    publish("", "@m2")
+    wait(lambda: status()["state"] == "ready", "the last run to finish")
+    assert len(lab.rows("runs", "door")) == 2
+    shown = (lab.edgectl(*words).stdout for words in (["show", "door"], ["events"]))
+    assert site_broker.PASSWORD not in "".join((*shown, lab.logs()))
+    lab.edgectl("delete", "door")
+
+
+@pytest.mark.long
+def test_function_reads_the_request_of_a_chunked_webhook(lab: Lab) -> None:
+    lab.edgectl("deploy", lab.manifest("webhook", WEBHOOK))
+    url = f"http://{lab.address(lab.rows('ps', 'webhook')[0]['node'])}:8098/push?id=7"
+    curl = f"echo hi | curl -s -T - -H 'X-Signature: abc' '{url}' || true"
+    assert wait(lambda: lab.run("hub", curl), "the port") == "PUT /push id=7 hi x-signature: abc"
 
 
 @pytest.fixture(scope="module")

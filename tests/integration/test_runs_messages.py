@@ -2,37 +2,76 @@
 
 import asyncio
 import shutil
+import socket
 import subprocess
+import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, contextmanager
+from pathlib import Path
 
 import pytest
 
 from edge.model import MESSAGE_MAX
+from edge.runs.mqtt_trigger import parse_trigger_url
 from edge.services.egress import EgressPolicy
+from edge.units import DAY
+from node.functions.broker_access import BrokerAccess
 from node.functions.broker_lookup import BrokerAddress
 from node.functions.mqtt_trigger import MqttTrigger
 from node.runs.inbox import FunctionInbox
+from tests.support import site_broker
 from tests.support.broker_site import HOST, eventually, free_port
+from tests.support.labs import wait
+
+
+@contextmanager
+def mosquitto(folder: Path, config: str) -> Iterator[int]:
+    """Run a loopback-only broker, and yield its port."""
+    port, path = free_port(), folder / "broker.conf"
+    path.write_text(f"user root\nlistener {port} {HOST}\n{config}\n")
+    program = shutil.which("mosquitto") or "/usr/sbin/mosquitto"
+    with subprocess.Popen([program, "-c", path]) as broker:
+        try:
+            yield port
+        finally:
+            broker.kill()
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex((HOST, port)) == 0
 
 
 @pytest.fixture
-def port() -> Iterator[int]:
-    """The port of a loopback-only broker."""
-    port = free_port()
-    program = shutil.which("mosquitto") or "/usr/sbin/mosquitto"
-    with subprocess.Popen([program, "-p", str(port)]) as broker:
+def port(tmp_path) -> Iterator[int]:
+    """The port of a broker without a login or TLS."""
+    with mosquitto(tmp_path, "allow_anonymous true") as port:
         yield port
-        broker.kill()
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory) -> Iterator[tuple[int, Path]]:
+    """The port and folder of a broker that needs TLS and a password."""
+    folder = tmp_path_factory.mktemp("secure")
+    with mosquitto(folder, site_broker.write_credentials(folder, str(folder))) as port:
+        yield port, folder
+
+
+def payloads(inbox: FunctionInbox) -> list[bytes]:
+    return [message.payload for message in map(inbox.read, range(1, 10)) if message]
 
 
 @asynccontextmanager
-async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]:
-    """Run a function's MQTT trigger and yield the problems that it reports."""
+async def listening(
+    port: int, inbox: FunctionInbox, url: str = "mqtt://broker/press", **access
+) -> AsyncIterator[list[str]]:
+    """Run a function's MQTT trigger and yield its reports, once it has made the first."""
     problems: list[str] = []
-    ear = MqttTrigger(
+    defaults = {"has_clock": lambda: True, "floor": time.time}
+    await asyncio.to_thread(wait, lambda: is_listening(port), "the broker to start")
+    trigger = MqttTrigger(
         client_id="web/web.1 on n1",
-        topic="press",
+        access=BrokerAccess(source=parse_trigger_url(url), **defaults | access),
         inbox=inbox,
         locate_broker=lambda: BrokerAddress(HOST, port),
         route=EgressPolicy(has_host_access=True).permitted_endpoint,
@@ -40,15 +79,15 @@ async def listening(port: int, inbox: FunctionInbox) -> AsyncIterator[list[str]]
         on_problem=problems.append,
     )
     async with asyncio.TaskGroup() as group:
-        task = group.create_task(ear.run())
-        await eventually(lambda: "" in problems)
+        task = group.create_task(trigger.run())
+        await eventually(lambda: bool(problems))
         yield problems
         task.cancel()
 
 
-async def publish(port: int, payload: bytes) -> None:
+async def publish(port: int, payload: bytes, options: str = "") -> None:
     """Return when the broker has a message."""
-    words = f"mosquitto_pub -h {HOST} -p {port} -t press -q 1 -s".split()
+    words = f"mosquitto_pub -h {HOST} -p {port} -t press -q 1 -s {options}".split()
     await asyncio.to_thread(subprocess.run, words, input=payload, check=True)
 
 
@@ -73,3 +112,82 @@ async def test_broker_session_is_not_reused_after_deletion(port, tmp_path):
         await publish(port, b"new")
         await eventually(lambda: inbox.first == 1)
     assert inbox.read(1).payload == b"new"
+
+
+async def test_retained_message_is_queued_once(port, tmp_path):
+    """Neither a resumed session nor a new one, as after a failover, gets it again."""
+    async with listening(port, inbox := FunctionInbox(tmp_path / "inbox")):
+        await publish(port, b"open", "--retain")
+        await eventually(lambda: inbox.first == 1)
+    for name, expected in (("inbox", [b"open", b"next"]), ("other", [b"next"])):
+        async with listening(port, inbox := FunctionInbox(tmp_path / name)):
+            await publish(port, b"next")
+            await eventually(lambda inbox=inbox: b"next" in payloads(inbox))
+        assert payloads(inbox) == expected
+
+
+async def test_changed_topic_replaces_the_old_subscription(port, tmp_path):
+    async with listening(port, FunctionInbox(tmp_path / "inbox"), "mqtt://broker/#"):
+        pass
+    async with listening(port, inbox := FunctionInbox(tmp_path / "inbox")):
+        await publish(port, b"old topic", "-t door")
+        await publish(port, b"new topic")
+        await eventually(lambda: b"new topic" in payloads(inbox))
+    assert payloads(inbox) == [b"new topic"]
+
+
+async def test_refused_subscription_is_a_problem(tmp_path):
+    """Mosquitto refuses only with this plugin; with an ACL file it accepts and sends nothing."""
+    (plugin,) = Path("/usr/lib").glob("*/mosquitto_dynamic_security.so")
+    (tmp_path / "acl.json").write_text('{"defaultACLAccess": {"subscribe": false}}')
+    config = f"allow_anonymous true\nplugin {plugin}\nplugin_opt_config_file {tmp_path}/acl.json"
+    with mosquitto(tmp_path, config) as port:
+        async with listening(port, FunctionInbox(tmp_path / "inbox")) as problems:
+            assert "subscription to press" in problems[0]
+
+
+def secure_access(folder: Path) -> dict[str, object]:
+    return {
+        "url": "mqtts://broker/press",
+        "username": site_broker.USER,
+        "read_password": f"{site_broker.PASSWORD}\n".encode,
+        "ca_pem": (folder / "ca.pem").read_text(),
+    }
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [{}, {"ca_pem": None}, {"has_clock": lambda: False, "floor": lambda: 0.0}],
+    ids=["private-ca", "trust-store", "clock-not-set"],
+)
+async def test_receives_with_tls_and_a_password(secure, tmp_path, monkeypatch, changes):
+    port, folder = secure
+    if "ca_pem" in changes:
+        monkeypatch.setenv("SSL_CERT_FILE", str(folder / "ca.pem"))
+    inbox = FunctionInbox(tmp_path / "inbox")
+    async with listening(port, inbox, **secure_access(folder) | changes) as problems:
+        assert problems == [""]
+        login = f"-u {site_broker.USER} -P {site_broker.PASSWORD}"
+        await publish(port, b"hello", f"{login} --cafile {folder}/ca.pem --insecure")
+        await eventually(lambda: payloads(inbox) == [b"hello"])
+
+
+@pytest.mark.parametrize(
+    ("changes", "cause"),
+    [
+        ({"read_password": lambda: b"hunter2"}, "Not authorized"),
+        ({"read_password": lambda: b"hunter2" * 10_000}, "password_secret"),
+        ({"read_password": None, "username": ""}, "Not authorized"),
+        ({"ca_pem": None}, "cannot trust"),
+        ({"ca_pem": "hello"}, "ca_file"),
+        ({"url": "mqtts://other/press"}, "mismatch"),
+        ({"has_clock": lambda: False, "floor": lambda: time.time() + 9 * DAY}, "expired"),
+        ({"url": "mqtt://broker/press"}, "connection lost"),
+    ],
+)
+async def test_failed_login_is_a_problem_without_the_password(secure, tmp_path, changes, cause):
+    port, folder = secure
+    inbox = FunctionInbox(tmp_path / "inbox")
+    async with listening(port, inbox, **secure_access(folder) | changes) as problems:
+        assert cause in problems[0]
+        assert "hunter2" not in problems[0]

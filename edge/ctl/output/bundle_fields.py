@@ -51,7 +51,8 @@ WORKLOAD_FIELDS = _fields(
     log=_fields("keep size"),
     serves=_fields("port protocol"),
     run=_fields(
-        "at zone spread late called http retries timeout http_private",
+        "at zone spread late called http retries timeout http_private "
+        "methods password_secret ca_file",
         topic=scrub.keep_only_url_origin,
     ),
     hours=_fields("opens lasts zone"),

@@ -21,6 +21,8 @@ RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
 MIN_COUNTED_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644
+DEFAULT_REQUEST = b"POST /\n"
+"""The request that an HTTP function sees for a message from `edgectl run --in`."""
 OUTPUT_MODE, INPUT_MODE = 0o1777, 0o755
 """Modes of a job's output and input folders. They are open, as a job may run as any user."""
 OPEN_FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
@@ -40,9 +42,24 @@ def prepare_job_folders(root: str, replica: Replica) -> None:
             path.chmod(OUTPUT_MODE if is_written else INPUT_MODE)
     if replica.message is not None and replica.attempt is not None:
         run = run_mounts.workflow_run_folder(root, replica.deployment, replica.attempt.run)
-        file = Path(run_mounts.trigger_message_folder(run, replica.workload.name), MESSAGE_FILE)
-        file.write_bytes(replica.message.payload)
-        file.chmod(FILE_MODE)
+        contents = {MESSAGE_FILE: replica.message.payload}
+        if replica.workload.run and replica.workload.run.http:
+            contents |= _request_files(replica.message.request or DEFAULT_REQUEST)
+        for name, content in contents.items():
+            file = Path(run_mounts.trigger_message_folder(run, replica.workload.name), name)
+            file.write_bytes(content)
+            file.chmod(FILE_MODE)
+
+
+def _request_files(request: bytes) -> dict[str, bytes]:
+    """Split an HTTP request's head into files, by name.
+
+    They are not environment variables, because Podman would store any tokens in its database.
+    """
+    line, _, headers = request.partition(b"\n")
+    method, _, target = line.partition(b" ")
+    path, _, query = target.partition(b"?")
+    return {"method": method, "path": path, "query": query, "headers": headers}
 
 
 def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:

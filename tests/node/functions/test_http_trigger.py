@@ -17,7 +17,7 @@ from node.runs.inbox import MESSAGE_MAX
 def trigger():
     """Yield a trigger on a free port whose function echoes the request."""
     trigger = HttpTrigger(
-        0, lambda payload, is_later: FunctionResponse(202 if is_later else 200, payload)
+        0, lambda message, is_later: FunctionResponse(202 if is_later else 200, message.payload)
     )
     yield trigger
     trigger.close()
@@ -42,6 +42,54 @@ def test_rejects_other_methods_and_bad_lengths(trigger):
     assert request(trigger, headers={"Content-Length": f"{MESSAGE_MAX + 1:020}"})[0] == 413
 
 
+def test_function_sees_the_request_as_it_was_sent():
+    def serve(message, _):
+        return FunctionResponse(200, message.request)
+
+    with closing(HttpTrigger(0, serve, methods=("GET",))) as trigger:
+        headers = {"Host": "shop", "X-Hub-Signature": "sha256=Ab\xe4"}
+        status, head = request(trigger, "GET", "//a%20b?x=1&y", None, headers)
+        assert request(trigger)[0] == 501
+    assert (status, head.splitlines()[0]) == (200, b"GET //a%20b?x=1&y")
+    assert {b"host: shop", b"x-hub-signature: sha256=Ab\xe4"} <= {*head.splitlines()}
+
+
+def test_later_can_follow_other_parameters(trigger):
+    assert request(trigger, path="/?token=1&later")[0] == 202
+    assert request(trigger, path="/?token=later")[0] == 200
+
+
+def test_oversized_headers_are_rejected(trigger):
+    assert request(trigger, headers={"Cookie": "x" * 40_000})[0] == 431
+
+
+def test_chunked_posts_share_a_connection(trigger):
+    with closing(http.client.HTTPConnection("127.0.0.1", trigger.port, timeout=5)) as connection:
+        for _ in range(2):
+            connection.request("POST", "/", iter([b"hel", b"lo\r\n"]))
+            assert connection.getresponse().read() == b"hello\r\n"
+
+
+@pytest.mark.parametrize(
+    ("rest", "status"),
+    [
+        (b"\r\n2;name=value\r\nhi\r\n0\r\nTrailer: 1\r\n\r\n", 200),
+        (b"\r\n2\r\nhi\r\n", 400),
+        (b"\r\n2\r\nhi\r\n0\r\n", 400),
+        (b"\r\n5\r\nhi", 400),
+        (b"\r\n-2\r\nhi\r\n0\r\n\r\n", 400),
+        (b"Content-Length: 5\r\n\r\n0\r\n\r\n", 400),
+        (b"Transfer-Encoding: gzip\r\n\r\n0\r\n\r\n", 501),
+        (b"\r\n1\r\nx\r\n%x\r\n" % MESSAGE_MAX, 413),
+    ],
+)
+def test_only_a_complete_chunked_body_starts_a_run(trigger, rest, status):
+    with socket.create_connection(("127.0.0.1", trigger.port), 5) as connection:
+        connection.sendall(b"POST / HTTP/1.1\r\nTransfer-Encoding: chunked\r\n" + rest)
+        connection.shutdown(socket.SHUT_WR)
+        assert connection.recv(100).startswith(b"HTTP/1.1 %d" % status)
+
+
 def test_truncated_body_is_rejected(trigger):
     with socket.create_connection(("127.0.0.1", trigger.port), 5) as connection:
         connection.sendall(b"POST / HTTP/1.1\r\nContent-Length: 1000\r\n\r\nnine byte")
@@ -52,11 +100,11 @@ def test_truncated_body_is_rejected(trigger):
 def test_early_disconnect_logs_nothing(capfd):
     begun, left, threads = threading.Event(), threading.Event(), []
 
-    def serve(payload, _):
+    def serve(*_):
         threads.append(threading.current_thread())
         begun.set()
         left.wait(5)
-        return FunctionResponse(200, payload)
+        return FunctionResponse(200)
 
     with closing(HttpTrigger(0, serve)) as trigger:
         with socket.create_connection(("127.0.0.1", trigger.port), 5) as connection:
@@ -73,10 +121,10 @@ def test_too_many_concurrent_callers_get_503(monkeypatch):
     monkeypatch.setattr(http_trigger, "MAX_CONCURRENT_REQUESTS", 1)
     begun, over = threading.Event(), threading.Event()
 
-    def serve(payload, _):
+    def serve(*_):
         begun.set()
         over.wait(5)
-        return FunctionResponse(200, payload)
+        return FunctionResponse(200)
 
     trigger = HttpTrigger(0, serve)
     waiting = threading.Thread(target=request, args=(trigger,))

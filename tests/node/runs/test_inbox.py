@@ -5,6 +5,7 @@ import pytest
 from edge.errors import StoreError
 from node.runs import inbox
 from node.runs.inbox import FunctionInbox, QueuedMessage
+from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS
 
 
 def test_messages_keep_their_order_and_numbers_across_restarts(tmp_path):
@@ -43,3 +44,13 @@ def test_full_inbox_rejects_messages(tmp_path, monkeypatch):
     monkeypatch.setattr(inbox, "MAX_QUEUED_BYTES", 1)
     monkeypatch.setattr(inbox, "MAX_QUEUED_MESSAGES", 9)
     assert box.is_full
+
+
+def test_http_request_is_stored_as_long_as_its_message(tmp_path):
+    box = FunctionInbox(tmp_path)
+    done, failed, lost = (box.put("", b"body", b"POST /%d\n" % n) for n in range(3))
+    box.finish(done, is_done=True)
+    box.finish(failed, is_done=False)
+    (tmp_path / f"{lost:0{MAX_MESSAGE_NUMBER_DIGITS}}").unlink()  # as an older release does
+    assert FunctionInbox(tmp_path).read(failed).request == b"POST /1\n"
+    assert len([each for each in tmp_path.rglob("*") if each.is_file()]) == 2

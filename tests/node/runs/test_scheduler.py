@@ -100,6 +100,14 @@ def test_trigger_passes_a_message_to_a_function(runs):
         runs.triggering_message_of_run(SLOT, "web/web@m2")
 
 
+def test_function_is_not_healthy_before_it_has_subscribed(runs):
+    advance(runs, Run(topic="mqtt://broker/press"))
+    assert not runs.states[SLOT].is_healthy
+    runs.troubles[SLOT] = ""
+    advance(runs, Run(topic="mqtt://broker/press"))
+    assert runs.states[SLOT].is_healthy
+
+
 def test_prune_removes_only_records_of_removed_deployments(runs, tmp_path):
     advance(runs)
     runs.prune([])  # it still has its place here
