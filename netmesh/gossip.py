@@ -23,6 +23,11 @@ ENTRY_RATE_LIMIT = RateLimit(burst=300.0, per_second=20.0)
 RETRANSMIT_FACTOR = 3  # each update is sent this many times log2 of the site's size
 HEARTBEAT_KEY, LEAVING_KEY = "beat", "leaving"
 """Gossip keys reserved for the mesh itself; unlike replica IDs, they contain no slash."""
+DEFERRED_KEY_PREFIX = "="
+"""Prefix of the keys that a restarted daemon needs some time to announce again.
+
+Their entries from before the restart stay valid until `GossipStore.withdraw_deferred`.
+"""
 SIGNATURE_DOMAIN = b"tutti-rumour-v1"
 REPUBLISH_INTERVAL_MIN = 1.0  # seconds between responses to own stale entries
 
@@ -76,6 +81,8 @@ class GossipStore(Struct, kw_only=True):
     feeds: dict[str, DeviceGossipEntries] = field(default_factory=dict)
     _pending: dict[tuple[bytes, str], _PendingGossip] = field(default_factory=dict)
     _next_supersede_at: float = float("-inf")
+    _deferred: set[str] | None = field(default_factory=set)
+    """The keys of this device's old entries that are not yet withdrawn."""
 
     def set_devices(self, devices: Iterable[str]) -> None:
         """Set the site's devices, and drop the gossip entries of all other devices."""
@@ -115,6 +122,12 @@ class GossipStore(Struct, kw_only=True):
         feed.put(entry)
         self.queue_for_piggybacking(entry)
         return True
+
+    def withdraw_deferred(self) -> tuple[GossipEntry, ...]:
+        """Withdraw the entries from before the restart that have not been announced again."""
+        deferred, self._deferred = self._deferred or set(), None
+        own = self.device_entries(self.me).entries
+        return tuple(self.announce(key, b"") for key in sorted(deferred - own.keys()))
 
     def device_entries(self, device: str) -> DeviceGossipEntries:
         """Return a device's collection of gossip entries, creating it if necessary."""
@@ -186,11 +199,16 @@ class GossipStore(Struct, kw_only=True):
 
     def _supersede(self, entry: GossipEntry, now: float) -> None:
         """Republish this device's gossip, to override an outdated entry from before its restart."""
+        own = self.device_entries(self.me).entries
+        is_deferred = entry.key.startswith(DEFERRED_KEY_PREFIX) and entry.key not in own
+        if is_deferred and self._deferred is not None:
+            self._deferred.add(entry.key)
+            self.sequence = max(self.sequence, entry.sequence)
+            return
         if now < self._next_supersede_at:
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
-        own = self.device_entries(self.me).entries
         for key in sorted({*own, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 

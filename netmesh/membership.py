@@ -177,6 +177,11 @@ class Membership:
             return []
         return self.announce(key, b"", now)
 
+    def withdraw_deferred(self, now: float) -> list[MeshIoAction]:
+        """Withdraw the entries from before the restart that have not been announced again."""
+        entries = self.gossip.withdraw_deferred()
+        return [sent for entry in entries for sent in self._broadcast((entry,), now)]
+
     def send_message(self, device: str, body: bytes, now: float) -> list[MeshIoAction]:
         """Send a message of up to 600 bytes to one member; it may be lost."""
         neighbour = self.neighbours.get(device)

@@ -129,6 +129,10 @@ class Mesh(Struct, kw_only=True):
         self._persistent.pop(f"/{key}", None)
         self._submit(lambda machine, now: machine.withdraw(key, now))
 
+    def withdraw_deferred(self) -> None:
+        """Withdraw the entries from before the restart that have not been announced again."""
+        self._submit_persistent("deferred", lambda machine, now: machine.withdraw_deferred(now))
+
     def send_message(self, device: str, body: bytes) -> None:
         """Send one message of up to 600 bytes, best effort."""
         self._submit(lambda machine, now: machine.send_message(device, body, now))

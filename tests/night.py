@@ -60,6 +60,11 @@ PARTS = {
         "network policy, site gateways, the hub proxy and IPv6",
         integration("networking two_sites hub_proxy ipv6_fleet ipv6_ports discovery"),
     ),
+    "connections": Part(
+        8,
+        "connections through link breaks, daemon restarts and power cuts",
+        integration("connections conntrack"),
+    ),
     "faults": Part(
         15,
         "damaged devices, outages, and the lab itself",

@@ -9,9 +9,8 @@ import struct
 from contextlib import suppress
 from pathlib import Path
 
-from edge.errors import RuntimeFailure
 from edge.units import KIB
-from node.network import commands, nft_table
+from node.network import commands, conntrack, nft_table
 from node.network.nft_table import NftTable
 
 RULES_FILE = Path(__file__).with_name("table.nft")
@@ -34,20 +33,23 @@ class Firewall:
         self.applied: NftTable = {}
         """The table contents that were last written."""
         self._rules = RULES_FILE.read_text(encoding="utf-8")
-        self._targets: frozenset[str] = frozenset()
-        """Addresses that connections may have been forwarded to."""
         self._was_missing = False
         """Whether the nftables table was deleted or absent since it was last written."""
         self.monitor: socket.socket | None = None
         """Netlink socket that becomes readable when any table changes."""
 
-    def ensure_table_exists(self) -> None:
-        """Create Tutti's nftables table, empty, if missing; may raise `RuntimeFailure`."""
-        if commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split()).returncode:
+    def ensure_table_exists(self) -> str:
+        """Return the listing of Tutti's nftables table, or create it empty and return "".
+
+        May raise `RuntimeFailure`.
+        """
+        listing = commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split())
+        if listing.returncode:
             self._was_missing = True
             commands.run_checked("nft", "-f", "-", text=self._rules)
         with suppress(OSError):  # without the monitor, a flush is not repaired
             self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_NETLINK_GROUP)
+        return listing.stdout.decode(errors="replace")
 
     def replace_table(self, desired: NftTable) -> None:
         """Write the whole table atomically; raise `RuntimeFailure` on failure.
@@ -59,10 +61,9 @@ class Firewall:
         commands.run_checked("nft", "-f", "-", text=script)
         for address in nft_table.firewalled_addresses(desired) if self._was_missing else ():
             family = "ipv6" if ":" in address else "ipv4"
-            _drop_connections("--family", family, "--orig-dst", address)
+            conntrack.delete("--family", family, "--orig-dst", address)
         self._was_missing = False
         self.applied = desired
-        self._targets |= nft_table.backend_addresses(desired)
 
     def apply_table_changes(self, desired: NftTable) -> None:
         """Apply only the changed entries to the nftables table.
@@ -71,24 +72,7 @@ class Firewall:
         """
         if script := nft_table.render_nft_update_script(desired, self.applied):
             commands.run_checked("nft", "-f", "-", text=script)
-            before, self.applied = self.applied, desired
-            self._targets |= nft_table.backend_addresses(desired)
-            for filters in nft_table.revoked_connections(desired, before):
-                _drop_connections(*filters)
-
-    def drop_stale_connections(self, alive: frozenset[str]) -> None:
-        """Drop connections to containers whose address is not in ``alive``.
-
-        Clients then fail at once. Otherwise TCP clients would wait for a timeout, and UDP clients
-        forever.
-        """
-        for address in sorted(self._targets - alive):
-            _drop_connections("--reply-src", address)
-        self._targets &= alive
-
-    def is_up_to_date(self, desired: NftTable, alive: frozenset[str]) -> bool:
-        """Return whether the table matches ``desired`` and no connections need to be dropped."""
-        return desired == self.applied and self._targets <= alive
+            self.applied = desired
 
     def was_table_deleted(self) -> bool:
         """Return whether the nftables table was deleted since the last call.
@@ -127,12 +111,6 @@ def open_netlink(protocol: int, groups: int) -> socket.socket:
     monitor = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
     monitor.bind((0, groups))
     return monitor
-
-
-def _drop_connections(*filters: str) -> None:
-    """Delete conntrack entries. If conntrack is not installed, they expire instead."""
-    with suppress(RuntimeFailure):
-        commands.run("conntrack", "--delete", *filters)
 
 
 def _is_deleted_after(messages: bytes, *, before: bool) -> bool:

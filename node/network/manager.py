@@ -27,11 +27,13 @@ from node.containers.podman_runtime import PodmanRuntime
 from node.containers.replica import BLUE_KEY_SUFFIX
 from node.desired.agent import Agent
 from node.device import facts
-from node.network import link_monitor, nft_table
+from node.network import inherited, link_monitor, nft_table, stale_connections
 from node.network.backends import select_backends
+from node.network.conntrack import ConnectionCleaner
 from node.network.dns import etc_files
 from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_dns_args, lan_dns_args
 from node.network.firewall import Firewall, conntrack_warning
+from node.network.inherited import InheritedBackends
 from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
 
@@ -43,6 +45,8 @@ DRAIN_DELAY = 0.2
 """Seconds between telling other devices that a container will stop, and stopping it."""
 VETH_RECHECK_DELAY = 1.0
 """Seconds before a container with a missing veth pair is checked again."""
+GRACE_RECHECK_DELAY = 2.0
+"""Seconds between refreshes while the grace period of a silent device is running."""
 DNS_FILES_REFRESH_INTERVAL = 60.0
 """Seconds between checks of the device's own hosts and resolv.conf files."""
 WARNING_PREFIX_CHARS = 40
@@ -76,6 +80,11 @@ class NetworkManager:
         self._veths = runtime.veths
         self._wake = wake
         self._firewall = Firewall()
+        self._connections = ConnectionCleaner()
+        self._inherited = InheritedBackends()
+        self._unobserved = agent.observed
+        """The empty state that the agent has until Podman has listed the containers."""
+        self._recheck: asyncio.TimerHandle | None = None
         self._is_loaded = False
         """Whether the kernel's nftables table still matches what this daemon last wrote."""
         self._starting: dict[str, ContainerEndpoint] = {}
@@ -104,12 +113,15 @@ class NetworkManager:
         try:
             if not hook_file.exists():
                 raise ConfigError(f"{hook_file} is missing")
-            await asyncio.to_thread(self._firewall.ensure_table_exists)
+            listing = await asyncio.to_thread(self._firewall.ensure_table_exists)
         except EdgeError as error:
             problem = f"DNS for containers is unavailable: {error}"
             text = f"{problem}; run `edge-node install` again"
             self._agent.emit_event("weak", "network", text)
+            if self._overlay is not None:
+                self._overlay.withdraw_old_announcements()
             return
+        self._inherited = InheritedBackends(inherited.parse_backend_maps(listing))
         self._veths.is_ready = True
         self._watch_nftables()
         link_monitor.watch_interface_deletions(self._wake.set)
@@ -225,8 +237,10 @@ class NetworkManager:
         """Apply changes to nftables and to the containers' hosts files.
 
         ``is_fresh`` forces a rewrite of the hosts files, because the device's own /etc/hosts may
-        have changed.
+        have changed. The previous daemon's table is left alone until the containers are known.
         """
+        if self._agent.observed is self._unobserved and self._inherited.table:
+            return
         try:
             async with self._lock:
                 await self._write(is_fresh=is_fresh)
@@ -241,19 +255,35 @@ class NetworkManager:
         services = {e.name: allowed[e.deployment, e.workload] for e in endpoints}
         state = self._snapshot(endpoints, allowed)
         if self._overlay is not None:
-            state = await self._overlay.refresh(state)
+            running = (e for e in self._agent.observed.containers if e.is_running and e.address)
+            state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
         state = self._add_dns_ports(state, services)
-        desired = nft_table.build_table(state)
-        if not self._is_loaded:
-            await asyncio.to_thread(self._firewall.replace_table, desired)
-            self._is_loaded = True
-        alive = self._live_addresses(state)
-        if not self._firewall.is_up_to_date(desired, alive):
-            await asyncio.to_thread(self._firewall.apply_table_changes, desired)
-            await asyncio.to_thread(self._firewall.drop_stale_connections, alive)
+        await self._write_table(state)
         if is_fresh or services != self._written:
             await asyncio.to_thread(self._write_etc_files, endpoints, services, state)
             self._written = services
+
+    async def _write_table(self, state: NetworkState) -> None:
+        """Update the nftables table, and end the connections that no longer match it."""
+        connections, desired = self._connections, nft_table.build_table(state)
+        backends = stale_connections.current_backends(state, connections.backends)
+        if self._overlay is not None and self._overlay.is_starting and not backends.is_complete:
+            desired = self._inherited.keep_remote_backends(desired, backends.live)
+        if not self._is_loaded:
+            await asyncio.to_thread(self._firewall.replace_table, desired)
+            connections.forget_table()
+            self._is_loaded = True
+        # Before the table changes, so that no connection to the new process is among them.
+        if restarted := stale_connections.restarted_addresses(connections.backends, backends):
+            await asyncio.to_thread(connections.close_connections_to, restarted, backends)
+        if not connections.is_up_to_date(desired, backends):
+            await asyncio.to_thread(self._firewall.apply_table_changes, desired)
+            await asyncio.to_thread(connections.close_stale_connections, desired, backends)
+        if self._recheck is not None:
+            self._recheck.cancel()
+        if backends.offline or not backends.is_complete:
+            loop = asyncio.get_running_loop()
+            self._recheck = loop.call_later(GRACE_RECHECK_DELAY, self._wake.set)
 
     async def _repair_veths(self) -> None:
         """Restart containers whose veth pair was deleted, which recreates the pair.
@@ -290,6 +320,10 @@ class NetworkManager:
         blues = agent.blue_replicas()
         old = {e.slot: e for e in blues if not retained[e.slot].is_removal_timer_running}
         healthy = select_backends(observed.containers, observed.statuses, newer, old)
+        attached = [
+            (e, by_name[e.name]) for e in observed.containers if e.is_running and e.name in by_name
+        ]
+        healthy = self._inherited.keep_local_backends(healthy, attached, observed.statuses, allowed)
         self._draining &= set(running)
         return NetworkState(
             endpoints=endpoints,
@@ -298,13 +332,6 @@ class NetworkManager:
             allowed=allowed,
             function_ports=self._function_ports,
         )
-
-    def _live_addresses(self, state: NetworkState) -> frozenset[str]:
-        """Return the addresses of all existing containers, local and remote."""
-        local = (each.address for each in state.published)
-        remote = ((each.address, *each.draining) for each in state.remotes)
-        own = (nft_table.LOOPBACK, nft_table.device_overlay_address(state))
-        return frozenset((*own, *local, *(each for group in remote for each in group)))
 
     def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
         """Start DNS servers for containers and LAN; add their ports to ``state``."""

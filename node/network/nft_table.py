@@ -78,7 +78,11 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     number: int = 0
     """The number of this device's subnet in the site's overlay network, or 0 for none."""
     remotes: Collection[RemoteReplica] = ()
-    """Healthy containers on other devices."""
+    """The replicas on other devices."""
+    process_ids: Mapping[str, bytes] = field(default_factory=dict)
+    """Address of a remote container → an ID that changes each time the container starts."""
+    has_all_remotes: bool = True
+    """False while a daemon that has just started may not have heard from all other devices."""
     site_ports: Mapping[tuple[str, str], Collection[Port]] = field(default_factory=dict)
     """Site-wide ingress ports by workload, in order of precedence."""
     remote_services: Collection[Service] = ()
@@ -139,7 +143,8 @@ def _load_balancing(
     for workload, addresses in remote.items():
         for port in state.site_ports[workload]:
             key = f"{port.protocol} . {port.host}"
-            backends = [f"{each} . {port.container}" for each in addresses]
+            targets = addresses or _offline_backends(workload, state)
+            backends = [f"{each} . {port.container}" for each in targets]
             if (port.container, port.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _remote_listeners(workload, state)
             if backends:
@@ -201,7 +206,16 @@ def _backends(service: Service, state: NetworkState) -> list[str]:
     key = (service.deployment, service.workload)
     local = (each for each in state.endpoints if (each.deployment, each.workload) == key)
     healthy = [each.address for each in local if each.name in state.healthy]
-    return sorted(healthy) or _remote_backends(key, state)
+    online = sorted(healthy) or _remote_backends(key, state)
+    if online or any(each.name == service.name for each in state.remote_services):
+        return online
+    return _offline_backends(key, state)
+
+
+def _offline_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
+    """Return the backends on devices that have just gone silent, and may well still work."""
+    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
+    return _rotate((each.last_resort for each in replicas), state)
 
 
 def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
@@ -244,13 +258,6 @@ def render_nft_update_script(desired: NftTable, current: NftTable) -> str:
     return "".join([*deletions, *_diff("add", desired, current, has_values=True)])
 
 
-def backend_addresses(table: NftTable) -> frozenset[str]:
-    """Return the addresses of all containers that connections are forwarded to."""
-    maps = ("replicas", "ports", "ports_at", "shared_to")
-    values = (value for name in maps for value in table.get(name, {}).values())
-    return frozenset(value.partition(" ")[0] for value in values)
-
-
 def firewalled_addresses(table: NftTable) -> tuple[str, ...]:
     """Return the addresses that the table protects from direct connections.
 
@@ -258,18 +265,6 @@ def firewalled_addresses(table: NftTable) -> tuple[str, ...]:
     """
     pairs = (*table.get("itself", ()), *table.get("itself6", ()))
     return (*(each.partition(" ")[0] for each in pairs), *table.get("trying", ()))
-
-
-def revoked_connections(desired: NftTable, current: NftTable) -> Iterator[tuple[str, ...]]:
-    """Yield conntrack filters for the connections that are no longer allowed.
-
-    They must be deleted explicitly, because the rules check only new connections.
-    """
-    revoked = current.get("may_call", {}).keys() - desired.get("may_call", {}).keys()
-    for call in sorted(revoked):
-        source, target, protocol, port = call.split(" . ")
-        port_filter = ("--proto", protocol, "--orig-port-dst", port)
-        yield ("--orig-src", source, "--orig-dst", target, *port_filter)
 
 
 def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:

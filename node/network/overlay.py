@@ -11,6 +11,7 @@ from edge.errors import EdgeError
 from edge.model import Port, Serve
 from edge.placement import ports
 from edge.services import policy
+from netmesh.mesh import seconds_since_boot
 from netmesh.view import MeshView
 from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
@@ -23,6 +24,8 @@ from node.network.wireguard import WireGuardInterface
 
 PROC_NET = Path("/proc/net")
 DNS_PORT = 53
+STARTUP_PERIOD = 30.0
+"""Seconds to wait for the first gossip. The other daemons may be restarting as well."""
 TUNNEL_PORT_OFFSET = 1
 """Offset of the WireGuard UDP port from the gossip (mesh) port."""
 
@@ -39,6 +42,9 @@ class GossipPublisher(Protocol):
 
     def withdraw(self, key: str) -> None:
         """Stop gossiping the value that was announced under ``key``."""
+
+    def withdraw_deferred(self) -> None:
+        """Stop gossiping the previous daemon's values that were not announced again."""
 
 
 class OverlayNetwork:
@@ -63,7 +69,9 @@ class OverlayNetwork:
         identity = agent.device.identity
         key = identity.wireguard
         self._tunnel = WireGuardInterface(identity.device, key, port + TUNNEL_PORT_OFFSET)
-        self._announced: dict[str, bytes] = {}
+        self._announced: dict[str, bytes] | None = None
+        self._started_at = seconds_since_boot()
+        self._has_all_remotes = False
         self._problem = ""
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
         """The config version and local workloads for which the cached ports were computed."""
@@ -76,13 +84,25 @@ class OverlayNetwork:
         self._routes = gateways.GatewayRoutes()
         self._relay = CachedDnsLookup(wake)
 
-    async def refresh(self, state: NetworkState) -> NetworkState:
-        """Gossip local replica addresses, update tunnels, and add peers to ``state``."""
+    @property
+    def is_starting(self) -> bool:
+        """Return whether the first gossip from the other devices may still be on its way."""
+        return seconds_since_boot() - self._started_at < STARTUP_PERIOD
+
+    def withdraw_old_announcements(self) -> None:
+        """Withdraw the previous daemon's replicas, if this daemon cannot route any traffic."""
+        self._mesh.withdraw_deferred()
+
+    async def refresh(self, state: NetworkState, process_keys: Mapping[str, str]) -> NetworkState:
+        """Gossip local replica addresses, update tunnels, and add peers to ``state``.
+
+        ``process_keys`` maps the address of each running container to its process key.
+        """
         ledger, view = self._agent.ledger, self._mesh.view
         numbers = peers.device_subnet_numbers(ledger.plan)
         number = numbers.get(ledger.me, 0)
         state = self._add_local_ports(state)
-        self._announce(state, is_known=bool(number))
+        self._announce(state, process_keys, is_known=bool(number))
         routes = self._routes
         is_called = state.served or state.function_ports or state.site_ports
         has_calls = is_called or any(state.allowed.values())
@@ -97,7 +117,9 @@ class OverlayNetwork:
             self._warn_once(str(error))
             return state
         self._warn_once(wireguard.enable_forwarding())
+        view = self._mesh.view  # the owners are read now, so the gossip must not be older
         remotes = peers.remote_replicas(numbers, view, self._slot_owner)
+        self._has_all_remotes |= peers.has_heard_from_all(view, view.at - self._started_at)
         taken: Collection[Port] = ()
         if state.site_ports:
             taken = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
@@ -106,6 +128,8 @@ class OverlayNetwork:
             state,
             number=number,
             remotes=remotes,
+            process_ids=peers.remote_process_ids(numbers, view),
+            has_all_remotes=self._has_all_remotes,
             site_ports=_free_ports(state.site_ports, taken),
             lan_records={} if any(each.host == DNS_PORT for each in taken) else names,
             remote_services=routes.remote_services,
@@ -185,17 +209,25 @@ class OverlayNetwork:
         workloads = ((name, w) for name, each in deployments.items() for w in each.workloads)
         return any((name, w.name) in callers and w.network == "host" for name, w in workloads)
 
-    def _announce(self, state: NetworkState, *, is_known: bool) -> None:
+    def _announce(
+        self, state: NetworkState, process_keys: Mapping[str, str], *, is_known: bool
+    ) -> None:
         """Gossip changes to the set of local containers that accept connections.
 
         Draining containers are included, so that peers keep their connections open.
         """
-        announcements = _announcements(state, self._announced) if is_known else {}
-        for key in self._announced.keys() - announcements.keys():
+        announcements, before = dict[str, bytes](), self._announced or {}
+        if is_known:  # process IDs first, so that peers reset no connection to a new process
+            called = (e for e in state.published if (e.deployment, e.workload) in state.served)
+            keys = {e.address: process_keys[e.address] for e in called if e.address in process_keys}
+            announcements = peers.encode_process_ids(keys) | _announcements(state, self._announced)
+        for key in before.keys() - announcements.keys():
             self._mesh.withdraw(key)
         for key, body in announcements.items():
-            if self._announced.get(key) != body:
+            if before.get(key) != body:
                 self._mesh.announce(key, body)
+        if self._announced is None:
+            self._mesh.withdraw_deferred()
         self._announced = announcements
 
     def _warn_once(self, problem: str) -> None:
@@ -204,8 +236,11 @@ class OverlayNetwork:
         self._problem = problem
 
 
-def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str, bytes]:
-    """Return the gossip entry of each local replica that peers may call."""
+def _announcements(state: NetworkState, before: Mapping[str, bytes] | None) -> dict[str, bytes]:
+    """Return the gossip entry of each local replica that peers may call.
+
+    ``before`` is None after a restart, when any running container may have connections.
+    """
     running: dict[str, list[ContainerEndpoint]] = {}
     for endpoint in state.published:
         if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
@@ -214,9 +249,11 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes]) -> dict[str
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
-        announced = peers.strip_serverless_port(before.get(key, b""))
+        announced = peers.strip_serverless_port((before or {}).get(key, b""))
         others = {each.address for each in copies} - {first}
-        draining = sorted(each for each in others if veth.last_ipv4_octet(each) in announced)
+        draining = sorted(
+            e for e in others if before is None or veth.last_ipv4_octet(e) in announced
+        )
         if first or draining:
             bodies[key] = peers.encode_endpoints(first, draining[: peers.MAX_REPLICA_ENDPOINTS - 1])
     for listener in state.function_ports:

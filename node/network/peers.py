@@ -5,10 +5,12 @@ messages. An announcement is accepted only from the device that the replica is a
 hub or by a later failover. A stolen device therefore cannot attract the traffic of a service.
 """
 
+import hashlib
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Deployment, Plan, SiteSettings
 from edge.model import Port, Serve
@@ -16,14 +18,28 @@ from edge.names import SLOT
 from edge.placement.ports import http_trigger_service_port
 from edge.services.policy import SERVICE_DOMAIN
 from edge.trust import Ledger, authority
+from netmesh.gossip import DEFERRED_KEY_PREFIX
 from netmesh.view import MeshView
 from node.containers.network import veth
 
-ENDPOINT_GOSSIP_PREFIX = "="
+ENDPOINT_GOSSIP_PREFIX = DEFERRED_KEY_PREFIX
 """Prefix of the gossip key under which a replica's container addresses are announced.
 
 The prefix is needed because failover already uses the plain replica ID as a gossip key.
 """
+PROCESS_GOSSIP_PREFIX = f"{DEFERRED_KEY_PREFIX}pids"
+"""Prefix of the gossip keys that list the process ID of each container address."""
+PROCESS_RECORD_BYTES, PROCESS_RECORDS_PER_ENTRY = 4, 32
+"""A record is an address's last octet and a hash. A gossip entry holds 128 bytes."""
+LAST_RESORT_PERIOD = 15.0
+"""Seconds for which a silent device gets new connections if no other has a replica.
+
+That covers a crash of its daemon. Afterwards, callers are refused instead of timing out.
+"""
+OFFLINE_GRACE_PERIOD = 120.0
+"""Seconds for which connections to a silent device are kept, unless its replica moves."""
+GOSSIP_SYNC_PERIOD = 10.0
+"""Seconds in which a new daemon receives all gossip, even if the first datagrams are lost."""
 WorkloadKey = tuple[str, str]
 """Deployment name and workload name."""
 LanDnsRecords = Mapping[str, tuple[tuple[str, ...], tuple[str, ...]]]
@@ -61,6 +77,15 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
     """Addresses of containers that only finish existing connections."""
     function_endpoint: str = ""
     """A serverless function's address and port in nftables syntax: ``240.0.5.1 . 4711``."""
+    is_offline: bool = False
+    """Whether the replica's device is silent, though the replica has not moved."""
+    last_resort: str = ""
+    """An offline replica's address, for new connections that have no other backend."""
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Return all addresses to which existing connections may continue."""
+        return (self.address, *self.draining) if self.address else self.draining
 
 
 def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
@@ -80,6 +105,29 @@ def encode_serverless_port(port: int) -> bytes:
 def strip_serverless_port(body: bytes) -> bytes:
     """Return a gossip entry's container addresses, without the function port prefix."""
     return body[len(encode_serverless_port(0)) :] if body.startswith(DEVICE_IP_OCTET) else body
+
+
+def encode_process_ids(process_keys: Mapping[str, str]) -> dict[str, bytes]:
+    """Return the gossip entries that identify the process at each local container address."""
+    entries: dict[str, bytes] = {}
+    for address, process_key in sorted(process_keys.items()):
+        octet = veth.last_ipv4_octet(address)
+        digest = hashlib.sha256(process_key.encode()).digest()[: PROCESS_RECORD_BYTES - 1]
+        key = f"{PROCESS_GOSSIP_PREFIX}{octet // PROCESS_RECORDS_PER_ENTRY}"
+        entries[key] = entries.get(key, b"") + bytes([octet]) + digest
+    return entries
+
+
+def remote_process_ids(numbers: Mapping[str, int], view: MeshView) -> dict[str, bytes]:
+    """Return the process ID of each remote container address. Releases before 0.3 send none."""
+    return {
+        f"{subnet_prefix(numbers[device])}{body[start]}": body[start : start + PROCESS_RECORD_BYTES]
+        for device, entries in view.gossip.items()
+        if device in numbers
+        for key, body in entries.items()
+        if key.startswith(PROCESS_GOSSIP_PREFIX)
+        for start in range(0, len(body), PROCESS_RECORD_BYTES)
+    }
 
 
 def device_subnet_numbers(plan: Plan | None) -> dict[str, int]:
@@ -128,16 +176,46 @@ def remote_replicas(
     """Return the replicas that other devices have announced by gossip.
 
     If a replica has moved to another device, the old copy finishes its connections but gets no new
-    ones.
+    ones. The replicas of a silent device are kept for a while, unless they have moved.
     """
-    return tuple(
-        replica
-        for device, entries in sorted(view.gossip.items())
-        if device in numbers and _is_online(view, device)
-        for key, body in sorted(entries.items())
-        if key.startswith(ENDPOINT_GOSSIP_PREFIX)
-        for slot in [key.removeprefix(ENDPOINT_GOSSIP_PREFIX)]
-        if (replica := _decode_replica(numbers[device], slot, body, owner(slot) == device))
+    replicas = []
+    for device, entries in sorted(view.gossip.items()):
+        peer = view.peers.get(device)
+        if device not in numbers or peer is None:
+            continue
+        for key, body in sorted(entries.items()):
+            slot = key.removeprefix(ENDPOINT_GOSSIP_PREFIX)
+            if slot == key or not SLOT.fullmatch(slot):
+                continue
+            owns = owner(slot) == device
+            replica = _decode_replica(numbers[device], slot, body, owns)
+            if replica and peer.state in ONLINE_MEMBER_STATES:
+                replicas.append(replica)
+            elif replica and owns and view.at - peer.since < OFFLINE_GRACE_PERIOD:
+                is_recent = peer.state != "leaving" and view.at - peer.since < LAST_RESORT_PERIOD
+                replicas.append(_mark_offline(replica, is_last_resort=is_recent))
+    return tuple(replicas)
+
+
+def _mark_offline(replica: RemoteReplica, *, is_last_resort: bool) -> RemoteReplica:
+    return replace(
+        replica,
+        address="",
+        draining=replica.addresses,
+        function_endpoint="",
+        is_offline=True,
+        last_resort=replica.address if is_last_resort else "",
+    )
+
+
+def has_heard_from_all(view: MeshView, uptime: float) -> bool:
+    """Return whether a daemon that started ``uptime`` seconds ago knows all remote replicas."""
+    return uptime >= OFFLINE_GRACE_PERIOD or (
+        uptime >= GOSSIP_SYNC_PERIOD
+        and all(
+            each.state != "unknown" and view.at - each.since >= GOSSIP_SYNC_PERIOD
+            for each in view.peers.values()
+        )
     )
 
 

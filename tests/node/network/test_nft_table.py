@@ -145,23 +145,6 @@ def test_host_network_container_has_no_entries():
     assert not any(nft_table.build_table(state).values())
 
 
-def test_revoked_access_yields_conntrack_filters():
-    current = {"may_call": {"240.0.0.5 . 241.1.2.3 . tcp . 80": ""}}
-    assert list(nft_table.revoked_connections({}, current)) == [
-        (
-            *("--orig-src", "240.0.0.5", "--orig-dst", "241.1.2.3"),
-            *("--proto", "tcp", "--orig-port-dst", "80"),
-        )
-    ]
-    assert list(nft_table.revoked_connections(current, current)) == []
-
-
-def test_backend_addresses_include_services_and_published_ports():
-    ports = (Port(host=8080, container=80),)
-    state = NetworkState(published=[endpoint(3, ports=ports)], allowed=ALLOWED, remotes=[REMOTE])
-    assert nft_table.backend_addresses(nft_table.build_table(state)) == {"240.0.0.3", "240.0.7.9"}
-
-
 def test_devices_spread_calls_evenly_over_many_replicas():
     service = Service(
         deployment="shop", workload="db", address="241.1.2.3", serves=(Serve(port=80),)

@@ -1,0 +1,216 @@
+"""Long-lived connections and constant load through link breaks, restarts and power cuts."""
+
+import os
+import select
+import signal
+import socket
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+
+import pytest
+
+from edge.services.addresses import service_address
+from tests.support import labs, manual_node, namespaces, sites
+from tests.support.labs import Lab, wait
+
+pytestmark = pytest.mark.long
+
+MANIFEST = """
+name = "{name}"
+
+[workload.srv]
+image = "REGISTRY/web:1"
+failover = "{failover}"
+command = ["/bin/busybox", "sh", "-c", '''
+trap exit TERM
+busybox httpd -p 80 -h /www
+busybox nc -ll -p 81 -e busybox cat &
+while :; do sleep 0.2; done''']
+serves = [80, 81, "514/udp"]
+ports = ["{port}:80", "{port}:514/udp"]
+publish = "site"
+health = {{ tcp = ":80", every = "5s" }}
+
+[workload.cli]
+image = "REGISTRY/web:1"
+every = "*"
+"""
+PORT = 8080
+SERVICE = service_address("net", "srv")
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    """Two devices: ``server`` runs the only replica of srv, which cannot fail over."""
+
+    lab: Lab
+    server: str
+    caller: str
+
+    def namespace(self, node: str, workload: str, deployment: str = "net") -> str:
+        labels = f"-f label=tutti.deployment={deployment} -f label=tutti.workload={workload}"
+        listing = f"podman ps {labels} --format '{{{{.Pid}}}}'"
+        pid = wait(lambda: self.lab.run(node, listing), f"{workload} to run on {node}")
+        return f"/proc/{pid}/ns/net"
+
+    def connect(self, node: str = "", deployment: str = "net") -> socket.socket:
+        """Return a working connection from cli to the echo server in srv."""
+        namespace = self.namespace(node or self.caller, "cli", deployment)
+
+        def attempt() -> socket.socket | None:
+            sock = namespaces.open_socket(namespace)
+            sock.settimeout(2)
+            with suppress(OSError):
+                sock.connect((service_address(deployment, "srv"), 81))
+                if is_echoed(sock):
+                    sock.settimeout(60)
+                    return sock
+            return sock.close()
+
+        return wait(attempt, "a connection to srv")
+
+    def wait_for_peers(self) -> None:
+        wait(lambda: sites.see_each_other(self.lab, ["n1", "n2"]), "the devices to see each other")
+
+
+def is_echoed(sock: socket.socket) -> bool:
+    sock.sendall(b"x")
+    return sock.recv(1) == b"x"
+
+
+def deploy(lab: Lab, name: str, failover: str, port: int) -> tuple[str, str]:
+    """Deploy; return the device that runs srv, and the other one."""
+    text = MANIFEST.format(name=name, failover=failover, port=port)
+    lab.edgectl("deploy", lab.manifest(name, text))
+    (server,) = [e["node"] for e in lab.rows("ps", name) if e["replica"] == "srv.1"]
+    return server, "n2" if server == "n1" else "n1"
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory) -> Iterator[Site]:
+    with labs.lab(tmp_path_factory.mktemp("connections"), "--nodes", "2") as lab:
+        yield Site(lab, *deploy(lab, "net", "none", PORT))
+
+
+@contextmanager
+def repeating(*actions) -> Iterator[Counter]:
+    """Run each action in a loop of its own, and count the results and errors."""
+    results, done = Counter(), threading.Event()
+
+    def repeat(action) -> None:
+        while not done.wait(0.02):
+            try:
+                results[action()] += 1
+            except OSError as error:
+                results[f"{action}: {error!r}"] += 1
+
+    with ThreadPoolExecutor(len(actions)) as pool:
+        loops = [pool.submit(repeat, each) for each in actions]
+        try:
+            yield results
+        finally:
+            done.set()
+    for each in loops:
+        each.result()
+
+
+@dataclass(frozen=True)
+class Request:
+    """An HTTP request on a new connection; calling it returns whether it was answered."""
+
+    namespace: str
+    address: tuple[str, int]
+
+    def __call__(self) -> bool:
+        with namespaces.open_socket(self.namespace) as sock:
+            sock.connect(self.address)
+            sock.sendall(b"GET /none HTTP/1.0\r\n\r\n")
+            return sock.recv(4) == b"HTTP"
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stop", "crash"])
+@pytest.mark.parametrize("role", ["server", "caller"])
+def test_daemon_restart_fails_no_request(site, role, number):
+    lab, node, nodes = site.lab, getattr(site, role), (site.server, site.caller)
+    requests = [Request(site.namespace(each, "cli"), (SERVICE, 80)) for each in nodes]
+    requests += [Request("/proc/self/ns/net", (lab.address(each), PORT)) for each in nodes]
+    with site.connect() as remote, site.connect(site.server) as local:
+        with repeating(*requests) as results:
+            os.kill(manual_node.daemon(lab, node), number)
+            time.sleep(3)  # long enough for the other device to take a crash for a failure
+            lab.lab("start", node)
+            site.wait_for_peers()
+            time.sleep(14)  # until the new daemon has checked the connections that it found
+        assert results.keys() == {True}, results
+        assert is_echoed(remote)
+        assert is_echoed(local)
+
+
+@pytest.mark.parametrize(("role", "seconds"), [("server", 3), ("caller", 3), ("server", 30)])
+def test_link_break_breaks_no_connection(site, role, seconds):
+    with site.connect() as idle, site.connect() as busy:
+        site.lab.lab("cut", getattr(site, role))
+        busy.sendall(b"y")
+        time.sleep(seconds)
+        site.lab.lab("heal")
+        site.wait_for_peers()
+        assert busy.recv(1) == b"y"
+        assert is_echoed(idle)
+
+
+def test_caller_is_disconnected_from_a_replica_that_restarted_during_a_break(site):
+    """The replica's FIN is lost, and its new process has the same address."""
+    with site.connect() as sock:
+        site.lab.lab("cut", site.server)
+        before = site.namespace(site.server, "srv")
+        os.kill(int(before.split("/")[2]), signal.SIGKILL)
+        wait(lambda: site.namespace(site.server, "srv") != before, "srv to restart")
+        site.lab.lab("heal")
+        with suppress(ConnectionResetError):
+            assert sock.recv(1) == b""
+    site.connect().close()
+
+
+def test_power_cut_resets_tcp_callers_and_udp_senders_are_heard_again(site):
+    lab, cli = site.lab, site.namespace(site.caller, "cli")
+    targets = {
+        b"service": (cli, (SERVICE, 514)),
+        b"published": ("/proc/self/ns/net", (lab.address(site.server), PORT)),
+        b"site": ("/proc/self/ns/net", (lab.address(site.caller), PORT)),
+    }
+    with ExitStack() as stack:
+        sock = stack.enter_context(site.connect())
+        senders = {
+            name: stack.enter_context(namespaces.open_socket(namespace, socket.SOCK_DGRAM))
+            for name, (namespace, _) in targets.items()
+        }
+        sends = [lambda n=name: senders[n].sendto(n, targets[n][1]) for name in targets]
+        stack.enter_context(repeating(*sends))
+        lab.lab("kill", site.server)
+        lab.lab("boot", site.server)
+        with pytest.raises(ConnectionResetError):
+            sock.recv(1)
+        srv, heard = site.namespace(site.server, "srv"), set()
+        receiver = stack.enter_context(namespaces.open_socket(srv, socket.SOCK_DGRAM))
+        receiver.bind(("", 514))
+
+        def has_heard_all() -> bool:
+            while select.select([receiver], [], [], 0)[0]:
+                heard.add(receiver.recv(20))
+            return heard == targets.keys()
+
+        wait(has_heard_all, "all senders to be heard")
+
+
+def test_failover_resets_a_reading_caller(site):
+    server, caller = deploy(site.lab, "moving", "available", PORT + 1)
+    with site.connect(caller, "moving") as sock:
+        site.lab.lab("kill", server)
+        with pytest.raises(ConnectionResetError):
+            sock.recv(1)
+    site.connect(caller, "moving").close()

@@ -1,0 +1,206 @@
+"""Stale connections, with the real nftables rules and conntrack in network namespaces."""
+
+import os
+import select
+import socket
+import subprocess
+from contextlib import ExitStack
+
+import pytest
+from msgspec.structs import replace
+
+from edge.model import Port, Serve
+from edge.services.policy import Service, ServiceRecord
+from node.containers.network.veth import ContainerEndpoint
+from node.network import inherited, nft_table, stale_connections
+from node.network.conntrack import ConnectionCleaner
+from node.network.firewall import Firewall
+from node.network.nft_table import NetworkState
+from node.network.peers import RemoteReplica
+from tests.support import namespaces
+from tests.support.lan import ip
+
+SERVICE = Service(
+    deployment="shop",
+    workload="db",
+    address="241.1.2.3",
+    serves=(Serve(port=81), Serve(port=514, protocol="udp")),
+)
+PORTS = (Port(host=80, container=81), Port(host=5514, container=514, protocol="udp"))
+CALLER, SERVER = (
+    ContainerEndpoint(
+        name=name,
+        address=f"240.0.0.{octet}",
+        slot=f"shop/{name}.1",
+        deployment="shop",
+        workload=name,
+        ports=ports,
+    )
+    for name, octet, ports in (("web", 2, ()), ("db", 3, PORTS))
+)
+DEVICE, DEVICE_6 = "192.0.2.1", "2001:db8::1"
+SERVING = NetworkState(
+    endpoints=(CALLER, SERVER),
+    published=(CALLER, SERVER),
+    healthy={"db"},
+    allowed={("shop", "web"): (ServiceRecord(name="db", address="241.1.2.3", service=SERVICE),)},
+)
+STOPPED = replace(SERVING, published=(CALLER,), healthy=())
+
+
+class Device:
+    """A device with the containers web and db, and a machine on its LAN."""
+
+    def __init__(self, stack):
+        self.stack = stack
+        self.firewall, self.cleaner = Firewall(), ConnectionCleaner()
+
+    def name(self, machine):
+        return f"conntrack-{os.getpid()}-{machine}"
+
+    def ip(self, machine, *commands):
+        command = ["ip", "-n", self.name(machine), "-batch", "-"]
+        subprocess.run(command, input="\n".join(commands), text=True, check=True)
+
+    def entered(self):
+        return namespaces.entered(f"/run/netns/{self.name('device')}")
+
+    def socket(self, machine, kind=socket.SOCK_STREAM, family=socket.AF_INET):
+        path = f"/run/netns/{self.name(machine)}"
+        return self.stack.enter_context(namespaces.open_socket(path, kind, family))
+
+    def apply(self, state):
+        table = nft_table.build_table(state)
+        backends = stale_connections.current_backends(state, self.cleaner.backends)
+        with self.entered():
+            write = self.firewall.apply_table_changes
+            (write if self.firewall.applied else self.firewall.replace_table)(table)
+            self.cleaner.close_stale_connections(table, backends)
+
+    def restart_daemon(self):
+        self.firewall, self.cleaner = Firewall(), ConnectionCleaner()
+
+    def connect(self, machine, address, mark=0):
+        """Return the caller's and the server's end of a new connection to db."""
+        listener = self.socket("db")
+        listener.bind(("", 81))
+        listener.listen()
+        caller = self.socket(machine)
+        caller.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
+        caller.connect(address)
+        return caller, self.stack.enter_context(listener.accept()[0])
+
+
+@pytest.fixture
+def device():
+    with ExitStack() as stack:
+        made = Device(stack)
+        for machine in ("device", "web", "db", "lan"):
+            ip("netns", "add", made.name(machine))
+            stack.callback(ip, "netns", "delete", made.name(machine))
+        inner = "fd54:7574:7469:"
+        for machine, link, own, gateway, own_6, gateway_6 in (
+            ("web", "tt2", "240.0.0.2", "240.0.0.1", f"{inner}:2", f"{inner}:1"),
+            ("db", "tt3", "240.0.0.3", "240.0.0.1", f"{inner}:3", f"{inner}:1"),
+            ("lan", "eth0", "192.0.2.9", DEVICE, "2001:db8::9", DEVICE_6),
+        ):
+            made.ip(
+                "device",
+                f"link add {link} up type veth peer name eth0 netns {made.name(machine)}",
+                f"address add {gateway} peer {own} dev {link}",
+                f"address add {gateway_6} peer {own_6} dev {link} nodad",
+            )
+            made.ip(
+                machine,
+                "link set eth0 up",
+                f"address add {own} peer {gateway} dev eth0",
+                f"address add {own_6} peer {gateway_6} dev eth0 nodad",
+                f"route add default via {gateway}",
+            )
+        made.ip("device", "link set lo up", "route add default via 192.0.2.9")
+        with made.entered():
+            forward = ["net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"]
+            subprocess.run(["sysctl", "-q", *forward], check=True)
+        yield made
+
+
+@pytest.mark.parametrize(
+    ("machine", "address", "mark"),
+    [
+        ("web", (SERVICE.address, 81), 0),
+        ("device", (SERVICE.address, 81), 0),
+        ("device", (SERVER.address, 81), nft_table.TEST_CONNECTION_MARK),
+        ("lan", (DEVICE, 80), 0),
+    ],
+    ids=["container", "host-network", "function", "published-port"],
+)
+def test_reading_caller_is_reset_when_its_replica_is_gone(device, machine, address, mark):
+    device.apply(SERVING)
+    caller, _ = device.connect(machine, address, mark)
+    device.ip("device", "link delete tt3")
+    device.apply(STOPPED)
+    with pytest.raises(ConnectionResetError):
+        caller.recv(1)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_withdrawn_policy_resets_the_caller(device, is_restarted):
+    device.apply(SERVING)
+    caller, _ = device.connect("web", (SERVICE.address, 81))
+    if is_restarted:
+        device.restart_daemon()
+    device.apply(replace(SERVING, allowed={}))
+    with pytest.raises(ConnectionResetError):
+        caller.recv(1)
+
+
+def test_connection_survives_a_new_table_and_an_unhealthy_replica(device):
+    device.apply(SERVING)
+    caller, server = device.connect("web", (SERVICE.address, 81))
+    device.restart_daemon()
+    device.apply(replace(SERVING, healthy=()))
+    server.sendall(b"x")
+    assert caller.recv(1) == b"x"
+
+
+@pytest.mark.parametrize("has_table", [True, False], ids=["deploy", "power-cut"])
+@pytest.mark.parametrize(
+    ("machine", "address"),
+    [("lan", (DEVICE, 5514)), ("lan", (DEVICE_6, 5514)), ("device", (SERVICE.address, 514))],
+    ids=["published", "published-ipv6", "service"],
+)
+def test_udp_sender_that_started_first_is_heard(device, machine, address, has_table):
+    if has_table:
+        device.apply(STOPPED)
+    else:
+        with device.entered():
+            device.firewall.ensure_table_exists()
+            device.firewall.monitor.close()
+    family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+    own = device.socket("device", socket.SOCK_DGRAM, socket.AF_INET6)
+    own.bind(("", 9))
+    sender = device.socket(machine, socket.SOCK_DGRAM, family)
+    sender.sendto(b"early", address)
+    sender.sendto(b"arrived", (DEVICE_6 if ":" in address[0] else DEVICE, 9))
+    own.recv(9)
+    receiver = device.socket("db", socket.SOCK_DGRAM, socket.AF_INET6)
+    receiver.bind(("", 514))
+    device.apply(SERVING)
+    for _ in range(50):
+        sender.sendto(b"late", address)
+        if select.select([receiver], [], [], 0.1)[0]:
+            break
+    receiver.settimeout(0)
+    assert receiver.recv(9) == b"late"
+
+
+def test_backends_are_read_back_from_the_kernel(device):
+    remote = RemoteReplica(deployment="shop", workload="db", address="240.0.7.9")
+    state = replace(SERVING, remotes=[remote], site_ports={("shop", "db"): PORTS})
+    device.apply(state)
+    with device.entered():
+        listing = device.firewall.ensure_table_exists()
+    device.firewall.monitor.close()
+    table = nft_table.build_table(state)
+    names = ("replicas", "shared_to", "ports", "ports_at")
+    assert inherited.parse_backend_maps(listing) == {name: table[name] for name in names}
