@@ -88,6 +88,16 @@ def device_context(ca_pem: bytes, certificate: bytes, seed: bytes) -> ssl.SSLCon
     return identified_context(ca_pem, certificate, ed25519_private_pem(seed))
 
 
+def third_party_context() -> ssl.SSLContext:
+    """Return a client context for servers outside the fleet, which trusts the system's CAs.
+
+    From Python 3.13 the default is strict, and rejects a CA made by ``openssl req -x509``.
+    """
+    context = ssl.create_default_context()
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def unverified_context() -> ssl.SSLContext:
     """Return a context without certificate verification, to fetch signed data.
 

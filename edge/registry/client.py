@@ -33,6 +33,7 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
+from edge import tls
 from edge.errors import ConfigError, Unreachable, WireError
 from edge.registry import challenges, error_responses
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess, api_host
@@ -354,7 +355,7 @@ def _blob_reader(response: RegistryResponse, offset: int) -> BlobReader:
 
 
 def _context(ca: str) -> ssl.SSLContext:
-    context = ssl.create_default_context()
+    context = tls.third_party_context()
     if ca:
         try:
             context.load_verify_locations(cadata=ca)
