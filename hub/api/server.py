@@ -122,7 +122,7 @@ async def _log_responses(application: AsgiApplication, scope: Any, receive: Any,
     await application(scope, receive, log_and_send)
 
 
-def bind(address: str, port: int) -> socket.socket:
+def bind(address: str, port: int, advice: str = "choose another with --listen") -> socket.socket:
     """Return a listening socket; raise `ConfigError` if the address is in use.
 
     An empty ``address`` means all addresses, both IPv4 and IPv6 if the kernel supports both.
@@ -136,7 +136,7 @@ def bind(address: str, port: int) -> socket.socket:
     except OSError as error:
         where = f"{address or 'every address'}, port {port}"
         problem = f"cannot listen on {where}: {error.strerror}"
-        raise ConfigError(f"{problem}; choose another with --listen") from error
+        raise ConfigError(f"{problem}; {advice}") from error
     # Connections inherit it. asyncio sets it only where a socket knows its protocol
     # number, which `create_server` leaves at 0; an answer would then take 44 ms more.
     listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

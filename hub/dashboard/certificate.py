@@ -6,6 +6,7 @@ or a company CA.
 """
 
 import asyncio
+import socket
 import ssl
 from collections import Counter
 from collections.abc import Callable
@@ -24,6 +25,7 @@ PEM_MAX_BYTES = 64 * 1024  # bytes; a chain of four has about 8,000
 RELOAD_INTERVAL = 30.0
 """Seconds between checks for a renewed certificate."""
 DEFAULT_HTTPS_PORT = 443
+PORT_ADVICE = "free that port, or set another in `dashboard` in hub.toml and restart the hub"
 
 LogFunction = Callable[[str], None]
 
@@ -54,10 +56,23 @@ async def serve_with_tls(
         logged = problem
         await asyncio.sleep(RELOAD_INTERVAL)
     port = urlsplit(settings.dashboard).port or DEFAULT_HTTPS_PORT
-    listening = server.bind(settings.api_address.host, port)
+    listening = await _listen(settings.api_address.host, port, log)
     async with server.serve_https(application, listening, context, counters):
         log(f"serving the dashboard at {settings.dashboard}")
         await _reload_on_change(context, settings.state, log)
+
+
+async def _listen(host: str, port: int, log: LogFunction) -> socket.socket:
+    """Open the dashboard's port, retrying until it is available; the hub works without it."""
+    logged = ""
+    while True:
+        try:
+            return server.bind(host, port, advice=PORT_ADVICE)
+        except ConfigError as error:
+            if str(error) != logged:
+                logged = str(error)
+                log(f"the shared dashboard is off: {error}")
+        await asyncio.sleep(RELOAD_INTERVAL)
 
 
 async def _reload_on_change(context: ssl.SSLContext, folder: Path, log: LogFunction) -> None:

@@ -90,3 +90,25 @@ async def test_logs_a_missing_certificate_once_and_keeps_waiting(tmp_path: Path)
             await serving
     (problem,) = logged
     assert "run `edge-hub certificate" in problem
+
+
+async def test_waits_for_a_port_that_is_in_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    certificate.install_certificate(tmp_path, *self_signed(tmp_path, "localhost"), 0.0)
+    monkeypatch.setattr(certificate, "RELOAD_INTERVAL", 0.01)
+    logged: asyncio.Queue[str] = asyncio.Queue()
+
+    async def unused_app(_scope: object, _receive: object, _send: object) -> None:
+        raise AssertionError
+
+    async with asyncio.TaskGroup() as tasks:
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            url = f"https://localhost:{taken.getsockname()[1]}"
+            settings = Settings(state=tmp_path, listen="127.0.0.1", dashboard=url)
+            serving = tasks.create_task(
+                certificate.serve_with_tls(unused_app, settings, Counter(), logged.put_nowait)
+            )
+            assert "--listen" not in await logged.get()
+        assert url in await logged.get()
+        serving.cancel()
