@@ -50,10 +50,11 @@ PARTS = {
     ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
     "jobs": Part(12, "jobs and functions", integration("runs runs_power update_order functions")),
+    "alerts": Part(15, "alerts and their notifications", integration("alerts")),
     "failover": Part(
         15,
-        "failover, gossip and alerts",
-        integration("alerts failover each_site mesh mesh_flood indirect_reports"),
+        "failover and gossip",
+        integration("failover each_site mesh mesh_flood indirect_reports"),
     ),
     "network": Part(
         10,
