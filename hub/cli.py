@@ -208,10 +208,12 @@ def _broker(options: argparse.Namespace, config: Settings) -> int:
 def _test_alert(options: argparse.Namespace, config: Settings) -> int:
     """Send a test alert to every receiver; works while the hub is running."""
     from hub.alerts.notifications import delivery, receivers
+    from hub.store import backup
     from hub.store.state import FLEET_NAME_META_KEY
 
     with _open_database(config) as store:
         fleet = store.meta().get(FLEET_NAME_META_KEY, "")
+    backup.chown_to_folder_owner(config.state)  # the hub cannot read a private file of root's
     problems = delivery.send_test_alert(config.state, fleet, time.time())
     if options.o == "json":
         print(json.dumps(problems))

@@ -39,6 +39,17 @@ def check_hub_storage(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         )
 
 
+def check_notification_config(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield a problem if ``alerts.toml`` is unusable, as notifications may then reach nobody."""
+    if snapshot.config_problem:
+        yield DetectedProblem(
+            kind="alert-config-invalid",
+            subject="alerts.toml",
+            text=snapshot.config_problem,
+            advice="on the hub, as root: edge-hub test-alert",
+        )
+
+
 def check_certificate_expiry(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield device and read-only MQTT certificates that are overdue for renewal."""
     for device in snapshot.approved_devices:

@@ -31,6 +31,8 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     just_restarted: frozenset[str] = frozenset()
     """The keys of `restarts` whose count has risen since the previous evaluation."""
     storage: HubStorage = HubStorage()
+    config_problem: str = ""
+    """Why the hub cannot use ``alerts.toml``."""
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()

@@ -53,6 +53,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
     "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
+    "alert-config-invalid": ("the hub cannot use alerts.toml", "edge-hub test-alert"),
 }
 """Alert kind → summary and advice for an alert that affects several objects."""
 

@@ -46,6 +46,8 @@ class AlertEvaluator(Struct, kw_only=True):
     writer: StateWriter
     enqueue: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
     """Queues alert notifications, and returns the database entries to save with the alerts."""
+    config_problem: Callable[[], str] = str
+    """Returns why ``alerts.toml`` cannot be used, or ""."""
     state: AlertState = field(default_factory=AlertState)
     reconnects: HourlyCounters = field(default_factory=HourlyCounters)
     restarts: HourlyCounters = field(default_factory=HourlyCounters)
@@ -133,6 +135,7 @@ class AlertEvaluator(Struct, kw_only=True):
             storage=read_storage_status(
                 self.writer.identity.folder, self.writer.database.write_error
             ),
+            config_problem=self.config_problem(),
             clock_skews={name: self._clock_skew(name) for name in names},
             maintenance_sites=frozenset(state.ledger.quiet(now)),
         )
@@ -147,7 +150,10 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
     await writer.adopted.wait()
     delivery = AlertNotifier(writer=writer, folder=folder, log=log)
     delivery.load_outbox()
-    evaluator = AlertEvaluator(writer=writer, enqueue=delivery.enqueue)
+    evaluator = AlertEvaluator(
+        writer=writer, enqueue=delivery.enqueue, config_problem=lambda: delivery.problem
+    )
+    delivery.firing = lambda: (each.row for each in evaluator.published.open if each.is_told)
     evaluator.load_stored_alerts()
     async with asyncio.TaskGroup() as group:
         group.create_task(delivery.run())

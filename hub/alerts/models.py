@@ -24,6 +24,7 @@ AlertKind = Literal[
     "job-missed",
     "hub-write-failed",
     "hub-disk-filling",
+    "alert-config-invalid",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

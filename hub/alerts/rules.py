@@ -10,7 +10,7 @@ from hub.alerts.models import DetectedProblem
 
 Rule = Callable[[AlertInput], Iterator[DetectedProblem]]
 
-HUB_RULES: tuple[Rule, ...] = (fleet_rules.check_hub_storage,)
+HUB_RULES: tuple[Rule, ...] = (fleet_rules.check_hub_storage, fleet_rules.check_notification_config)
 """The rules that need no information from devices."""
 STARTUP_RULES: tuple[Rule, ...] = (
     *HUB_RULES,
@@ -18,7 +18,7 @@ STARTUP_RULES: tuple[Rule, ...] = (
     workload_rules.check_unmatched,
 )
 """The rules that do not mistake a device that has yet to reconnect for a failure."""
-HUB_KINDS = frozenset({"hub-write-failed", "hub-disk-filling"})
+HUB_KINDS = frozenset({"hub-write-failed", "hub-disk-filling", "alert-config-invalid"})
 STARTUP_KINDS = HUB_KINDS | {"workload-down", "job-failed", "job-missed"}
 """The alert kinds that `STARTUP_RULES` detect."""
 RULES: tuple[Rule, ...] = (

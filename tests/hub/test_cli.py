@@ -1,5 +1,6 @@
 import json
 import os
+import pwd
 from pathlib import Path
 
 import pytest
@@ -128,6 +129,16 @@ def test_run_only_warns_about_an_unknown_environment_variable(
 def test_prints_its_version(capsys: pytest.CaptureFixture[str]) -> None:
     assert run("--version") == 0
     assert capsys.readouterr().out == f"{__version__}\n"
+
+
+def test_alert_test_gives_the_config_to_the_hubs_account(tmp_path: Path) -> None:
+    """Under systemd, the hub cannot read a private file that root has created."""
+    run("init", "--state", str(tmp_path), *LISTEN)
+    owner = os.geteuid() or pwd.getpwnam("nobody").pw_uid  # only root can chown
+    os.chown(tmp_path, owner, -1)
+    (tmp_path / "alerts.toml").touch(0o600)
+    assert run("test-alert", "--state", str(tmp_path)) == 0
+    assert (tmp_path / "alerts.toml").stat().st_uid == owner
 
 
 def test_alert_test_reports_the_result_for_each_receiver(

@@ -17,6 +17,7 @@ class Receiver(ThreadingHTTPServer):
         super().__init__((host, 0), ReceiverHandler)
         self.status, self.where = status, where
         self.posted: list[tuple[str, bytes]] = []
+        self.reply = b""
 
     @property
     def url(self) -> str:
@@ -35,6 +36,7 @@ class ReceiverHandler(BaseHTTPRequestHandler):
         if self.server.where:
             self.send_header("Location", self.server.where)
         self.end_headers()
+        self.wfile.write(self.server.reply)
 
     def log_message(self, *_: object) -> None:
         """Disable logging."""

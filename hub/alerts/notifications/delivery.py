@@ -5,7 +5,7 @@ lost when the hub restarts.
 """
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -13,10 +13,11 @@ from msgspec import Struct, field
 
 from edge import files
 from edge.api.alerts import AlertRow
-from edge.errors import ConfigError, StoreError, Unreachable
-from hub.alerts.notifications import messages, outbox, receivers, transports
+from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
+from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
 from hub.alerts.notifications.outbox import Notification, Outbox
 from hub.alerts.notifications.receivers import Email, Receiver, Webhook
+from hub.alerts.notifications.transports import RejectedError
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
@@ -24,6 +25,8 @@ OUTBOX_DB_KEY = "alerts-outbox"
 """Key of the outbox in the database's metadata."""
 OUTBOX_POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
+RESEND_INTERVAL = 60.0
+"""Seconds between sending the active alerts to Alertmanager, which expires and forgets them."""
 
 LogFunction = Callable[[str], None]
 
@@ -41,6 +44,9 @@ class AlertNotifier(Struct, kw_only=True):
     writer: StateWriter
     folder: Path
     log: LogFunction
+    firing: Callable[[], Iterable[AlertRow]] = tuple
+    """Returns the active alerts that receivers have been notified of."""
+    resent_at: dict[str, float] = field(default_factory=dict)
     queue: Outbox = field(default_factory=Outbox)
     receivers: Mapping[str, Receiver] = field(default_factory=dict)
     backoffs: dict[str, ReceiverBackoff] = field(default_factory=dict)
@@ -71,6 +77,7 @@ class AlertNotifier(Struct, kw_only=True):
                     pass
             except StoreError as error:
                 self.log(str(error))
+            await self.resend_to_alertmanagers()
             await asyncio.sleep(OUTBOX_POLL_INTERVAL)
 
     def reload_receivers(self) -> None:
@@ -78,10 +85,10 @@ class AlertNotifier(Struct, kw_only=True):
         path = self.folder / receivers.ALERTS_CONFIG_FILE
         try:
             content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
-            if content == self.content:
+            if content == self.content and not self.problem:
                 return
-            self.content = content
             self.receivers = receivers.parse_receivers(content, str(path))
+            self.content = content
         except ConfigError as error:
             if str(error) != self.problem:
                 self.problem = str(error)
@@ -94,7 +101,7 @@ class AlertNotifier(Struct, kw_only=True):
         self.log(f"alerts go to: {', '.join(sorted(self.receivers)) or 'none'}")
 
     async def deliver(self) -> bool:
-        """Send each receiver its next notification; return whether any succeeded."""
+        """Send each receiver its next notification; return whether any queue has advanced."""
         now = self.writer.clock()
         due = {
             name: pending
@@ -107,10 +114,35 @@ class AlertNotifier(Struct, kw_only=True):
             await self.writer.database.commit(WriteBatch(meta=self._serialise()))
         return any(delivered)
 
+    async def resend_to_alertmanagers(self) -> None:
+        """Send the active alerts again to each Alertmanager that has no notification queued."""
+        for name, receiver in self.receivers.items():
+            now = self.writer.clock()
+            is_due = abs(now - self.resent_at.get(name, 0.0)) >= RESEND_INTERVAL
+            if not is_due or not _is_alertmanager(receiver):
+                continue
+            if outbox.next_notification(self.queue, name, now):
+                continue
+            self.resent_at[name] = now
+            for row in tuple(self.firing()):
+                if not await self._send(name, Notification(number=0, at=now, row=row)):
+                    break
+
     async def _notify(self, name: str, notification: Notification) -> bool:
+        if is_finished := await self._send(name, notification):
+            self.queue = outbox.mark_delivered(self.queue, name, notification)
+        return is_finished
+
+    async def _send(self, name: str, notification: Notification) -> bool:
+        """Send a notification; return False if it should be retried."""
         try:
             fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
             await asyncio.to_thread(send_alert, self.receivers[name], notification, fleet, now)
+        except RejectedError as error:
+            if notification.number:  # a resend would repeat the event every minute
+                problem = f"{error}; not retrying {notification.idempotency_key}"
+                self.writer.emit_event("untold", name, problem)
+                self.log(f"{name}: {problem}")
         except Unreachable as error:
             failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
             until = self.writer.clock() + outbox.retry_delay(failures)
@@ -119,22 +151,32 @@ class AlertNotifier(Struct, kw_only=True):
                 self.writer.emit_event("untold", name, f"{error}; will retry")
             return False
         self.backoffs.pop(name, None)
-        self.queue = outbox.mark_delivered(self.queue, name, notification)
         return True
 
     def _serialise(self) -> dict[str, str]:
         return {OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}
 
 
+def _is_alertmanager(receiver: Receiver) -> bool:
+    return (
+        isinstance(receiver, Webhook) and webhook_formats.detect_format(receiver) == "alertmanager"
+    )
+
+
 def send_alert(receiver: Receiver, notification: Notification, fleet: str, now: float) -> None:
-    """Send one notification; raise `Unreachable` unless it is accepted."""
-    match receiver:
-        case Webhook():
-            content = messages.webhook_body(notification, fleet)
-            headers = messages.webhook_headers(notification, content, receiver.signing_key, now)
-            transports.post_webhook(receiver, content, headers)
-        case Email():
-            transports.send_email(receiver, messages.build_email(notification, fleet, receiver))
+    """Send one notification; raise `RejectedError` or `Unreachable` unless it is accepted."""
+    try:
+        match receiver:
+            case Webhook():
+                request = webhook_formats.build_request(receiver, notification, fleet, now)
+                transports.post_webhook(receiver, request)
+            case Email():
+                transports.send_email(receiver, messages.build_email(notification, fleet, receiver))
+    except (RejectedError, Unreachable):
+        raise
+    except Exception as error:  # no receiver may stop the hub, whatever a library raises
+        # Only the type is shown, because the error's text may contain a password.
+        raise RejectedError(f"cannot send the notification: {type(error).__name__}") from error
 
 
 def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
@@ -142,12 +184,12 @@ def send_test_alert(folder: Path, fleet: str, now: float) -> dict[str, str]:
     path = folder / receivers.ALERTS_CONFIG_FILE
     content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
     text = "this is a test alert; nothing is wrong"
-    row = AlertRow(id=f"trial-{now:.0f}", kind="trial", text=text, began_at=now)
+    row = AlertRow(id=f"trial-{now:.0f}", kind=messages.TEST_KIND, text=text, began_at=now)
     errors: dict[str, str] = {}
     for name, receiver in receivers.parse_receivers(content, str(path)).items():
         try:
             send_alert(receiver, Notification(number=0, at=now, row=row), fleet, now)
             errors[name] = ""
-        except Unreachable as error:
+        except EdgeError as error:
             errors[name] = str(error)
     return errors

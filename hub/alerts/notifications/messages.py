@@ -20,6 +20,10 @@ from hub.alerts.notifications.receivers import Email
 
 EMAIL_SUBJECT_MAX_CHARS = 120
 NAMES_PER_NOTIFICATION_MAX = 20
+TEST_KIND = "trial"
+"""The kind of the alert that `edge-hub test-alert` sends."""
+TEST_ALERT_LIFETIME = 300.0
+"""Seconds until Alertmanager resolves a test alert; longer than it waits before it notifies."""
 
 
 def webhook_body(notification: Notification, fleet: str) -> bytes:

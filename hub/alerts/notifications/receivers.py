@@ -18,9 +18,10 @@ Passwords stay in this file: they never appear in an API response or a log.
 
 import base64
 import binascii
+import re
 import tomllib
 from collections.abc import Iterator
-from typing import Annotated
+from typing import Annotated, Literal
 from urllib.parse import SplitResult, urlsplit
 
 import msgspec
@@ -35,15 +36,23 @@ CONFIG_MAX_BYTES = 64 * 1024  # bytes
 WEBHOOK_SECRET_PREFIX = "whsec_"  # noqa: S105 - as in the standardwebhooks.com specification
 SECRET_MIN_BYTES = 24  # from the same specification
 DEFAULT_PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465}
+HEADER_NAME = re.compile(r"[A-Za-z0-9_.-]+")
+RESERVED_HEADER = re.compile(r"content-length|transfer-encoding|webhook-.*", re.IGNORECASE)
+
+WebhookFormat = Literal["tutti", "slack", "discord", "ntfy", "alertmanager"]
 
 
 class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A URL to which each alert is posted as JSON."""
+    """A URL to which each alert is posted."""
 
     url: str
     secret: str = ""
     private: bool = False
     """Whether the webhook's host name may resolve to a private IP address."""
+    format: WebhookFormat | None = None
+    """The format of the request; by default the one that the URL implies."""
+    headers: dict[str, str] = {}
+    """Additional HTTP headers, such as ``Authorization``."""
 
     @property
     def signing_key(self) -> bytes:
@@ -83,6 +92,8 @@ def parse_receivers(content: bytes, source: str) -> dict[str, Receiver]:
         table = tomllib.loads(text)
     except ValueError as error:
         raise ConfigError(f"cannot use {source}: {explain_toml_error(text, error)}") from error
+    except RecursionError as error:
+        raise ConfigError(f"cannot use {source}: it is nested too deeply") from error
     try:
         file = msgspec.convert(table, _File)
     except msgspec.ValidationError as error:
@@ -101,12 +112,21 @@ def split_url(url: str) -> tuple[SplitResult, int]:
     return parts, parts.port or DEFAULT_PORTS[parts.scheme]
 
 
+def possible_credentials(webhook: Webhook) -> list[str]:
+    """Return the parts of a webhook's URL and headers that may be secret, longest first."""
+    parts = urlsplit(webhook.url)
+    texts = (parts.path, parts.query, *webhook.headers.values())
+    words = {word for text in texts for word in re.split(r"[/&= ]", text)}
+    return sorted(words, key=lambda word: (-len(word), word))
+
+
 def _problems(receiver: Receiver) -> Iterator[str]:
     match receiver:
         case Webhook():
             yield from _url_problems("url", receiver.url, ("https", "http"))
             if receiver.secret and not _is_secret(receiver.secret):
                 yield f"invalid secret; use {WEBHOOK_SECRET_PREFIX} and 24 bytes as base64"
+            yield from _header_problems(receiver.headers)
         case Email():
             yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
             if receiver.password and not receiver.user:
@@ -116,10 +136,21 @@ def _problems(receiver: Receiver) -> Iterator[str]:
                     yield f"{mailbox!r} is not an email address; use name@example.org"
 
 
+def _header_problems(headers: dict[str, str]) -> Iterator[str]:
+    for name, value in headers.items():
+        if not HEADER_NAME.fullmatch(name):
+            yield "a name in `headers` is invalid; use letters, digits and hyphens"
+        elif RESERVED_HEADER.fullmatch(name):
+            yield f"the hub sets the header {name} itself; remove it"
+        elif not (value.isascii() and value.isprintable()):
+            yield f"the value of header {name} must be one line of ASCII text"
+
+
 def _url_problems(key: str, url: str, schemes: tuple[str, ...]) -> Iterator[str]:
     try:
         parts = urlsplit(url)
         is_good = parts.scheme in schemes and bool(parts.hostname) and parts.port != 0
+        (parts.hostname or "").encode("idna")  # fails for an empty or overlong label
     except ValueError:
         is_good = False
     if not is_good or not url.isascii() or not url.isprintable() or " " in url:

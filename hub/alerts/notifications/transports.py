@@ -4,76 +4,153 @@ A webhook's host name is resolved once, and the connection goes to an address th
 passed the address check. Redirects are not followed; they count as failures.
 """
 
+import base64
 import http.client
 import smtplib
 import socket
-import ssl
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from email.message import EmailMessage
 from functools import partial
+from http import HTTPStatus
 
+from edge import tls
 from edge.debug_log import debug
-from edge.errors import Unreachable
+from edge.errors import EdgeError, Unreachable
+from edge.text_utils import to_single_line
 from edge.web import client
 from hub.alerts.notifications import address_policy, receivers
 from hub.alerts.notifications.receivers import Email, Webhook
+from hub.alerts.notifications.webhook_formats import WebhookRequest
 
 SEND_TIMEOUT = 20.0
 """Timeout in seconds for connecting to a webhook or mail server, and again for sending."""
+CONNECT_TIMEOUT_MIN = 5.0
+"""The least that each of a host's addresses gets of the connect timeout, in seconds."""
 SUCCESS_STATUSES = range(200, 300)
+PERMANENT_STATUSES = frozenset(range(400, 500)) - {
+    HTTPStatus.REQUEST_TIMEOUT,
+    HTTPStatus.TOO_MANY_REQUESTS,
+}
+SMTP_AUTHENTICATED, SMTP_CONTINUE, SMTP_PERMANENT_MIN = 235, 334, 500
+ERROR_BODY_MAX_BYTES, ERROR_TEXT_MAX_CHARS = 4096, 200
+CREDENTIAL_MIN_CHARS = 8
+"""Shorter parts of a URL or header are not hidden in errors; they would match ordinary words."""
 
 
-def post_webhook(
-    webhook: Webhook, content: bytes, headers: Mapping[str, str], timeout: float = SEND_TIMEOUT
-) -> None:
-    """Post to a webhook; raise `Unreachable` unless it returns a 2xx status."""
+class RejectedError(EdgeError):
+    """The notification must not be sent again: it was refused for good, or partly delivered."""
+
+
+def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEND_TIMEOUT) -> None:
+    """Post to a webhook; raise `RejectedError` or `Unreachable` unless it returns a 2xx status."""
     parts, port = receivers.split_url(webhook.url)
     host = parts.hostname or ""
-    path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    deadline = client.connection_deadline
-    with _errors(host), _connect(host, port, webhook) as sock, deadline(sock, timeout):
-        connection = http.client.HTTPConnection(host, port)
-        connection.sock = _wrap_tls(sock, host) if parts.scheme == "https" else sock
-        try:
-            connection.request("POST", path, content, dict(headers))
-            status = connection.getresponse().status
-        finally:
-            connection.close()
+    with (
+        _errors(host),
+        _connect(host, port, webhook) as sock,
+        client.connection_deadline(sock, timeout),
+        closing(http.client.HTTPConnection(host, port)) as connection,
+    ):
+        connection.default_port = receivers.DEFAULT_PORTS[parts.scheme]  # left out of `Host`
+        sock.settimeout(timeout)
+        connection.sock = sock
+        if parts.scheme == "https":
+            connection.sock = tls.third_party_context().wrap_socket(sock, server_hostname=host)
+        connection.request("POST", request.target, request.body, dict(request.headers))
+        with connection.getresponse() as response:
+            status = response.status
+            reason = "" if status in SUCCESS_STATUSES else _read_error_text(response, webhook)
     debug("alerts", "POST to %s: %s", host, status)  # the path is often the credential
     if status not in SUCCESS_STATUSES:
-        raise Unreachable(f"cannot notify {host}: it returned HTTP {status}")
+        problem = f"cannot notify {host}: it returned HTTP {status}{reason}"
+        raise RejectedError(problem) if status in PERMANENT_STATUSES else Unreachable(problem)
+
+
+def _read_error_text(response: http.client.HTTPResponse, webhook: Webhook) -> str:
+    """Return the start of an error response, without the credentials that it may repeat."""
+    try:
+        text = response.read(ERROR_BODY_MAX_BYTES).decode(errors="replace")
+    except client.NETWORK_ERRORS:
+        return ""
+    for credential in receivers.possible_credentials(webhook):
+        if len(credential) >= CREDENTIAL_MIN_CHARS:
+            text = text.replace(credential, "***")
+    return f": {to_single_line(text, ERROR_TEXT_MAX_CHARS)!r}" if text.strip() else ""
 
 
 def send_email(receiver: Email, message: EmailMessage) -> None:
-    """Send an email; raise `Unreachable` unless every recipient is accepted.
+    """Send an email; raise `RejectedError` or `Unreachable` unless every recipient is accepted.
 
     TLS is required: a server without it receives neither credentials nor the message.
     """
     parts, port = receivers.split_url(receiver.server)
-    host, context = parts.hostname or "", ssl.create_default_context()
+    host, context = parts.hostname or "", tls.third_party_context()
     is_secure = parts.scheme == "smtps"
     with _errors(host):
         connect = partial(smtplib.SMTP_SSL, context=context) if is_secure else smtplib.SMTP
         server = connect(host, port, timeout=SEND_TIMEOUT)
         assert server.sock is not None  # noqa: S101 - it has just been opened
-        with server, client.connection_deadline(server.sock, SEND_TIMEOUT):
+        with closing(server), client.connection_deadline(server.sock, SEND_TIMEOUT):
             if not is_secure:
                 server.starttls(context=context)
+            server.ehlo_or_helo_if_needed()
             if receiver.user:
-                server.login(receiver.user, receiver.password)
-            refused = server.send_message(message)
+                _log_in(server, receiver.user, receiver.password)
+            refused = _submit(server, receiver, message)
+            with suppress(OSError):  # the email is sent, whatever the reply
+                server.quit()
     if refused:
-        raise Unreachable(f"cannot notify {', '.join(sorted(refused))}: {host} refused the email")
+        replies = (f"{to}: {_format_reply(*reply)}" for to, reply in sorted(refused.items()))
+        problem = f"{host} refused the email to {'; '.join(replies)}"
+        can_retry = any(code < SMTP_PERMANENT_MIN for code, _ in refused.values())
+        is_unsent = refused.keys() >= set(receiver.to)
+        raise Unreachable(problem) if can_retry and is_unsent else RejectedError(problem)
 
 
-def _wrap_tls(sock: socket.socket, host: str) -> ssl.SSLSocket:
-    return ssl.create_default_context().wrap_socket(sock, server_hostname=host)
+def _log_in(server: smtplib.SMTP, user: str, password: str) -> None:
+    """Log in, using UTF-8 (RFC 4616) for credentials that `smtplib` cannot encode."""
+    if (user + password).isascii():
+        server.login(user, password)
+        return
+    if "PLAIN" in server.esmtp_features.get("auth", "").upper().split():
+        method, answers = "PLAIN", [f"\0{user}\0{password}"]
+    else:
+        method, answers = "LOGIN", [user, password]
+    code, reply = server.docmd("AUTH", method)
+    while code == SMTP_CONTINUE and answers:
+        code, reply = server.docmd(base64.b64encode(answers.pop(0).encode()).decode())
+    if code != SMTP_AUTHENTICATED:
+        raise smtplib.SMTPAuthenticationError(code, reply)
 
 
-@contextmanager
-def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
-    """Connect to the first address of a host that the webhook is allowed to reach."""
+def _submit(
+    server: smtplib.SMTP, receiver: Email, message: EmailMessage
+) -> Mapping[str, tuple[int, bytes | str]]:
+    """Submit an email; return the server's reply for each recipient who does not get it."""
+    usable = [each for each in receiver.to if each.isascii() or server.has_extn("smtputf8")]
+    refused: dict[str, tuple[int, bytes | str]] = {
+        each: (553, "the server accepts only ASCII addresses")
+        for each in receiver.to
+        if each not in usable
+    }
+    try:
+        refused.update(server.send_message(message, receiver.sender, usable) if usable else {})
+    except smtplib.SMTPRecipientsRefused as error:
+        # After a 421 the server closes the connection, and nobody gets the email.
+        refused.update(dict.fromkeys(usable, min(error.recipients.values())), **error.recipients)
+    except smtplib.SMTPDataError as error:
+        refused.update(dict.fromkeys(usable, (error.smtp_code, error.smtp_error)))
+    return refused
+
+
+def _format_reply(code: int, reply: bytes | str) -> str:
+    text = reply.decode(errors="replace") if isinstance(reply, bytes) else reply
+    return f"{code} {to_single_line(text, ERROR_TEXT_MAX_CHARS)!r}"
+
+
+def _connect(host: str, port: int, webhook: Webhook) -> socket.socket:
+    """Try each address of a host that the webhook is allowed to reach, until one connects."""
     records = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     addresses = dict.fromkeys(str(each[4][0]) for each in records)
     check = partial(address_policy.rejection_reason, allow_private=webhook.private)
@@ -81,8 +158,11 @@ def _connect(host: str, port: int, webhook: Webhook) -> Iterator[socket.socket]:
     allowed = [each for each, problem in problems.items() if not problem]
     if not allowed:
         raise Unreachable(f"cannot notify {host}: {next(iter(problems.values()))}")
-    with socket.create_connection((allowed[0], port), timeout=SEND_TIMEOUT) as sock:
-        yield sock
+    timeout = max(SEND_TIMEOUT / len(allowed), CONNECT_TIMEOUT_MIN)
+    for address in allowed[:-1]:
+        with suppress(OSError):
+            return socket.create_connection((address, port), timeout)
+    return socket.create_connection((allowed[-1], port), timeout)
 
 
 @contextmanager
@@ -90,6 +170,9 @@ def _errors(host: str) -> Iterator[None]:
     """Convert delivery errors into `Unreachable`, truncating and quoting the server's text."""
     try:
         yield
-    except client.NETWORK_ERRORS as error:  # SMTP errors are `OSError`s too
+    except smtplib.SMTPResponseException as error:
+        reply = _format_reply(error.smtp_code, error.smtp_error)
+        raise Unreachable(f"cannot notify {host}: it replied {reply}") from error
+    except client.NETWORK_ERRORS as error:  # other SMTP errors are `OSError`s too
         reason = client.describe_error(error)
-        raise Unreachable(f"cannot notify {host}: {reason[:200]!r}") from error
+        raise Unreachable(f"cannot notify {host}: {reason[:ERROR_TEXT_MAX_CHARS]!r}") from error

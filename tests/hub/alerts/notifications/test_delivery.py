@@ -4,10 +4,15 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from edge.api.alerts import AlertRow
-from hub.alerts.notifications import receivers
-from hub.alerts.notifications.delivery import AlertNotifier
+from edge.errors import StoreError
+from hub.alerts.loop import AlertEvaluator
+from hub.alerts.notifications import receivers, transports
+from hub.alerts.notifications.delivery import RESEND_INTERVAL, AlertNotifier
 from hub.intake.writer import StateWriter
+from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import offline_hub
 from tests.support.offline_hub import Clock
@@ -113,3 +118,87 @@ async def test_new_receiver_gets_only_later_notifications(tmp_path: Path) -> Non
             await deliver_all(delivery)
         assert received_ids(server) == ["2"]
         assert server.server_address[0] == HERE
+
+
+async def test_rejected_notification_does_not_block_later_ones(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    with receiving(status=400) as server:
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            delivery.enqueue((ROW, OTHER))
+            await deliver_all(delivery)
+            assert received_ids(server) == ["1", "2"]
+            assert [each.kind for each in writer.backlog.events] == ["untold", "untold"]
+
+
+async def test_unexpected_error_is_reported_without_its_text(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    offline_hub.init_hub(tmp_path)
+    write_config(tmp_path, f"http://{HERE}:1")
+    monkeypatch.setattr(transports, "post_webhook", lambda *_: int("hunter2"))
+    async with offline_hub.open_writer(tmp_path) as writer:
+        delivery = load_notifier(writer, tmp_path)
+        delivery.reload_receivers()
+        delivery.enqueue((ROW,))
+        await deliver_all(delivery)
+        (event,) = writer.backlog.events
+        assert event.kind == "untold"
+        assert "hunter2" not in event.text
+
+
+async def test_delivers_each_notification_once_while_writes_fail(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def full(*_: object) -> None:
+        raise StoreError("the disk is full")
+
+    offline_hub.init_hub(tmp_path)
+    with receiving() as server:
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path) as writer:
+            monkeypatch.setattr(Database, "commit", full)
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            delivery.enqueue((ROW, OTHER))
+            for _ in range(2):
+                with pytest.raises(StoreError):
+                    await delivery.deliver()
+            assert not await delivery.deliver()
+        assert received_ids(server) == ["1", "2"]
+
+
+async def test_only_alertmanager_gets_active_alerts_again(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    clock = Clock()
+    with receiving() as plain, receiving() as alertmanager:
+        write_config(tmp_path, plain.url, alertmanager.url.replace("/hook", "/api/v2/alerts"))
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.firing = lambda: (ROW,)
+            delivery.reload_receivers()
+            for _ in range(4):
+                await delivery.resend_to_alertmanagers()
+                clock.now += RESEND_INTERVAL / 2
+        first, second = (json.loads(body)[0] for _, body in alertmanager.posted)
+        assert first["labels"] == second["labels"]
+        assert first["endsAt"] < second["endsAt"]
+        assert plain.posted == []
+
+
+async def test_unusable_config_raises_an_alert_until_it_is_restored(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    path = tmp_path / receivers.ALERTS_CONFIG_FILE
+    async with offline_hub.open_writer(tmp_path) as writer:
+        delivery = load_notifier(writer, tmp_path)
+        evaluator = AlertEvaluator(writer=writer, config_problem=lambda: delivery.problem)
+        delivery.reload_receivers()
+        path.mkdir()
+        delivery.reload_receivers()
+        await evaluator.evaluate()
+        assert [each.kind for each in writer.alerts.alerts] == ["alert-config-invalid"]
+        path.rmdir()
+        delivery.reload_receivers()
+        assert delivery.problem == ""
