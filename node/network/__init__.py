@@ -4,8 +4,8 @@
   `table.nft`, `firewall` and `backends`; after a daemon restart: `inherited`.
 * Ending connections that have lost their replica: `stale_connections` and `conntrack`.
 * Service discovery through /etc/hosts and DNS: `dns`.
-* The overlay network between devices: `overlay`, `peers` and `wireguard`; between
-  sites: `gateways`.
+* The overlay network between devices: `overlay`, `peers`, `wireguard` and
+  `tunnel_epochs`; between sites: `gateways`.
 * `manager` keeps all of these up to date. The veth pairs of containers are created in
   `node.containers.network`.
 """

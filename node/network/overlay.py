@@ -1,6 +1,7 @@
 """The site's overlay network: announce local replicas and open tunnels to peers."""
 
 import asyncio
+import os
 from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Protocol
@@ -20,6 +21,8 @@ from node.device import facts
 from node.network import gateways, peers, wireguard
 from node.network.dns.lookup import CachedDnsLookup
 from node.network.nft_table import NetworkState
+from node.network.peers import TunnelPeer
+from node.network.tunnel_epochs import EPOCH_GOSSIP_KEY, TunnelEpochs
 from node.network.wireguard import WireGuardInterface
 
 PROC_NET = Path("/proc/net")
@@ -72,6 +75,8 @@ class OverlayNetwork:
         self._announced: dict[str, bytes] | None = None
         self._started_at = seconds_since_boot()
         self._has_all_remotes = False
+        self._epochs = TunnelEpochs()
+        self._is_restart = self._tunnel.exists
         self._problem = ""
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
         """The config version and local workloads for which the cached ports were computed."""
@@ -112,7 +117,7 @@ class OverlayNetwork:
         remote_peers = [replace(e, address=self._relay.address(e.address)) for e in routes.peers]
         links = (*peers.tunnel_peers(ledger, numbers, view, routes.routed_services), *remote_peers)
         try:
-            await asyncio.to_thread(self._tunnel.connect, number, links)
+            await self._connect_tunnels(number, links)
         except EdgeError as error:
             self._warn_once(str(error))
             return state
@@ -136,6 +141,25 @@ class OverlayNetwork:
             remote_gateways=[f"{peers.subnet_prefix(each.number)}1" for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
         )
+
+    async def _connect_tunnels(self, number: int, links: tuple[TunnelPeer, ...]) -> None:
+        """Configure the tunnels, and reset those to peers whose clock may have gone back."""
+        now, has_interface = self._agent.device.clock(), self._tunnel.exists
+        if self._epochs.needs_new_epoch(now - seconds_since_boot(), has_interface=has_interface):
+            self._mesh.announce(EPOCH_GOSSIP_KEY, os.urandom(8))
+        await asyncio.to_thread(self._tunnel.connect, number, links)
+        changes = self._epochs.take_changes(self._mesh.view)
+        if not (changes and has_interface):
+            return
+        outdated = []
+        for peer in await asyncio.to_thread(self._tunnel.peer_stats):
+            if peer.device in changes and peer.last_handshake:
+                # The previous daemon has probably handled the epochs that a new one finds.
+                was_handled = changes[peer.device] and self.is_starting and self._is_restart
+                if not was_handled or now - peer.last_handshake > wireguard.SESSION_LIFETIME:
+                    outdated.append(peer.device)
+        if outdated:
+            await asyncio.to_thread(self._tunnel.reset_peers, outdated)
 
     def device_subnets(self) -> Mapping[str, str]:
         """Return device names by subnet prefix, such as ``240.0.5``."""

@@ -5,9 +5,10 @@ come from signed documents, so a compromised hub cannot divert traffic.
 """
 
 import base64
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
+from socket import AF_INET, SOCK_DGRAM, socket
 
 from msgspec import Struct
 
@@ -29,6 +30,9 @@ KEEPALIVE_INTERVAL = 25
 IP_FORWARD_SYSCTL = Path("/proc/sys/net/ipv4/ip_forward")
 WG_DUMP_FIELD_COUNT = 7
 """Number of fields read from a peer's line in ``wg show … dump``."""
+SESSION_LIFETIME = 180
+"""Seconds after a handshake at which WireGuard stops using its keys."""
+DISCARD_PORT = 9
 
 
 def enable_forwarding(sysctl: Path = IP_FORWARD_SYSCTL) -> str:
@@ -68,26 +72,47 @@ class WireGuardInterface:
         self._port = port
         self._applied: tuple[int, tuple[TunnelPeer, ...]] | None = None
 
+    @property
+    def exists(self) -> bool:
+        """Return whether the interface exists; this does not block."""
+        return Path("/proc/sys/net/ipv4/conf", self.name).exists()
+
     def connect(self, number: int, links: tuple[TunnelPeer, ...]) -> None:
         """Configure a tunnel to each peer; raise `RuntimeFailure` on failure.
 
         ``number`` is this device's subnet number. An unchanged configuration is
         skipped.
         """
-        exists = Path("/proc/sys/net/ipv4/conf", self.name).exists()
+        exists = self.exists
         if exists and self._applied == (number, links):
             return
         if not exists:
             self._create()
         commands.run_checked("wg", "syncconf", self.name, "/dev/stdin", text=self._config(links))
-        if self._applied is None or self._applied[0] != number:
-            commands.run_checked("ip", "-4", "address", "flush", "dev", self.name)
         address = f"{peers.subnet_prefix(number)}1"
+        if exists and (self._applied is None or self._applied[0] != number):
+            # Removing an address ends its connections, so a restarted daemon must keep it.
+            assigned = commands.run("ip", "-4", "address", "show", "dev", self.name).stdout
+            if f" {address}/32 ".encode() not in assigned:
+                commands.run_checked("ip", "-4", "address", "flush", "dev", self.name)
         commands.run_checked("ip", "address", "replace", f"{address}/32", "dev", self.name)
         commands.run_checked("ip", "link", "set", self.name, "mtu", MTU, "up")
         route = (OVERLAY_NETWORK, "dev", self.name, "src", address)
         commands.run_checked("ip", "route", "replace", *route)
         self._applied = (number, links)
+
+    def reset_peers(self, devices: Collection[str]) -> None:
+        """Forget the handshakes with these devices, and start new ones; call it after `connect`."""
+        applied, self._applied = self._applied, None  # so that `connect` repairs a failure
+        links = applied[1] if applied else ()
+        chosen = [each for each in links if each.device in devices]
+        for peer in chosen:
+            commands.run_checked("wg", "set", self.name, "peer", _wireguard_key(peer.key), "remove")
+        commands.run_checked("wg", "syncconf", self.name, "/dev/stdin", text=self._config(links))
+        self._applied = applied
+        for peer in chosen:  # the peer would go on using its old keys for 15 s
+            with suppress(OSError), socket(AF_INET, SOCK_DGRAM) as sock:
+                sock.sendto(b"", (f"{peers.subnet_prefix(peer.number)}1", DISCARD_PORT))
 
     def peer_stats(self) -> tuple[TunnelStats, ...]:
         """Return statistics for each peer, or nothing before the first `connect`."""
