@@ -12,6 +12,7 @@ the window stays closed. ``UTC`` is always known.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, tzinfo
 from functools import lru_cache
 
@@ -133,9 +134,25 @@ def load_zone(name: str) -> tzinfo | None:
 @lru_cache(maxsize=64)
 def _zone(name: str) -> tzinfo:
     """Load a zone. Failures are not cached, as the zone may be installed later."""
-    from zoneinfo import ZoneInfo  # noqa: PLC0415 - few rollouts have a window
+    import zoneinfo  # noqa: PLC0415 - few rollouts have a window
 
-    return ZoneInfo(name)
+    try:
+        return zoneinfo.ZoneInfo(name)
+    except KeyError:
+        return zoneinfo.ZoneInfo(_current_zone_name(name, zoneinfo.TZPATH))
+
+
+def _current_zone_name(name: str, folders: Iterable[str]) -> str:
+    """Return the zone that an old name such as ``US/Eastern`` links to; raise `KeyError` if none.
+
+    Debian 13 moved the files of old names to ``tzdata-legacy``, but still lists the links.
+    """
+    for folder in folders:
+        with suppress(OSError), open(f"{folder}/tzdata.zi", encoding="utf-8") as file:  # noqa: PTH123
+            for fields in (line.split() for line in file if line.startswith("L ")):
+                if fields[2:] == [name]:  # L TARGET NAME
+                    return fields[1]
+    raise KeyError(name)
 
 
 def _date(at: float, zone: tzinfo) -> date:

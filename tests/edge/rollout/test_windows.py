@@ -1,5 +1,8 @@
 """Opening times of maintenance windows, with time zones and spread."""
 
+import shutil
+import sys
+import zoneinfo
 from datetime import UTC, datetime
 from typing import Any
 
@@ -128,3 +131,18 @@ def test_invalid_window_is_explained(changes: dict[str, Any], expected: str) -> 
 def test_valid_window_has_no_problem() -> None:
     assert problem(window()) == ""
     assert problem(window(zone="Asia/Tokyo", spread=HOUR)) == ""
+
+
+def test_old_zone_name_works_without_tzdata_legacy(tmp_path, monkeypatch) -> None:
+    """Debian 13 lists the old names in tzdata.zi, but has no files for them."""
+    (tmp_path / "Asia").mkdir()
+    for name in ("tzdata.zi", "Asia/Kolkata"):
+        shutil.copy(f"/usr/share/zoneinfo/{name}", tmp_path / name)
+    monkeypatch.setitem(sys.modules, "tzdata.zoneinfo.Asia", None)  # devices lack this package
+    zoneinfo.reset_tzpath([str(tmp_path)])
+    try:
+        opens = opens_next(window(zone="Asia/Calcutta"), at("2026-01-01T00:00"))
+        assert opens == at("2026-01-01T20:30")
+        assert problem(window(zone="Asia/Nowhere"))
+    finally:
+        zoneinfo.reset_tzpath()
