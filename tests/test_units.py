@@ -20,7 +20,7 @@ UNITS = {
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
     "edge-hub.service": 2.0,
-    "edge-node.service": 2.3,
+    "edge-node.service": 2.5,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
 }
@@ -163,6 +163,16 @@ def test_device_units_pass_systemd_analyze_verify(tmp_path: Path) -> None:
     )
     ours = [line for line in done.stderr.splitlines() if str(tmp_path) in line]
     assert (ours, done.returncode) == ([], 0), done.stderr
+
+
+def test_the_daemon_may_read_but_not_set_the_clock_status() -> None:
+    """Otherwise scheduled jobs wait five minutes after each boot, except with timesyncd."""
+    text = UNITS["edge-node.service"].read_text()
+    allowed = " ".join(re.findall(r"^SystemCallFilter=([^~].*)", text, re.MULTILINE)).split()
+    assert {"adjtimex", "clock_adjtime", "clock_adjtime64"} <= set(allowed)
+    assert not re.search(
+        r"^(ProtectClock=|CapabilityBoundingSet=.*CAP_SYS_TIME)", text, re.MULTILINE
+    )
 
 
 def test_a_slow_board_has_time_to_start() -> None:

@@ -11,7 +11,7 @@ def test_clock_is_trusted_five_minutes_after_boot():
 
 @pytest.mark.parametrize("has_file", [True, False])
 def test_uses_the_timesyncd_flag_if_adjtimex_is_forbidden(has_file, tmp_path, monkeypatch):
-    """The daemon's systemd unit forbids it."""
+    """The systemd unit of older releases forbids it, and so may a drop-in."""
     flag = tmp_path / "synchronized"
     if has_file:
         flag.touch()
