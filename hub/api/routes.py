@@ -15,6 +15,7 @@ import asyncio
 import os
 import secrets
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from pathlib import Path
@@ -35,6 +36,7 @@ from edge.documents import schemas
 from edge.errors import RequestError, StoreError
 from edge.names import is_name
 from edge.rate_limit import RateLimit
+from edge.runs.history import RUN_EVENT_KIND
 from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
@@ -329,6 +331,9 @@ class Api:
         limit, query = _page_size(request), requests.event_filter(request)
         wait = min(requests.parse_wait_param(request), MAX_LONG_POLL_SECONDS)
         ends_at = asyncio.get_running_loop().time() + wait
+        if query.kind == RUN_EVENT_KIND and not wait:  # include a run that has just finished
+            with suppress(StoreError):  # the periodic flush reports it
+                await self._writer.flush()
         while True:
             latest = self._writer.changes.next_change_event()
             result = await self._writer.database.events(after, limit, query)

@@ -10,6 +10,7 @@ from edge.names import Slot
 from edge.remote import exec_stream
 from edge.remote.bodies import RunJobRequest
 from node.containers.replica import TriggerMessage
+from node.device.journal import Journal
 from node.logs import records
 from node.logs.records import NANOS_PER_SECOND
 from node.logs.sources import LogCatalog, LogReader
@@ -18,6 +19,8 @@ from node.remote.stream import CallStream
 from node.runs.record import JobRun
 
 POLL_INTERVAL = 0.1
+EVENT_POLLS_MAX = 20
+"""Two seconds; after a long outage, a device may have many events to send first."""
 DEFAULT_FAILURE_EXIT_CODE = 1
 """The exit code reported for a job run that was interrupted or timed out."""
 
@@ -42,6 +45,7 @@ async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
             for piece in output.read():
                 await stream.send(piece)
             if is_over:
+                await _wait_until_events_are_sent(call.context.agent.journal)
                 await _send_exit_code(run, stream)
                 return
             await asyncio.sleep(POLL_INTERVAL)
@@ -58,6 +62,15 @@ async def _payload(stream: CallStream) -> bytes:
         if len(content) > MESSAGE_MAX:
             raise RuntimeFailure(f"cannot accept a job input of more than {MESSAGE_MAX} bytes")
     return content
+
+
+async def _wait_until_events_are_sent(journal: Journal) -> None:
+    """Let the run's event reach the hub before the exit code, so that `edgectl runs` lists it."""
+    newest = journal.last_seq
+    for _ in range(EVENT_POLLS_MAX):
+        if journal.sent >= newest:
+            return
+        await asyncio.sleep(POLL_INTERVAL)
 
 
 async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
