@@ -135,7 +135,7 @@ def _idle_status(
     """Return the status of a job that is neither running nor due to start."""
     if job.run.at and not windows.is_zone(job.run.zone):
         problem = f"time zone {job.run.zone} is not installed on this device"
-        return "failed", False, f"{problem}: update its tzdata, or use another zone"
+        return "failed", False, f"{problem}: update tzdata or install tzdata-legacy"
     last = _deciding_run(record, job)
     if waiting := _waiting_status(record, job, now):
         return waiting
@@ -149,10 +149,11 @@ def _idle_status(
         prefix = "" if job.runs_once_per_revision else "last "
         parts.append(f"{prefix}done in {format_duration(last.took)}")
         return idle, True, " · ".join(parts)
-    parts.append(last.reason or last.state)
-    # An older revision's failure does not count against this one.
-    is_current = last.version == job.version or job.runs_once_per_revision
-    return ("failed" if is_current else "ready"), not is_current, " · ".join(parts)
+    why = last.reason or last.state
+    if last.version == job.version or job.runs_once_per_revision:
+        return "failed", False, " · ".join((*parts, why))
+    # An older revision's failure must not fail this one's deploy. `JobStatus.outcome` still has it.
+    return "ready", True, " · ".join((*parts, f"last run failed in revision {last.version}: {why}"))
 
 
 def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:

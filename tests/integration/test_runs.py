@@ -93,13 +93,16 @@ def test_run_command_returns_job_output_and_exit_status(lab: Lab) -> None:
     assert result.stdout == "out\n"
     assert "err\n" in result.stderr
     assert "called/called@" in result.stderr
-    wait(lambda: lab.rows("runs", "called"), "the run to be reported")
     (row,) = lab.rows("runs", "called")
     assert (row["outcome"], row["attempts"], row["code"]) == ("done", 1, 0)
     lab.edgectl("deploy", job(lab, "called", "echo no; exit 4", more))
     result = lab.edgectl("run", "called", code=6)
     assert "exited with 4" in result.stderr
-    wait(lambda: lab.rows("runs", "called", "--failed"), "the failure to be reported")
+    assert lab.rows("runs", "called", "--failed")
+    wait(lambda: lab.rows("ps", "called")[0]["state"] == "failed", "the failure to be reported")
+    for unchanged_then_fixed in ("echo no; exit 4", "true"):
+        lab.edgectl("deploy", job(lab, "called", unchanged_then_fixed, more))
+        assert "failed" in lab.edgectl("ps", "called").stdout.splitlines()[1].split()[:5]
     assert "failed" in lab.edgectl("runs").stdout
     lab.edgectl("delete", "called")
 

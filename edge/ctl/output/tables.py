@@ -183,7 +183,13 @@ def _replica_note(row: ReplicaRow) -> str:
 
 
 def format_replica_state(row: ReplicaRow) -> str:
-    """Return a replica's state; ``healthy`` if it runs and passes its health check."""
+    """Return a replica's state; ``healthy`` if it runs and passes its health check.
+
+    An idle job is ``failed`` until a run succeeds, even if its last run was in an older revision.
+    """
+    job = row.job if row.state == "ready" else None
+    if job and job.outcome not in {"", "done"} and not job.turn:
+        return "failed"
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 

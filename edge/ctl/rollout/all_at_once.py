@@ -4,17 +4,23 @@ Such a deploy has no bake time, so the replicas' current states decide its outco
 - Done: every expected replica runs the revision, and passes its health check if it has one.
 - Failed: a device reported a crash loop, or that it cannot run a replica. The oldest devices send
   no such report, so too many restarts also count as failure.
+
+A job with a trigger only has to be ready for its next run. A failed last run is a warning.
 """
 
 from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
 
 from edge import units
 from edge.api.deployments import FailureRow, Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
-from edge.model import WELL, Workload
+from edge.model import WELL, Run, Workload
 from edge.names import workload_of
 from edge.runs import dependencies
+from edge.runs.history import FAILED_OUTCOMES
+from edge.text_utils import join_truncated
 
 MAX_RESTARTS_BEFORE_FAILURE = 6
 """Restarts after which a replica counts as failed, even if its device reports no failure.
@@ -28,8 +34,12 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     """Derive the newest revision's rollout progress from the status of its replicas."""
     failing = {(each.slot, each.node): each for each in status.failures}
     jobs = awaited_jobs(workloads)
-    rows = (row for row in status.replicas if row.wanted)
+    rows = [row for row in status.replicas if row.wanted]
+    triggered = {each.name: each.run for each in workloads if each.run and each.name not in jobs}
+    failed_runs = {row.slot for row in rows if _has_failed_run(row, triggered.get(row.workload))}
+    rows = [replace(e, state="ready", healthy=True) if e.slot in failed_runs else e for e in rows]
     replicas = tuple(_unit(r, status.version, failing, is_job=r.workload in jobs) for r in rows)
+    warning = f"warning: the last run of {join_truncated(sorted(failed_runs))} failed"
     # The hub explains unscheduled replicas; they are not waited for.
     is_up = all(each.proved for each in replicas if each.node)
     phase = "done" if is_up and _is_decided(status, workloads) else "rolling"
@@ -37,6 +47,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
         name=status.name,
         version=status.version,
         phase="failed" if any(each.bad for each in replicas) else phase,
+        reason=f"{warning}; see `edgectl runs {status.name}`" if failed_runs and is_up else "",
         wave=1,
         waves=1,
         units=replicas,
@@ -47,6 +58,14 @@ def awaited_jobs(workloads: Sequence[Workload]) -> set[str]:
     """Return the jobs whose completion a deploy waits for."""
     known = {each.name: each for each in workloads}
     return {name for name in known if dependencies.is_run_once_job(name, known)}
+
+
+def _has_failed_run(row: ReplicaRow, trigger: Run | None) -> bool:
+    """Return whether a job is idle after a failed run, and will run again when triggered."""
+    if trigger is None or row.job is None or row.state not in {"failed", "ready"}:
+        return False
+    # A schedule has no next time on a device that lacks its time zone.
+    return row.job.outcome in FAILED_OUTCOMES and bool(row.job.next_at or not trigger.at)
 
 
 def _unit(

@@ -147,7 +147,10 @@ def _summarise(
     device = view.statuses[name]
     alarm = view.alarms.get(device.device, "")
     badge = "warning" if alarm and state != "revoked" else DEVICE_BADGES.get(state, "offline")
-    is_down = any(each.badge == "down" for each in assigned)
+    # A failed run says nothing about the device's services.
+    is_down = any(
+        e.badge == "down" and not (e.row.job and e.row.state == "failed") for e in assigned
+    )
     return DeviceSummary(
         name=name,
         site=device.site,

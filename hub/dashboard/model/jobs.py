@@ -120,6 +120,8 @@ def _run_state(replica: ReplicaSummary, job: JobRow) -> tuple[Badge, str]:
         return STATE_LABELS.get(state, (replica.badge, replica.state))
     if job.turn in DEPENDENCY_STATE_LABELS:
         return DEPENDENCY_STATE_LABELS[job.turn]
+    if job.outcome not in {"", "done"}:  # in an older revision
+        return STATE_LABELS["failed"]
     return ("ok", "done") if job.outcome == "done" else ("wait", "ready")
 
 

@@ -121,8 +121,7 @@ def _failing(devices: Iterable[DeviceSummary]) -> Iterator[AttentionItem]:
     """Yield workloads that are failing on devices that are not dead."""
     by_workload: dict[str, list[tuple[DeviceSummary, ReplicaSummary]]] = {}
     for device in devices:
-        is_failing = device.badge == "down" and device.state != "dead"
-        for each in device.down_replicas if is_failing else ():
+        for each in device.down_replicas if device.state != "dead" else ():
             by_workload.setdefault(each.workload, []).append((device, each))
     for workload, failures in sorted(by_workload.items()):
         device, first = max(failures, key=lambda each: each[1].row.restarts)

@@ -32,7 +32,7 @@ def past_run(**changes) -> JobRun:
         (DAILY, past_run(state="failed", reason="no disk"), "failed", False,
          "next 02:00 Europe/Berlin · no disk"),
         (DAILY, past_run(state="failed", version=0), "ready", True,
-         "next 02:00 Europe/Berlin · failed"),
+         "next 02:00 Europe/Berlin · last run failed in revision 0: failed"),
         (ONCE, past_run(state="done", took=5.0), "done", True, "done in 5 s"),
         (ONCE, past_run(state="interrupted"), "failed", False, "interrupted"),
         (ONCE, past_run(state="running"), "running", False, ""),

@@ -4,7 +4,7 @@ import pytest
 from msgspec import structs
 
 from edge.api.deployments import Expected, FailureRow, Status, UnplacedRow
-from edge.api.nodes import ReplicaRow
+from edge.api.nodes import JobRow, ReplicaRow
 from edge.ctl.rollout import all_at_once, outcome, rollout_text
 from edge.ctl.rollout.outcome import RolloutDone, RolloutFailed, RolloutInProgress
 from edge.model import Run
@@ -160,3 +160,18 @@ def test_job_fails_only_once_its_log_lines_arrive():
     assert isinstance(classify(status(failed), job), RolloutInProgress)
     lines = FailureRow(slot=failed.slot, node=failed.node, reason="exit code 3")
     assert isinstance(classify(status(failed, failures=(lines,)), job), RolloutFailed)
+
+
+@pytest.mark.parametrize(
+    ("run", "next_at", "expected"),
+    [
+        (Run(at="0 2 * * *"), 9.0, RolloutDone),
+        (Run(called=True), 0.0, RolloutDone),
+        pytest.param(Run(at="0 2 * * *"), 0.0, RolloutFailed, id="cannot be scheduled"),
+    ],
+)
+def test_failed_run_of_a_triggered_job_is_only_a_warning(run, next_at, expected):
+    failed = row(state="failed", healthy=False, job=JobRow(outcome="failed", next_at=next_at))
+    result = classify(status(failed), (a.workload("web", run=run),))
+    assert isinstance(result, expected)
+    assert isinstance(result, RolloutFailed) or "web/web.1" in result.remark

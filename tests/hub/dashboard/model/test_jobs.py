@@ -21,6 +21,7 @@ def summaries(hub: NewHub):
     ("state", "status", "expected"),
     [
         ("ready", DONE, ("ok", "3 done")),
+        ("ready", JobStatus(outcome="failed"), ("down", "3 failed")),
         ("ready", None, ("wait", "3 ready")),
         ("running", DONE, ("busy", "3 running")),
         ("backing-off", DONE, ("warning", "3 retrying")),
@@ -32,6 +33,14 @@ def test_job_badge_shows_the_state_of_its_run(state, status, expected) -> None:
     hub = NewHub(rollout_hub.version(1, workloads=(NIGHTLY,)))
     hub.run(1, state=state, job=status)
     assert summaries(hub)[0].badges == [expected]
+
+
+def test_failed_run_does_not_mark_its_device_as_down() -> None:
+    hub = NewHub(rollout_hub.version(1, workloads=(NIGHTLY,)))
+    hub.run(1, state="failed", healthy=False, job=JobStatus(outcome="failed"))
+    shown = snapshot.take_snapshot(hub.state, DashboardExtras(), hub.now)
+    assert {each.badge for each in shown.devices.values()} == {"ok"}
+    assert shown.jobs[0].badges == [("down", "3 failed")]
 
 
 def test_summarises_all_devices_worst_first() -> None:
