@@ -14,6 +14,7 @@ from msgspec import Struct, field
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, runner, steps, system
+from edge.install.purge import REMOVE_NETWORK_SCRIPT
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
 from edge.settings import FILE_BYTES_MAX, update_settings_text
@@ -163,7 +164,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
     needs = _requirements("-")
     pending = steps.plan_uninstall(needs, system.inspect_system(needs))
     state = options.settings.state
-    purge_steps = [f"remove all Tutti containers and {state}"] if purge else []
+    purge_steps = [f"remove all Tutti containers, their network and {state}"] if purge else []
     if options.dry_run:
         runner.print_install_steps((*pending, *purge_steps), as_json=options.as_json)
         return 0
@@ -181,9 +182,10 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
 
 
 def _purge(settings: Settings) -> None:
-    """Remove containers and state. Volumes hold user data and are kept."""
+    """Remove containers, their network and state. Volumes hold user data and are kept."""
     ids = system.run_command("podman", "ps", "-aq", "--filter", f"label={FLEET_LABEL}").split()
     if ids:
         system.run_command("podman", "rm", "--force", "--time", "10", *ids)
+    system.run_command("sh", "-ec", REMOVE_NETWORK_SCRIPT)
     for folder in (settings.state, settings.run):
         shutil.rmtree(folder, ignore_errors=True)

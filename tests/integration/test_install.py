@@ -15,6 +15,7 @@ from edge.install import apparmor
 from hub.broker.hub_client import BROKER_FOLDER
 from hub.broker.mosquitto_config import STATE_FOLDER
 from hub.settings import DEFAULT_STATE_FOLDER
+from node.network import nft_table, wireguard
 from tests.edge.test_joinfile import a_join
 from tests.support.bare_root import Root, bare_root, link_checkout
 
@@ -144,7 +145,7 @@ def test_install_fails_if_podman_cannot_start_containers(root: Root) -> None:
 def test_install_fails_if_containers_cannot_signal_or_open_sockets(
     root: Root, call: str, value: int, problem: str
 ) -> None:
-    """Seccomp denies the call here; `./dev debian-test` has the real AppArmor."""
+    """Seccomp denies the call here; `./dev stock` has the real AppArmor."""
     second_argument = {"index": 1, "value": value, "op": "SCMP_CMP_EQ"}
     rule = {"names": [call], "action": "SCMP_ACT_ERRNO", "args": [second_argument]}
     profile = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}
@@ -159,6 +160,15 @@ def test_install_fails_if_containers_cannot_signal_or_open_sockets(
 
 
 def test_purge_removes_the_device_but_keeps_podman(root: Root) -> None:
+    """It also removes the daemon's table and tunnel, but not those of other programs."""
+    root.run("nft", f"add table {nft_table.TABLE_NAME}; add table inet other")
+    tunnel = f"{wireguard.INTERFACE_PREFIX}1a2b"
+    for link in (tunnel, "wgtest"):
+        root.run("ip", "link", "add", link, "up", "type", "bridge")
+    root.run("ip", "route", "add", wireguard.OVERLAY_NETWORK, "dev", tunnel)
     node(root, "uninstall", "--purge", "--yes")
+    tables, links = root.run("nft", "list", "tables"), root.run("ip", "link")
+    assert (nft_table.TABLE_NAME in tables, "inet other" in tables) == (False, True)
+    assert (tunnel in links, "wgtest" in links) == (False, True)
     left = {each for each in root.changed() if "edge-" in each or "tutti" in each}
     assert left <= {"/etc/tutti/node.toml"}

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from edge.install import packages
+from edge.install.purge import REMOVE_NETWORK_SCRIPT
 
 LIB_DIR = "/usr/lib"
 PYTHON_VERSIONS = ("3.11", "3.12", "3.13", "3.14")
@@ -61,7 +62,9 @@ NODE_PACKAGE = DebianPackage(
         *("/var/lib/tutti-node", "/run/tutti-node"),
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml"),
     ),
-    purge_command="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f",
+    # If a container is left, so are the rules that protect it.
+    purge_command="podman ps -aq --filter label=tutti.fleet | xargs -r podman rm -f && "
+    f"{{\n{REMOVE_NETWORK_SCRIPT}}}",
     after_upgrade="node.boot.selftest",
 )
 HUB_PACKAGE = DebianPackage(
