@@ -23,7 +23,10 @@ HIGHEST_EXPOSURE = {
     "edge-node.service": 2.5,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
+    "edge-wireguard@.service": 2.1,
 }
+ALL_UNITS = {**UNITS, "edge-wireguard@.service": ROOT / "node/systemd/edge-wireguard@.service"}
+"""The manual has a table of directives only for those in `UNITS`."""
 
 IMAGE = ROOT / "firmware-images/common/tree/usr/lib/systemd/system"
 """Units that exist only in a firmware image; tests/firmware checks them at run time."""
@@ -77,7 +80,7 @@ def over_exposed(units: Mapping[str, Path], highest: Mapping[str, float], to: Pa
 
 
 def test_every_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:
-    assert over_exposed(UNITS, HIGHEST_EXPOSURE, tmp_path) == set()
+    assert over_exposed(ALL_UNITS, HIGHEST_EXPOSURE, tmp_path) == set()
 
 
 @pytest.mark.parametrize("name", UNITS)
@@ -105,7 +108,7 @@ def test_every_image_unit_stays_within_its_exposure_limit(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize(
     "unit",
-    [*UNITS.values(), *(IMAGE / name for name in HIGHEST_IN_IMAGE)],
+    [*ALL_UNITS.values(), *(IMAGE / name for name in HIGHEST_IN_IMAGE)],
     ids=lambda path: path.name,
 )
 def test_no_unit_leaves_a_core_dump(unit: Path) -> None:
@@ -115,11 +118,11 @@ def test_no_unit_leaves_a_core_dump(unit: Path) -> None:
 
 @pytest.mark.parametrize(
     "unit",
-    [*UNITS.values(), *(IMAGE / name for name in HIGHEST_IN_IMAGE)],
+    [*ALL_UNITS.values(), *(IMAGE / name for name in HIGHEST_IN_IMAGE)],
     ids=lambda path: path.name,
 )
 def test_every_unit_makes_run_read_only(unit: Path) -> None:
-    """The exposure score ignores this; `./dev debian-test` tries it under systemd."""
+    """The exposure score ignores this; `./dev stock` tries it under systemd."""
     text = unit.read_text()
     assert "\nReadOnlyPaths=/run\n" in text
     writable = " ".join(re.findall(r"^ReadWritePaths=(.*)", text, re.MULTILINE)).split()

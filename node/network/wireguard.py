@@ -5,6 +5,7 @@ come from signed documents, so a compromised hub cannot divert traffic.
 """
 
 import base64
+import os
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -27,6 +28,7 @@ OVERLAY_NETWORK = "240.0.0.0/7"
 """The range of all container and service addresses, routed through the WireGuard interface."""
 KEEPALIVE_INTERVAL = 25
 """Seconds between keepalives to a relay, so that NAT routers keep the mapping."""
+TUN_DEVICE = Path("/dev/net/tun")
 IP_FORWARD_SYSCTL = Path("/proc/sys/net/ipv4/ip_forward")
 WG_DUMP_FIELD_COUNT = 7
 """Number of fields read from a peer's line in ``wg show … dump``."""
@@ -126,10 +128,16 @@ class WireGuardInterface:
             commands.run_checked("ip", "link", "add", self.name, "type", "wireguard")
             return
         try:
-            commands.run_checked("wireguard-go", self.name)
+            if TUN_DEVICE.exists() and os.access("/run", os.W_OK):
+                commands.run_checked("wireguard-go", self.name)
+            else:  # the sandbox of edge-node.service has neither
+                commands.run_checked("systemctl", "restart", f"edge-wireguard@{self.name}.service")
         except RuntimeFailure as error:
-            problem = f"this kernel has no WireGuard, and the userspace fallback failed: {error}"
-            raise RuntimeFailure(f"cannot reach other devices: {problem}") from error
+            problem = "this kernel has no WireGuard, and wireguard-go did not start"
+            advice = "install the kernel module or the package wireguard-go"
+            raise RuntimeFailure(
+                f"cannot reach other devices: {problem}; {advice} ({error})"
+            ) from error
 
     def _config(self, links: Iterable[TunnelPeer]) -> str:
         key = base64.b64encode(self._key).decode()
