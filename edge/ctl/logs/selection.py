@@ -56,5 +56,6 @@ def _labelled(rows: Iterable[NodeRow], labels: dict[str, str]) -> Iterable[NodeR
 
     plain_labels = {key: value for key, value in labels.items() if key not in BUILTIN_SELECTOR_KEYS}
     builtin = {key: labels[key] for key in BUILTIN_SELECTOR_KEYS if key in labels}
-    matches = (row for row in rows if all(getattr(row, key) == builtin[key] for key in builtin))
+    members = (row for row in rows if row.state != "revoked")
+    matches = (row for row in members if all(getattr(row, key) == builtin[key] for key in builtin))
     return device_rows.filter_by_labels(matches, plain_labels.items())

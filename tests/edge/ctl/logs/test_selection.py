@@ -38,6 +38,12 @@ def test_labels_select_devices_and_filter_replicas():
     assert select("web", ("role", "till")) == [LogTarget("n2", "web/web.2")]
 
 
+def test_labels_skip_revoked_devices():
+    revoked = NodeRow(name="old", id="d-old", site="shop", labels={}, state="revoked")
+    sources = selection.find_log_sources("", [("site", "shop")], ROWS, lambda: (*NODES, revoked))
+    assert sources == (LogTarget("n3"),)
+
+
 @pytest.mark.parametrize("query", [("other",), ("", ("role", "x")), ("db", ("site", "home"))])
 def test_no_match_is_not_found(query):
     with pytest.raises(CommandExit, match="see `edgectl") as caught:
