@@ -30,7 +30,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment, Document, Node, Operator, Secret, Tombstone, Trust, schemas
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.sealing import SigningKey
-from edge.trust import Ledger, Refused
+from edge.trust import Ledger, Refused, authority
 
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
@@ -298,7 +298,7 @@ class Fleet(Struct, kw_only=True):
         verdict = self.store.verify_and_store_document(data, self.now())
         if isinstance(verdict, Refused):
             self.store.record_rejected_document(data)
-            if (verdict.kind, verdict.reason) not in EXPECTED_DOCUMENT_REJECTIONS:
+            if not _is_expected_rejection(verdict):
                 what = verdict.kind or "a document"
                 message = f"rejected {what} from the hub: {verdict.problem}"
                 self.problems += [] if message in self.problems else [message]
@@ -378,3 +378,12 @@ def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> No
     if isinstance(verdict, Refused):
         subject = document.stream or documents.kind_of(type(document))
         raise TrustError(verdict.reason, f"cannot sign {subject}: {verdict.problem}")
+
+
+def _is_expected_rejection(verdict: Refused) -> bool:
+    """Return whether a rejection needs no warning.
+
+    The hub keeps the join tokens of a removed operator, although they admit no more devices.
+    """
+    is_void_token = (verdict.kind, verdict.problem) == ("voucher", authority.OPERATOR_REMOVED)
+    return is_void_token or (verdict.kind, verdict.reason) in EXPECTED_DOCUMENT_REJECTIONS

@@ -1,5 +1,7 @@
 """An open fleet: hub compatibility and hub address changes."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from edge.api.hub import HubWord
@@ -51,3 +53,21 @@ def test_context_follows_a_moved_hub_unless_its_address_is_custom(
     with open_fleet("shop") as fleet:
         fleet.verify_and_store_trusted_keys((a.signed(moved),))
     assert contexts.get("shop")[1].hub == expected
+
+
+def test_removed_operators_join_token_causes_no_warning(monkeypatch, tmp_path):
+    """Their deployment still does, because this machine cannot verify it."""
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path))
+    context = Context(fleet=a.FLEET, anchor=a.empty_ledger().anchor)
+    store = trust_store.load(contexts.create_context("shop", context), a.FLEET, context.anchor)
+    for trust in (a.trusted(operators=(a.operator(), a.operator("gone"))), a.trusted(2)):
+        store.verify_and_store_document(a.signed(trust), a.NOW)
+    store.save()
+    fleet, gone = open_fleet("shop"), a.signing_key("gone")
+    served = {"voucher/": a.voucher(), "deployment/": a.deployment()}
+    hub = SimpleNamespace(list_signed_documents=lambda prefix: [a.signed(served[prefix], gone)])
+    monkeypatch.setattr(type(fleet), "hub", hub)
+    fleet.fetch("voucher/")
+    assert not fleet.problems
+    fleet.fetch("deployment/")
+    assert fleet.problems
