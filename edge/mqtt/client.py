@@ -150,6 +150,11 @@ class MqttClient:
         if self._connection is not None:
             await self._subscribe(self._connection, fresh)
 
+    async def request_retained_messages(self) -> None:
+        """Repeat all subscriptions, so that the broker sends their retained messages again."""
+        if self._connection is not None:
+            await self._subscribe(self._connection, self._topics)
+
     async def replace_subscription(self, topic: str, previous: str) -> PublishResult:
         """Subscribe on the current connection only, and return the broker's answer.
 

@@ -7,7 +7,9 @@ container needs an unscoped operator. A volume belongs to its deployment, even a
 that is deleted.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+
+from msgspec import structs
 
 from edge import documents, envelope
 from edge.documents import Command, Scope
@@ -85,6 +87,11 @@ def require_authorised(permission: VerifiedCommand, subject: RemoteCallTarget | 
     refused = authority.authorise_document(permission.context, covers, problem)
     if refused is not None:
         raise TrustError(refused.reason, f"remote call rejected: {refused.problem}")
+
+
+def with_current_trust(permission: VerifiedCommand, ledger: Ledger, now: float) -> VerifiedCommand:
+    """Return a verified command whose permissions are checked against a later state and time."""
+    return replace(permission, context=structs.replace(permission.context, ledger=ledger, now=now))
 
 
 def is_authorised(permission: VerifiedCommand, subject: RemoteCallTarget) -> bool:

@@ -27,9 +27,9 @@ MAX_JOURNAL_BYTES = 8 * MIB
 DEDUP_WINDOW = 60.0
 """Seconds in which duplicate events are dropped, so a faulty hub cannot wear out the flash."""
 SENT_CURSOR_SAVE_BATCH = 50
-"""The position of the last sent event is saved to disk after this many events.
+"""The position of the last sent event is saved after each batch, and after this many events.
 
-After a power cut, at most this many are sent again.
+After a power cut in the middle of a batch, at most this many are sent again.
 """
 MAX_EVENTS_PER_KIND = 60
 """The most events of one kind that are logged per `DEDUP_WINDOW`; the rest are dropped.

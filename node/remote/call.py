@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 
-from edge.errors import ConfigError
+from edge.errors import ConfigError, TrustError
 from edge.remote import bodies
 from edge.remote.bodies import RequestT, VolumeRequest
 from edge.remote.permission import RemoteCallTarget
@@ -49,6 +49,8 @@ class RemoteCall:
     target_container: Container | None = None
     may_access: Callable[[RemoteCallTarget], bool] = lambda _: False
     """Returns whether the operators who signed the call may access a given workload."""
+    access_error: Callable[[], TrustError | None] = lambda: None
+    """Returns why the operators are no longer allowed to make this call, or None."""
 
     @property
     def container(self) -> Container:

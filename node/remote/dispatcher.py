@@ -3,6 +3,8 @@
 Handshakes are unauthenticated and each reply must be signed, so they are rate-limited and the
 number of pending handshakes is bounded. A command is valid only if operators signed it for this
 specific call. A replay fails because the call's ephemeral key no longer exists.
+
+A call can stay open for days, so its permission is checked again while it runs.
 """
 
 import asyncio
@@ -11,6 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 
 from edge.errors import ConfigError, EdgeError, TrustError, WireError
 from edge.rate_limit import RateLimit, TokenBucket
@@ -18,11 +21,11 @@ from edge.remote import bodies, frames, handshake, permission
 from edge.remote.channel import RemoteCallChannel, RemoteCallResult
 from edge.remote.frames import RemoteCallFrame
 from edge.remote.handshake import EphemeralKey
-from edge.remote.permission import VerifiedCommand
+from edge.remote.permission import RemoteCallTarget, VerifiedCommand
 from node.remote import call as calls
 from node.remote.call import HandlerContext, HandlerSpec, RemoteCall
 from node.remote.handlers import HANDLERS
-from node.remote.stream import CallStream
+from node.remote.stream import CallStream, run_in_background
 
 HANDSHAKE_RATE_LIMIT = RateLimit(burst=64.0, per_second=8.0)
 """Rate limit for new remote calls. A web page behind a port-forward opens a dozen at once."""
@@ -36,6 +39,8 @@ SEND_RESULT_TIMEOUT, CANCEL_TIMEOUT = 60.0, 1.0
 """Seconds allowed for sending a remote call's result: normally, and after cancellation."""
 IDLE_TIMEOUT = 150.0
 """Seconds of silence after which a remote call is cancelled. edgectl pings every minute."""
+ACCESS_CHECK_INTERVAL = 1.0
+"""Seconds between permission checks of an open call. No signature is verified again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -192,7 +197,8 @@ class CallDispatcher:
                 key=pending.operator,
             )
             handler, call = self._authorise(allowed)
-            await handler.serve(call, stream)
+            async with run_in_background(self._enforce_access(call)):
+                await handler.serve(call, stream)
         except (EdgeError, OSError) as error:
             return RemoteCallResult(reason=_reason(error), problem=str(error))
         except Exception as error:  # noqa: BLE001 - one call must not end the daemon
@@ -202,6 +208,28 @@ class CallDispatcher:
             )
             return RemoteCallResult(reason="defect", problem=problem)
         return RemoteCallResult()
+
+    async def _enforce_access(self, call: RemoteCall) -> None:
+        """Raise `TrustError` once a call's operator is removed, expires or loses the scope."""
+        while (error := call.access_error()) is None:  # noqa: ASYNC110 - expiry sets no event
+            await asyncio.sleep(ACCESS_CHECK_INTERVAL)
+        agent, container = self.context.agent, call.target_container
+        text = f"ended {call.name} of {call.operators}: {error}"
+        agent.emit_event("refused", container.slot if container else agent.device.name, text)
+        raise error
+
+    def _access_error(
+        self, allowed: VerifiedCommand, handler: HandlerSpec, target: RemoteCallTarget | None
+    ) -> TrustError | None:
+        """Return why a command's signers may not access its target now, or None."""
+        agent = self.context.agent
+        current = permission.with_current_trust(allowed, agent.ledger, agent.device.clock())
+        try:
+            if not handler.filters_by_scope:
+                permission.require_authorised(current, target)
+        except TrustError as error:
+            return error
+        return None
 
     def _authorise(self, allowed: VerifiedCommand) -> tuple[HandlerSpec, RemoteCall]:
         """Check the signers' permissions, log the remote call, and return it with its handler."""
@@ -222,13 +250,11 @@ class CallDispatcher:
             volume = bodies.decode_request_body(command.body, handler.volume)
             target = calls.workload_to_authorize_volume(context, volume)
             action = f"{action} ({volume.title})"
-        try:
-            if not handler.filters_by_scope:
-                permission.require_authorised(allowed, target)
-        except TrustError as error:
+        access_error = partial(self._access_error, allowed, handler, target)
+        if error := access_error():
             text = f"refused {action} of {allowed.operators}: {error}"
             context.agent.emit_event("refused", what, text)
-            raise
+            raise error
         text = f"{action}, signed by {allowed.operators}"
         context.agent.emit_event("called", what, text, operator=allowed.operators)
         call = RemoteCall(
@@ -238,6 +264,7 @@ class CallDispatcher:
             context=context,
             target_container=container,
             may_access=lambda subject: permission.is_authorised(allowed, subject),
+            access_error=access_error,
         )
         return handler, call
 

@@ -27,7 +27,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
                 await stream.send(piece)
         await stream.send(exec_stream.encode_exit_code(await session.exit_code()))
     finally:
-        await session.aclose()
+        if problem := await session.aclose(kill=call.access_error() is not None):
+            call.context.agent.emit_event("failed", container.slot, problem)
 
 
 def _with_secret_variables(call: RemoteCall, request: ExecRequest) -> ExecRequest:

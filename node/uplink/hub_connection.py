@@ -17,8 +17,8 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import documents, tls, topics
-from edge.documents import Report, schemas
-from edge.errors import ConfigError, EdgeError
+from edge.documents import HubSite, Report, schemas
+from edge.errors import ConfigError, EdgeError, StoreError
 from edge.events import details
 from edge.mqtt import connection
 from edge.mqtt.client import MqttClient
@@ -105,7 +105,9 @@ class HubConnection(Struct, kw_only=True):
     _notice_due: asyncio.TimerHandle | None = None
     _broker: MqttClient | None = None
     _trust: int = 0
-    """The version of the fleet's signed hub list used for this connection."""
+    """The version of the trust document when the retained messages were last requested."""
+    _hubs: tuple[tuple[HubSite, ...], str] = ((), "")
+    """The hubs and the CA certificate that this connection was made for."""
     _proxy: tuple[str, int] | None = None
     """The neighbour used as a hub proxy; None for a direct connection."""
     _tried: int = 0
@@ -173,13 +175,14 @@ class HubConnection(Struct, kw_only=True):
             await broker.subscribe(*subscribed)
             async for event in broker:
                 self._on_event(event)
+                await self._refetch_after_trust_change()
 
     def settings(self) -> connection.MqttSettings:
         """Return the MQTT settings, from the fleet's newest signed hub list and our certificate."""
         device, trust = self.agent.device, self.agent.ledger.trust
         if trust is None or not trust.hubs:
             raise ConfigError("cannot connect: the fleet's root key has not authorised a hub yet")
-        self._trust = trust.version
+        self._trust, self._hubs = trust.version, (trust.hubs, trust.ca)
         parts = urlsplit(trust.hubs[0].broker)
         certificate = device.certificate.read_bytes()
         return connection.MqttSettings(
@@ -195,14 +198,24 @@ class HubConnection(Struct, kw_only=True):
 
     @property
     def needs_reconnect(self) -> bool:
-        """Return whether to reconnect, because the hub list changed or another route is due.
+        """Return whether to reconnect, because the hubs or the CA changed or another route is due.
 
         While the broker is unreachable, direct attempts alternate with attempts through each
         neighbour's proxy.
         """
         trust = self.agent.ledger.trust
-        is_newer = trust is not None and trust.version != self._trust
-        return self._broker is not None and (is_newer or self._is_stuck)
+        has_moved = trust is not None and (trust.hubs, trust.ca) != self._hubs
+        return self._broker is not None and (has_moved or self._is_stuck)
+
+    async def _refetch_after_trust_change(self) -> None:
+        """Request the retained documents again, as a new operator's may have been rejected.
+
+        Reconnecting would do the same, but would end all remote calls.
+        """
+        trust = self.agent.ledger.trust
+        if self._broker is not None and trust is not None and trust.version != self._trust:
+            self._trust = trust.version
+            await self._broker.request_retained_messages()
 
     @property
     def _is_stuck(self) -> bool:
@@ -261,12 +274,15 @@ class HubConnection(Struct, kw_only=True):
         topic = topics.event(self._fleet, self._name)
         for event in journal.unsent_events()[:EVENT_BATCH_SIZE]:
             if self._reads_parts is None:
-                return
+                break
             now = self.agent.device.clock()
             message = to_hub_event(event, now, with_parts=self._reads_parts)
             if not await self._publish(topic, details.encode(message), retain=False):
-                return
+                break
             journal.mark_sent(event.seq)
+        if journal.sent > journal.saved_cursor:  # or they would be sent again after a power cut
+            with suppress(StoreError):
+                await asyncio.to_thread(journal.save_last_sent_sequence)
 
     async def send_requested_documents(self) -> None:
         """Resend the signed documents that the hub lost; it asks again if they do not arrive."""

@@ -14,6 +14,7 @@ from edge.documents import schemas
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import ReplicaStatus
 from netmesh import addresses, netlink
+from node.device import journal
 from tests.support import builders
 from tests.support.broker_site import (
     DAY,
@@ -131,6 +132,42 @@ async def test_events_omit_new_fields_without_a_schema_notice(tmp_path):
         await link.announce_online()
         await hub.publish(READS, NOTICE, retain=True)
         assert (await next_event(link, hub))["peer"] == "n3"
+
+
+async def test_sent_events_are_not_sent_again_after_a_power_cut(tmp_path):
+    site = long_lived_site(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), EVENT) as hub,
+        linked(site) as link,
+    ):
+        link.agent.emit_event("started", "n1", "edge-node started")
+        await hub.publish(READS, NOTICE, retain=True)
+        await next_event(link, hub)
+        assert not journal.load(link.agent.journal.path).unsent_events()
+
+
+async def test_only_a_change_of_hubs_needs_a_new_connection(tmp_path):
+    """Reconnecting ends all remote calls. A new operator's documents still take effect."""
+    site = long_lived_site(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), EVENT) as hub,
+        linked(site) as link,
+    ):
+        ledger = link.agent.ledger
+        early = builders.signed(builders.deployment(), builders.signing_key("new"))
+        desired = topics.desired(FLEET, names.NodeName("n1"))
+        await hub.publish(desired, envelope.bundle([early]), retain=True)
+        await eventually(lambda: bool(link.agent.intake.refusals))
+        trust = replace(ledger.trust, version=2, operators=(builders.operator("new"),))
+        await hub.publish(topics.trust(FLEET), envelope.bundle([builders.signed(trust)]))
+        await eventually(lambda: ledger.trust.version == 2)
+        assert not link.needs_reconnect
+        await eventually(lambda: "web" in ledger.deployments)
+        moved = replace(trust, version=3, hubs=(builders.hub_site(broker=f"mqtts://{HOST}:1"),))
+        link.receive_documents(envelope.bundle([builders.signed(moved)]))
+        assert link.needs_reconnect
 
 
 async def test_deploy_announcement_wakes_podman(tmp_path):

@@ -24,6 +24,10 @@ FRAME_HEADER_BYTES = 8
 POLL_INTERVAL = 0.02
 EXIT_CODE_TIMEOUT = 5.0
 """Seconds that Podman may take to record a command's exit code."""
+HANGUP_TIMEOUT = 30.0
+"""Seconds that a busy Podman may take to name the process of a command that must end."""
+KILL_DELAY = 1.0
+"""Seconds between SIGHUP and SIGKILL, in which a shell passes SIGHUP on to its jobs."""
 RESIZE_ATTEMPTS = 1000
 """How often to retry a terminal resize, which Podman rejects until the command has started."""
 
@@ -104,15 +108,23 @@ class ExecSession:
                     return int(state["ExitCode"])
                 await asyncio.sleep(POLL_INTERVAL)
 
-    async def aclose(self) -> None:
-        """Send SIGHUP if the command is still running, as a closed terminal does."""
+    async def aclose(self, *, kill: bool = False) -> str:
+        """End the command if it is still running; return why that failed, or "".
+
+        Its process group gets SIGHUP, as from a closed terminal. With ``kill``, SIGKILL follows.
+        """
         if self._stream is not None:
             self._stream.close()
-        with suppress(RuntimeFailure, Unreachable, TimeoutError, OSError):
-            async with asyncio.timeout(EXIT_CODE_TIMEOUT):
+        try:
+            async with asyncio.timeout(HANGUP_TIMEOUT):
                 state = await self._inspect()
-                if state["Running"] and state.get("Pid"):
-                    os.kill(int(state["Pid"]), signal.SIGHUP)
+            if state["Running"] and state.get("Pid"):
+                await _hang_up(int(state["Pid"]), kill=kill)
+        except RuntimeFailure:  # Podman has dropped the session, so the command has ended
+            return ""
+        except (Unreachable, OSError) as error:
+            return f"cannot end the command of a closed exec: {str(error) or 'Podman timed out'}"
+        return ""
 
     async def _inspect(self) -> Mapping[str, int]:
         answer = await self._call("GET", "json")
@@ -122,6 +134,24 @@ class ExecSession:
     async def _call(self, verb: str, action: str, **query: str) -> podman_api.PodmanReply:
         request = PodmanRequest(verb, f"/exec/{self._name}/{action}", query)
         return await podman_api.run_in_thread(self._api.send_request, request)
+
+
+async def _hang_up(leader: int, *, kill: bool) -> None:
+    _signal_group(leader, signal.SIGHUP)
+    if kill:
+        try:
+            await asyncio.sleep(KILL_DELAY)
+        finally:
+            _signal_group(leader, signal.SIGKILL)
+
+
+def _signal_group(leader: int, number: signal.Signals) -> None:
+    """Signal a command and its children. Another user's processes need ``CAP_KILL``."""
+    try:
+        os.killpg(leader, number)
+    except ProcessLookupError:  # it has ended, or the runtime has not made it a group leader
+        with suppress(ProcessLookupError):
+            os.kill(leader, number)
 
 
 async def create_session(podman: str, container: str, execute: ExecRequest) -> ExecSession:

@@ -46,7 +46,8 @@ class FakeDevice:
         (folder / "anchor").write_text(f"shop {a.empty_ledger().anchor}\n")
         self.keys = identity.create(folder / "keys.json", os.urandom)
         settings = Settings(state=folder)
-        device = open_device_state(settings, None, os.urandom, lambda: a.NOW)
+        self.wall = a.NOW
+        device = open_device_state(settings, None, os.urandom, lambda: self.wall)
         member = documents.Member(
             fleet=a.FLEET,
             device=self.keys.device,
@@ -270,6 +271,42 @@ async def test_closing_the_call_cancels_its_task(target, dispatcher):
     await until(lambda: target.stops)
     caller.send(frames.ENCRYPTED_FRAME, caller.channel.encode_call_result(RemoteCallResult()))
     await until(lambda: not dispatcher.active)
+
+
+def change_operators(target, *operators):
+    ledger = target.agent.ledger
+    ledger.record(a.trust.judge(a.signed(a.trusted(2, operators=operators)), ledger, a.NOW))
+    assert ledger.trust.version == 2
+
+
+@pytest.mark.parametrize(
+    ("operator", "reason"),
+    [
+        (a.operator("other"), "not-authorised"),
+        (a.operator(scope=documents.Scope(name="far", sites=("far",))), "out-of-scope"),
+        (a.operator(expires_at=a.NOW + 1), "expired-key"),
+    ],
+)
+async def test_open_call_ends_when_its_operator_loses_access(
+    target, dispatcher, monkeypatch, operator, reason
+):
+    monkeypatch.setattr("node.remote.dispatcher.ACCESS_CHECK_INTERVAL", 0.01)
+    caller = await start_call(target, dispatcher)
+    await until(lambda: target.stops)
+    change_operators(target, operator)
+    target.wall += 2
+    assert (await caller.wait_for_end()).reason == reason
+
+
+async def test_open_call_survives_a_new_operator(target, dispatcher, monkeypatch):
+    monkeypatch.setattr("node.remote.dispatcher.ACCESS_CHECK_INTERVAL", 0)
+    caller = await start_call(target, dispatcher)
+    await until(lambda: target.stops)
+    change_operators(target, a.operator(), a.operator("other"))
+    for _ in range(3):  # the check runs on each turn of the event loop
+        await asyncio.sleep(0)
+    mark_restarted(target)
+    assert await caller.wait_for_end() == RemoteCallResult()
 
 
 async def test_pending_handshakes_are_bounded(target, dispatcher):
