@@ -90,6 +90,13 @@ class CopyVolumeRequest(VolumeRequest, frozen=True):
     path: FilePath
 
 
+class RestoreVolumeRequest(VolumeRequest, frozen=True):
+    """Extract a tar archive into a volume, keeping owners, modes and links."""
+
+    merge: bool = False
+    """Whether the volume may already contain files."""
+
+
 class ListVolumesRequest(Value, frozen=True):
     """List a device's volumes; the response is a `VolumeListing`."""
 

@@ -8,7 +8,7 @@ one, Podman writes to the target directly.
 
 import os
 import posixpath
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 
 import msgspec
@@ -16,6 +16,7 @@ import msgspec
 from edge.errors import RuntimeFailure
 from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
 from node.containers import podman_api
+from node.remote import folder_tar
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.podman.archives import ContainerFiles
@@ -31,12 +32,17 @@ CLEANUP_SCRIPT = 'rm -rf "$1"'
 
 async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the container to the operator."""
-    await send_archive(_files(call), call.decode_body(CopyFromContainerRequest).path, stream)
+    files, path = _files(call), call.decode_body(CopyFromContainerRequest).path
+    volume = await files.volume_at(path)
+    if volume and folder_tar.is_cut_by_podman(volume):
+        await send_archive(folder_tar.stream_folder(volume), stream)
+    else:
+        await send_archive(files.read(path), stream)
 
 
-async def send_archive(files: ContainerFiles, path: str, stream: CallStream) -> None:
-    """Send the tar archive of a path."""
-    async with aclosing(files.read(path)) as archive:
+async def send_archive(archive: AsyncGenerator[bytes, None], stream: CallStream) -> None:
+    """Send a tar archive to the operator."""
+    async with aclosing(archive):
         async for content in archive:
             await stream.send(content)
 

@@ -8,7 +8,7 @@ operator.
 from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 
-from edge.remote.bodies import CopyVolumeRequest, VolumeRequest
+from edge.remote.bodies import CopyVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from node.remote import (
     copy_handler,
     describe_handler,
@@ -66,6 +66,14 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=_changing_volumes(volume_admin.remove_volume),
             targets_container=False,
             volume=VolumeRequest,
+        ),
+        "volume-restore": HandlerSpec(
+            serve=_changing_volumes(volume_copy.restore_volume),
+            targets_container=False,
+            volume=RestoreVolumeRequest,
+        ),
+        "volume-save": HandlerSpec(
+            serve=volume_copy.save_volume, targets_container=False, volume=VolumeRequest
         ),
         "volumes": HandlerSpec(
             serve=volume_admin.list_volumes, targets_container=False, filters_by_scope=True

@@ -19,6 +19,7 @@ from edge.remote.bodies import (
     CopyToContainerRequest,
     CopyVolumeRequest,
     ExecRequest,
+    RestoreVolumeRequest,
     TerminalSize,
     VolumeRequest,
 )
@@ -27,6 +28,8 @@ from node.remote import copy_handler, exec_handler
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
 from node.remote.volumes import helper_containers, volume_admin, volume_copy
+from tests.integration.test_runs_rights import as_daemon
+from tests.support.labs import wait
 
 SLOT = "web/web.1"
 BIG = bytes(range(256)) * 2000
@@ -159,6 +162,35 @@ async def test_resize_waits_until_podman_starts_the_command(box, container):
     await session.aclose()
 
 
+HANG_UP = """
+import asyncio
+from edge.remote.bodies import ExecRequest
+from node.remote.podman import exec_session
+
+async def main():
+    request = ExecRequest(slot="web/web.1", command=("sh", "-c", {script!r}))
+    session = await exec_session.create_session({url!r}, "guest", request)
+    await anext(session.output(await session.start()))
+    print(await session.aclose(kill={kill}))
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.usefixtures("container")
+@pytest.mark.parametrize("kill", [False, True], ids=["closed", "access-withdrawn"])
+def test_daemon_ends_another_users_command_and_its_children(box, tmp_path, kill):
+    """Only a command whose operator lost access cannot survive by ignoring SIGHUP."""
+    script = f"{'trap : HUP; nohup' if kill else ''} sleep 777 & sleep 0.2; echo up; wait; wait"
+    words = ("run", "-d", "--name=guest", "--user=1000", "--network=host", "localhost/calls:1")
+    box.podman(*words, "sleep", "1000")
+    try:
+        assert not as_daemon(tmp_path, HANG_UP.format(script=script, url=box.url, kill=kill))
+        wait(lambda: "777" not in box.podman("exec", "guest", "ps"), "the command to end")
+    finally:
+        box.podman("rm", "-f", "-t", "0", "guest")
+
+
 async def test_copies_files_in_and_out_without_leftovers(ask, box):
     body = CopyToContainerRequest(slot=SLOT, path="/tmp")
     stream = await ask(copy_handler.copy_into_container, body, *tar_chunks(NAME, BIG))
@@ -221,6 +253,72 @@ async def test_copies_into_and_out_of_a_volume_as_its_owner(ask, volume, tmp_pat
     assert not [*unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path)]
     for name in (f"in/{NAME}", "same", "link"):
         assert (tmp_path / name).read_bytes() == BIG
+
+
+def describe_tree(root):
+    """Return all that an archive must keep of each file."""
+    described = {}
+    for path in (root, *root.rglob("*")):
+        status = path.lstat()
+        content = path.readlink() if path.is_symlink() else path.is_file() and path.read_bytes()
+        modified = path.is_symlink() or int(status.st_mtime)
+        kept = (status.st_uid, status.st_gid, status.st_mode, status.st_nlink, modified, content)
+        described[path.relative_to(root)] = kept
+    return described
+
+
+@pytest.fixture(scope="module")
+def database(box):
+    """The folder of a volume with several owners and all kinds of file."""
+    box.podman("volume", "create", "tutti-db_data")
+    root = Path(box.podman("volume", "inspect", "-f", "{{.Mountpoint}}", "tutti-db_data").strip())
+    (root / "sys").mkdir(0o700)  # as MySQL has it
+    (root / "sys" / NAME).write_bytes(BIG)
+    (root / "same").hardlink_to(root / "sys" / NAME)
+    (root / "absolute").symlink_to("/etc")
+    (root / "shared").mkdir()
+    os.mkfifo(root / "pipe")
+    for number, path in enumerate((*root.rglob("*"), root)):
+        os.lchown(path, 999 + number, 50)
+        os.utime(path, (0, 1_600_000_000 + number), follow_symlinks=False)
+    (root / "shared").chmod(0o3775)
+    root.chmod(0o750)
+    return root
+
+
+async def test_archive_restores_a_volume_exactly(ask, database):
+    saved = await ask(volume_copy.save_volume, VolumeRequest(deployment="db", volume="data"))
+    request = RestoreVolumeRequest(deployment="db", volume="copy")
+    copy = database.parents[1] / "tutti-db_copy/_data"
+    with pytest.raises(EdgeError):
+        await ask(volume_copy.restore_volume, request, b"".join(saved.received)[:100_000])
+    assert not [*copy.glob("*")]
+    await ask(volume_copy.restore_volume, request, *saved.received)
+    assert describe_tree(copy) == describe_tree(database)
+
+    (copy / "same").write_text("newer")
+    with pytest.raises(EdgeError, match="--merge"):
+        await ask(volume_copy.restore_volume, request, *saved.received)
+    assert (copy / "same").read_text() == "newer"
+    merge = RestoreVolumeRequest(deployment="db", volume="copy", merge=True)
+    await ask(volume_copy.restore_volume, merge, *saved.received)
+    assert describe_tree(copy) == describe_tree(database)
+
+
+@pytest.mark.usefixtures("database")
+@pytest.mark.parametrize(("path", "file"), [("/", f"sys/{NAME}"), ("/../sys", NAME)])
+async def test_plain_copy_of_a_volume_includes_a_folder_named_sys(ask, tmp_path, path, file):
+    """Podman omits it, as if the volume were a container's root."""
+    request = CopyVolumeRequest(deployment="db", volume="data", path=path)
+    back = iter((await ask(volume_copy.copy_from_volume, request)).received)
+    list(unpack(SimpleNamespace(take=lambda: next(back, None)), tmp_path))
+    assert (tmp_path / file).read_bytes() == BIG
+
+
+async def test_plain_upload_includes_a_file_named_sys_and_keeps_the_folders_mode(ask, volume):
+    await ask(volume_copy.copy_into_volume, in_volume("/"), *tar_chunks("sys", BIG))
+    assert (volume / "sys").read_bytes() == BIG
+    assert (volume.stat().st_uid, volume.stat().st_mode & 0o777) == (70, 0o700)
 
 
 async def test_stalled_copy_does_not_block_podman_or_change_the_volume(ask, box, volume):

@@ -194,6 +194,35 @@ def test_owner_manages_a_volume_before_and_after_its_deployment(fleet, bob):
     bob.edgectl(*removal, "--yes")
 
 
+def delete_notes(bob: Lab) -> None:
+    bob.edgectl("delete", "notes")
+    removal = ("volumes", "remove", "notes/data", "--yes")
+    wait(lambda: bob.edgectl(*removal, code=None).returncode == 0, "the volume to be removed")
+
+
+@pytest.mark.long
+def test_archive_restores_a_removed_volume_for_its_user(fleet, bob):
+    volume = "volume/notes/data@n1:/"
+    (bob.folder / "seed/in").mkdir(0o700, parents=True)
+    (bob.folder / "seed/in/absolute").symlink_to("/etc")
+    bob.edgectl("deploy", bob.manifest("notes", NOTES))
+    assert "--archive" in bob.edgectl("cp", "seed/in", volume).stderr
+    bob.edgectl("run", "notes/add")
+    assert "--archive" in bob.edgectl("cp", volume, "plain").stderr
+    bob.edgectl("cp", "--archive", volume, "notes.tar")
+    bob.edgectl("cp", "--archive", "notes.tar", volume, code=1)
+    delete_notes(bob)
+    bob.edgectl("cp", "--archive", "notes.tar", volume)
+    bob.edgectl("deploy", bob.manifest("notes", NOTES))
+    bob.edgectl("run", "notes/add")
+    bob.edgectl("cp", "--archive", volume, "notes.tar")
+    with tarfile.open(bob.folder / "notes.tar") as saved:
+        assert saved.extractfile("./in/list").read() == b"two\ntwo\n"
+        assert (saved.getmember("./in").uid, saved.getmember("./in").mode) == (1234, 0o700)
+        assert saved.getmember("./in/absolute").linkname == "/etc"
+    delete_notes(bob)
+
+
 @pytest.mark.long
 def test_scoped_operator_cannot_access_other_volumes(fleet, bob):
     """Volumes that belong to no deployment are hidden from everyone."""
@@ -203,6 +232,9 @@ def test_scoped_operator_cannot_access_other_volumes(fleet, bob):
     assert bob.rows("volumes") == {"volumes": [], "unheard": {}}
     bob.edgectl("cp", "volume/till/old@n1:/", "theirs", code=4)
     bob.edgectl("cp", "added", "volume/till/old@n1:/", code=4)
+    bob.edgectl("cp", "--archive", "volume/till/old@n1:/", "theirs.tar", code=4)
+    tarfile.open(bob.folder / "empty.tar", "w").close()
+    bob.edgectl("cp", "--archive", "empty.tar", "volume/till/new@n1:/", code=4)
 
 
 def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
@@ -488,3 +520,20 @@ def test_top_shows_device_and_replica_metrics(fleet):
     workloads = {row["workload"] for row in fleet.rows("top", "n1")}
     assert workloads - {"front", "web"} == {"till"}  # those two are of `private`
     assert "cannot find" in fleet.edgectl("top", "nobody", code=3).stderr
+
+
+@pytest.mark.long
+def test_removing_an_operator_kills_only_their_command(fleet, bob):
+    """It comes last, because bob is gone afterwards."""
+    bob.edgectl("deploy", bob.manifest("peek", PEEK), "--yes")
+    stubborn = ("sh", "-c", "trap '' HUP; echo started; busybox sleep 777; true")
+    with (
+        remote_access.terminal(fleet, "exec", "-it", "peek", "--", "sh") as shell,
+        remote_access.terminal(bob, "exec", "peek", "--", *stubborn) as removed,
+    ):
+        shell.hear("# ")
+        removed.hear("started")
+        fleet.edgectl("operator", "remove", "bob")
+        assert removed.code() != 0
+        shell.type("while busybox ps | busybox grep -q '[7]77'; do busybox sleep 1; done; exit 5\n")
+        assert shell.code() == 5

@@ -13,18 +13,34 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, targets, volumes
 from edge.ctl.remote.stream import DeviceStream
 from edge.remote import bodies
-from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
+from edge.remote.bodies import (
+    CopyDestinationInfo,
+    CopyVolumeRequest,
+    RestoreVolumeRequest,
+    VolumeRequest,
+)
 
 FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
 """A source path with one of these endings copies only the folder's contents, as in `docker cp`."""
+PLAIN_COPY_WARNING = (
+    "warning: a plain copy does not keep owners or special permissions; "
+    "to back up or move a volume, use --archive"
+)
 REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
 
 
 @click.command()
 @click.argument("source")
 @click.argument("target")
+@click.option(
+    "--archive",
+    "is_archive",
+    is_flag=True,
+    help="Save a whole volume to a tar file, or restore it, with owners, modes and links.",
+)
+@click.option("--merge", is_flag=True, help="With --archive, restore into a volume that has files.")
 @global_options
-def cp(opts: GlobalOptions, source: str, target: str) -> None:
+def cp(opts: GlobalOptions, source: str, target: str, *, is_archive: bool, merge: bool) -> None:
     """Copy files between this machine and a container or volume.
 
     Either SOURCE or TARGET must be remote: WORKLOAD:/PATH for a container, or
@@ -32,12 +48,24 @@ def cp(opts: GlobalOptions, source: str, target: str) -> None:
 
     Folders are copied recursively, and FOLDER/. copies only the contents. If TARGET is a folder,
     the copy is placed inside it. A file appears only once it is complete.
+
+    A plain copy does not keep owners. To back up a volume, use --archive.
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):
         raise CommandExit(ExitCode.USAGE, "cannot copy: exactly one path must be WORKLOAD:/PATH")
+    if merge and not (is_archive and end):
+        raise CommandExit(ExitCode.USAGE, "cannot use --merge except to restore with --archive")
+    for name, path in filter(None, (start, end)):
+        if is_archive and not (_is_volume(name) and path == "/"):
+            problem = "cannot use --archive except for a whole volume"
+            raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME@NODE:/")
     with open_fleet(opts.context) as fleet:
-        if start is not None:
+        if is_archive and start is not None:
+            _save_volume(fleet, start[0], Path(target))
+        elif is_archive and end is not None:
+            _restore_volume(fleet, Path(source), end[0], merge=merge)
+        elif start is not None:
             _download(fleet, *start, Path(target))
         elif end is not None:
             _upload(fleet, source, *end)
@@ -54,13 +82,48 @@ def _parse_remote(text: str) -> tuple[str, str] | None:
     return match[1], match[2]
 
 
+def _is_volume(name: str) -> bool:
+    return (
+        name.startswith(volumes.VOLUME_PATH_PREFIX) and name.count("/") > 1
+    )  # no workload has two
+
+
+def _locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
+    """Return a volume and its device, which is looked up if the name does not include it."""
+    volume, node = volumes.parse_reference(name)
+    if not node:
+        node = volumes.find_volume(volumes.list_volumes(fleet, (), has_sizes=False), volume).node
+    return volume, node
+
+
+def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
+    volume, node = _locate_volume(fleet, name)
+    row = volumes.find_volume(volumes.list_volumes(fleet, (node,), has_sizes=False), volume)
+    if target.is_dir():
+        target /= f"{volume.deployment}-{volume.volume}.tar"
+    with call_client.open_call(fleet, node, "volume-save", volume) as stream:
+        archive.save(stream, target)
+    if row.used_by:
+        problem = f"{volume.title} is in use, so its files may be from different moments"
+        terminal.print_message(f"warning: {problem}; stop a database before you save it")
+    terminal.print_message(f"saved {volume.title} on {node} to {target}")
+
+
+def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> None:
+    archive.require_complete_tar(source)
+    volume, node = _locate_volume(fleet, name)
+    request = RestoreVolumeRequest(deployment=volume.deployment, volume=volume.volume, merge=merge)
+    with call_client.open_call(fleet, node, "volume-restore", request) as stream:
+        archive.send_file(source, stream)
+        stream.send_eof()
+        stream.wait_for_end()
+    terminal.print_message(f"restored {volume.title} on {node} from {source}")
+
+
 def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStream, str]:
     """Start a copy to or from a device; return its byte stream and a name to show in messages."""
-    if name.startswith(volumes.VOLUME_PATH_PREFIX) and name.count("/") > 1:  # no workload has two
-        volume, node = volumes.parse_reference(name)
-        if not node:
-            listing = volumes.list_volumes(fleet, (), has_sizes=False)
-            node = volumes.find_volume(listing, volume).node
+    if _is_volume(name):
+        volume, node = _locate_volume(fleet, name)
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.open_call(fleet, node, call, copy), f"{volume.title} on {node}"
@@ -79,6 +142,8 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
         for skipped in archive.unpack(stream, destination):
             terminal.print_message(f"skipped {skipped}")
         stream.wait_for_end()  # skips the padding of the last tar block
+    if _is_volume(remote) and destination.is_dir():
+        terminal.print_message(PLAIN_COPY_WARNING)
     terminal.print_message(f"copied {path} from {remote_name} to {destination}")
 
 
@@ -90,7 +155,10 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
         name = source.resolve().name if target.is_folder else PurePosixPath(path).name
         if source_text.endswith(FOLDER_CONTENTS_SUFFIXES) and target.is_folder:
             name = "."
-        archive.pack(source, name, stream)
+        for skipped in archive.pack(source, name, stream):
+            terminal.print_message(f"skipped {skipped}")
         stream.send_eof()
         stream.wait_for_end()
+    if _is_volume(remote) and source.is_dir():
+        terminal.print_message(PLAIN_COPY_WARNING)
     terminal.print_message(f"copied {source} to {path} in {remote_name}")

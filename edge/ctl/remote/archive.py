@@ -10,6 +10,7 @@ import shutil
 import tarfile
 import tempfile
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
@@ -17,6 +18,8 @@ from typing import IO, Protocol, cast
 from edge.errors import ConfigError, WireError
 
 BLOCK_SIZE = 16 * 1024
+ARCHIVE_MODE = 0o600  # it may hold a whole database
+END_MARKER = bytes(2 * tarfile.BLOCKSIZE)
 PLACEHOLDER_FOLDER_NAME = "…"
 """A placeholder for an archive's top folder if it has no name."""
 
@@ -55,8 +58,12 @@ class StreamFile:
         return content[:size]
 
 
-def pack(source: Path, name: str, stream: ByteStream) -> None:
-    """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks."""
+def pack(source: Path, name: str, stream: ByteStream) -> list[str]:
+    """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks.
+
+    Returns a message for each skipped entry.
+    """
+    skipped: list[str] = []
     resolved = source.resolve()
     if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
@@ -65,10 +72,11 @@ def pack(source: Path, name: str, stream: ByteStream) -> None:
         with tarfile.open(
             fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE
         ) as archive:
-            archive.add(resolved, name, filter=_strip_owner)
+            archive.add(resolved, name, filter=partial(_strip_owner, skipped))
     except OSError as error:
         problem = f"cannot copy {error.filename or source}: {error.strerror or error}"
         raise ConfigError(problem) from error
+    return skipped
 
 
 def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
@@ -83,6 +91,43 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
     except OSError as error:
         problem = f"cannot write {error.filename or target}: {error.strerror or error}"
         raise ConfigError(problem) from error
+
+
+def save(stream: ByteStream, target: Path) -> None:
+    """Write the stream to a private file, which appears only if the archive is complete."""
+    try:
+        _write_atomically(cast("IO[bytes]", StreamFile(stream)), target, ARCHIVE_MODE)
+    except OSError as error:
+        raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
+
+
+def require_complete_tar(source: Path) -> None:
+    """Raise unless a file is an uncompressed tar archive with its end marker.
+
+    Without this check, an archive that was cut between two entries would be restored in part.
+    """
+    try:
+        with source.open("rb") as file, tarfile.open(fileobj=file, mode="r:") as archive:
+            archive.getmembers()
+            file.seek(archive.offset)
+            is_complete = file.read(len(END_MARKER)) == END_MARKER
+    except tarfile.TarError:
+        is_complete = False
+    except OSError as error:
+        raise ConfigError(f"cannot read {source}: {error.strerror or error}") from error
+    if not is_complete:
+        problem = f"cannot restore {source}: it is not a complete, uncompressed tar archive"
+        raise ConfigError(f"{problem}; use a file that `edgectl cp --archive` saved")
+
+
+def send_file(source: Path, stream: ByteStream) -> None:
+    """Send a file's content."""
+    try:
+        with source.open("rb") as file:
+            while content := file.read(BLOCK_SIZE):
+                stream.send(content)
+    except OSError as error:
+        raise ConfigError(f"cannot read {source}: {error.strerror or error}") from error
 
 
 def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
@@ -101,9 +146,10 @@ def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         yield member
 
 
-def _strip_owner(member: TarInfo) -> TarInfo | None:
-    """Return an entry without its local owner, or None for a socket or device file."""
+def _strip_owner(skipped: list[str], member: TarInfo) -> TarInfo | None:
+    """Return an entry without its local owner, or None for a pipe or device file."""
     if not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
+        skipped.append(f"{member.name}: not a regular file")
         return None
     member.uid = member.gid = 0
     member.uname = member.gname = ""

@@ -5,12 +5,14 @@ import binascii
 import posixpath
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import closing, suppress
+from pathlib import Path
 
 import msgspec
 
 from edge.errors import ConfigError, WireError
 from edge.remote.bodies import CopyDestinationInfo
-from node.containers.podman_api import HTTP_NOT_FOUND
+from node.containers import podman_api
+from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest
 from node.remote.podman import podman_stream
 from node.remote.podman.podman_stream import CHUNK_SIZE, PodmanStream, StreamingRequest
 
@@ -31,6 +33,8 @@ class ContainerFiles(msgspec.Struct, frozen=True):
     """The name of the container or volume, for error messages."""
     root: str = ""
     """The folder that paths are relative to."""
+    keeps_owners: bool = False
+    """Whether written files keep the archive's owners, instead of getting the container's user."""
 
     async def read(self, path: str) -> AsyncGenerator[bytes, None]:
         """Yield the archive of a file or folder."""
@@ -62,6 +66,14 @@ class ContainerFiles(msgspec.Struct, frozen=True):
             raise self._missing(folder)
         return CopyDestinationInfo(), folder
 
+    async def volume_at(self, path: str) -> Path | None:
+        """Return the device's folder of the volume that is mounted at a path, or None."""
+        request = PodmanRequest("GET", f"/containers/{self.container}/json")
+        reply = await podman_api.run_in_thread(PodmanApi(self.podman).send_request, request)
+        wanted = ("volume", posixpath.normpath(path))
+        mounts = (e for e in reply.json()["Mounts"] if (e["Type"], e["Destination"]) == wanted)
+        return next((Path(each["Source"]) for each in mounts), None)
+
     async def _is_folder(self, path: str) -> bool:
         with closing(await self._request("HEAD", path)) as response:
             if await response.read_status(f"look at {path}") == HTTP_NOT_FOUND:
@@ -76,7 +88,8 @@ class ContainerFiles(msgspec.Struct, frozen=True):
         if self.root:  # ".." ends at the root
             path = posixpath.normpath(self.root + posixpath.normpath(path))
         endpoint = f"/containers/{self.container}/archive"
-        request = StreamingRequest(verb=verb, path=endpoint, query={"path": path})
+        query = {"path": path} | ({"copyUIDGID": "false"} if self.keeps_owners else {})
+        request = StreamingRequest(verb=verb, path=endpoint, query=query)
         return await podman_stream.send_request(self.podman, request)
 
     def _missing(self, path: str) -> ConfigError:

@@ -61,11 +61,18 @@ async def call_podman(
 
 @asynccontextmanager
 async def mount_volume(
-    context: HandlerContext, volume: VolumeRequest
+    context: HandlerContext, volume: VolumeRequest, *, is_restore: bool = False
 ) -> AsyncIterator[HelperContainer]:
-    """Yield a helper container that mounts a volume, and remove it afterwards."""
+    """Yield a helper container that mounts a volume, and remove it afterwards.
+
+    With ``is_restore``, a missing volume is created, and is not filled from the workload's image.
+    """
     await remove_stale_helper_containers(context)
-    helper = await _choose_helper(context, volume)
+    if is_restore:
+        await podman_api.run_in_thread(volume_store(context).import_empty_image)
+        helper = HelperContainer(name=_new_helper_name())
+    else:
+        helper = await _choose_helper(context, volume)
     mount = {"Name": await podman_volume_name(context, volume), "Dest": helper.folder}
     spec = {
         "name": helper.name,
@@ -111,7 +118,7 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
     Before the workload's first start the volume has no owner. The helper then copies the workload's
     settings, and the volume is filled from the workload's image.
     """
-    name = f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{podman_api.HELPER_SUFFIX}"
+    name = _new_helper_name()
     path = await volume_path(context, volume)
     owner = path.stat() if path else None
     for replica in () if owner and owner.st_uid else calls.replicas_using_volume(context, volume):
@@ -124,6 +131,10 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
         raise ConfigError(f"cannot find {volume.title}; see `edgectl volumes`")
     await podman_api.run_in_thread(volume_store(context).import_empty_image)
     return HelperContainer(name=name, user=f"{owner.st_uid}:{owner.st_gid}")
+
+
+def _new_helper_name() -> str:
+    return f"{container_spec.TUTTI_PREFIX}-carrier-{os.urandom(6).hex()}{podman_api.HELPER_SUFFIX}"
 
 
 async def _has_image(context: HandlerContext, image: str) -> bool:

@@ -1,21 +1,23 @@
 """Handles ``cp`` for a volume, whether or not a container mounts it.
 
 An upload is staged in a helper container until it is complete, so a broken connection
-changes nothing. No program runs there to move the files, so Podman copies them a second
-time.
+changes nothing. The daemon can read volumes but not write them, so Podman then copies
+the files a second time.
 """
 
 import os
+import posixpath
 import shutil
 from contextlib import aclosing
+from pathlib import Path, PurePosixPath
 
 import msgspec
 
-from edge.errors import RuntimeFailure
-from edge.remote.bodies import CopyVolumeRequest
+from edge.errors import ConfigError, RuntimeFailure
+from edge.remote.bodies import CopyVolumeRequest, RestoreVolumeRequest, VolumeRequest
 from node.containers import podman_api
-from node.remote import copy_handler
-from node.remote.call import RemoteCall
+from node.remote import copy_handler, folder_tar
+from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers
@@ -25,27 +27,68 @@ from node.remote.volumes.helper_containers import STAGING_FOLDER
 async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the volume to the operator."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
+    path = await helper_containers.volume_path(context, request)
+    steps = PurePosixPath(posixpath.normpath(request.path)).parts[1:]
+    if path and folder_tar.is_cut_by_podman(path, steps):
+        await copy_handler.send_archive(folder_tar.stream_folder(path, steps), stream)
+        return
     async with helper_containers.mount_volume(context, request) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
-        await copy_handler.send_archive(files, request.path, stream)
+        await copy_handler.send_archive(files.read(request.path), stream)
 
 
 async def copy_into_volume(call: RemoteCall, stream: CallStream) -> None:
     """Receive a file or folder into the volume."""
     request, context = call.decode_body(CopyVolumeRequest), call.context
-    async with (
-        helper_containers.mount_volume(context, request) as helper,
-        helper_containers.mount_volume(context, request) as other,  # Podman locks the one it reads
-    ):
+    async with helper_containers.mount_volume(context, request) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, helper.folder)
-        staging = ContainerFiles(context.podman, other.name, request.title)
         target, folder = await files.resolve_copy_destination(request.path)
         await stream.send(msgspec.json.encode(target))
-        size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
-        path = await helper_containers.volume_path(context, request)
-        if path and shutil.disk_usage(path).free < size:
-            problem = f"cannot copy to {request.title}: the copy needs twice its size in disk space"
-            raise RuntimeFailure(f"{problem}; copy it in parts")
-        async with aclosing(staging.read(f"{STAGING_FOLDER}/.")) as whole:
-            await files.write(folder, whole)
+        staged = await _stage_upload(files, stream)
+        async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
+            await files.write(folder, archive)
     await podman_api.run_in_thread(os.sync)
+
+
+async def save_volume(call: RemoteCall, stream: CallStream) -> None:
+    """Send the archive of a whole volume, with its owners, modes and links."""
+    request = call.decode_body(VolumeRequest)
+    path = await helper_containers.volume_path(call.context, request)
+    if path is None:
+        raise ConfigError(f"cannot find {request.title}; see `edgectl volumes`")
+    await copy_handler.send_archive(folder_tar.stream_folder(path), stream)
+
+
+async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
+    """Extract an archive with its owners into a volume, which is created if it is missing."""
+    request, context = call.decode_body(RestoreVolumeRequest), call.context
+    await _require_empty(context, request)
+    async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
+        files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
+        staged = await _stage_upload(files, stream)
+        await _require_empty(context, request)  # a replica may have started meanwhile
+        async with aclosing(folder_tar.stream_folder(staged)) as archive:
+            await files.write(helper.folder, archive)
+    await podman_api.run_in_thread(os.sync)
+
+
+async def _stage_upload(files: ContainerFiles, stream: CallStream) -> Path:
+    """Extract the upload into the helper's staging volume; return that folder on the device."""
+    staging = msgspec.structs.replace(files, root="")
+    size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
+    staged = await staging.volume_at(STAGING_FOLDER)
+    assert staged is not None  # noqa: S101 - every helper container has it
+    await podman_api.run_in_thread(folder_tar.check_folder, staged)
+    if shutil.disk_usage(staged).free < size:
+        problem = f"cannot copy to {files.title}: the copy needs twice its size in disk space"
+        raise RuntimeFailure(f"{problem}; free space on the device, or copy it in parts")
+    return staged
+
+
+async def _require_empty(context: HandlerContext, request: RestoreVolumeRequest) -> None:
+    """Raise if the volume has files: a mix of two states can corrupt a database."""
+    path = await helper_containers.volume_path(context, request)
+    if path and not request.merge and any(path.iterdir()):
+        problem = f"cannot restore {request.title}: it is not empty"
+        advice = "stop the workload and use `edgectl volumes remove` first, or pass --merge"
+        raise ConfigError(f"{problem}; {advice}")

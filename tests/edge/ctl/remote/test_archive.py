@@ -147,3 +147,34 @@ def test_hard_link_copies_only_a_file_from_the_archive(tmp_path):
     assert left_out.startswith("a/stolen")
     assert not (saved / "stolen").exists()
     assert (saved / "twin").read_text() == "new"
+
+
+def test_pack_lists_what_it_skips(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    (skipped,) = archive.pack(tmp_path, "top", LoopbackStream())
+    assert "top/pipe" in skipped
+
+
+@pytest.mark.parametrize("length", [0, 512, 1024, 1536])
+def test_truncated_archive_is_not_restored(tmp_path, length):
+    whole = packed(("a", tarfile.REGTYPE, ""), ("b", tarfile.REGTYPE, "")).take()
+    path = tmp_path / "saved.tar"
+    path.write_bytes(whole)
+    archive.require_complete_tar(path)
+    path.write_bytes(whole[:length])
+    with pytest.raises(ConfigError):
+        archive.require_complete_tar(path)
+
+
+def test_interrupted_save_keeps_the_previous_archive(tmp_path):
+    class Broken(LoopbackStream):
+        def take(self):
+            if not self.waiting:
+                raise WireError("the connection broke")
+            return super().take()
+
+    path = tmp_path / "saved.tar"
+    archive.save(LoopbackStream(b"first"), path)
+    with pytest.raises(WireError):
+        archive.save(Broken(bytes(100_000)), path)
+    assert [(e.name, e.read_bytes()) for e in tmp_path.iterdir()] == [("saved.tar", b"first")]

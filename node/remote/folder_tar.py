@@ -1,0 +1,137 @@
+"""Streams a folder of the device as a tar archive, with numeric owners, modes, times and links.
+
+Podman's archives are no backup: they give all files one owner, and omit `SKIPPED_BY_PODMAN`.
+A container may change the folder meanwhile, so each file is opened relative to its parent, and
+symlinks are never followed.
+"""
+
+import os
+import stat
+import tarfile
+from collections.abc import AsyncGenerator, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from itertools import islice
+from pathlib import Path
+
+from edge.errors import RuntimeFailure
+from edge.units import KIB
+from node.containers import podman_api
+
+SKIPPED_BY_PODMAN = frozenset({"dev", "proc", "sys"})
+"""Names that Podman omits at the top of a container, and by mistake also of a volume."""
+CHUNK_BYTES = 256 * KIB
+OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+MAX_DEPTH = 256
+"""The deepest nesting of folders. Each level holds a file descriptor and a stack frame."""
+TAR_TYPES = {
+    stat.S_IFREG: tarfile.REGTYPE,
+    stat.S_IFDIR: tarfile.DIRTYPE,
+    stat.S_IFLNK: tarfile.SYMTYPE,
+    stat.S_IFIFO: tarfile.FIFOTYPE,
+}
+Entry = tuple[int | None, str, tarfile.TarInfo, os.stat_result]
+"""A file's parent descriptor, name, tar header and status."""
+
+
+def is_cut_by_podman(folder: Path, steps: Sequence[str] = ()) -> bool:
+    """Return whether Podman would omit files from its archive of this path in a volume."""
+    if steps:
+        return steps[0] in SKIPPED_BY_PODMAN
+    return any(os.path.lexists(folder / name) for name in SKIPPED_BY_PODMAN)
+
+
+async def stream_folder(
+    folder: Path, steps: Sequence[str] = (), *, with_top: bool = True
+) -> AsyncGenerator[bytes, None]:
+    """Yield the archive of a folder; raise `RuntimeFailure` or `OSError` if it is incomplete.
+
+    ``steps`` are the names that lead to a file or folder inside, to archive only that.
+    """
+    pieces = _archive(islice(_walk_from(folder, steps), 0 if with_top else 1, None))
+    while chunk := await podman_api.run_in_thread(_next_chunk, pieces):
+        yield chunk
+
+
+def check_folder(folder: Path) -> None:
+    """Raise the errors that `stream_folder` would raise for a folder's file types and depth."""
+    for _ in _walk(None, str(folder), "."):
+        pass
+
+
+def _next_chunk(pieces: Iterator[bytes]) -> bytes:
+    chunk = bytearray()
+    while len(chunk) < CHUNK_BYTES and (piece := next(pieces, None)) is not None:
+        chunk += piece
+    return bytes(chunk)
+
+
+def _archive(entries: Iterator[Entry]) -> Iterator[bytes]:
+    first_names: dict[int, str] = {}  # by inode, for files with several hard links
+    for parent, name, member, status in entries:
+        with suppress(FileNotFoundError):  # it was deleted meanwhile
+            if member.isreg() and status.st_ino in first_names:
+                member.type, member.linkname = tarfile.LNKTYPE, first_names[status.st_ino]
+            elif member.issym():
+                member.linkname = os.readlink(name, dir_fd=parent)
+            if not member.isreg():
+                yield member.tobuf(tarfile.PAX_FORMAT)
+                continue
+            yield from _regular_file(os.open(name, OPEN_FLAGS, dir_fd=parent), member)
+            if status.st_nlink > 1:
+                first_names[status.st_ino] = member.name
+    yield bytes(2 * tarfile.BLOCKSIZE)
+
+
+def _regular_file(descriptor: int, member: tarfile.TarInfo) -> Iterator[bytes]:
+    try:
+        left = member.size = os.fstat(descriptor).st_size
+        yield member.tobuf(tarfile.PAX_FORMAT)
+        while left:
+            content = os.read(descriptor, min(left, CHUNK_BYTES))
+            if not content:
+                problem = f"cannot archive {member.name}: it shrank while it was being read"
+                raise RuntimeFailure(f"{problem}; stop the workload first")
+            left -= len(content)
+            yield content
+        yield bytes(-member.size % tarfile.BLOCKSIZE)
+    finally:
+        os.close(descriptor)
+
+
+def _walk_from(folder: Path, steps: Sequence[str]) -> Iterator[Entry]:
+    *parents, name = (str(folder), *steps)
+    with ExitStack() as opened:
+        parent = None
+        for step in parents:
+            parent = os.open(step, OPEN_FLAGS | os.O_DIRECTORY, dir_fd=parent)
+            opened.callback(os.close, parent)
+        yield from _walk(parent, name, name if steps else ".")
+
+
+def _walk(parent: int | None, name: str, path: str) -> Iterator[Entry]:
+    """Yield a file and everything below it; ``path`` is its name in the archive."""
+    status = os.lstat(name, dir_fd=parent)
+    if stat.S_ISSOCK(status.st_mode):  # useless without the program that listens on it
+        return
+    yield parent, name, _header(path, status), status
+    if not stat.S_ISDIR(status.st_mode):
+        return
+    if path.count("/") >= MAX_DEPTH:
+        raise RuntimeFailure(f"cannot archive folders that are nested more than {MAX_DEPTH} deep")
+    descriptor = os.open(name, OPEN_FLAGS | os.O_DIRECTORY, dir_fd=parent)
+    try:
+        for child in sorted(os.listdir(descriptor)):  # noqa: PTH208 - of a descriptor
+            with suppress(FileNotFoundError):  # it was deleted meanwhile
+                yield from _walk(descriptor, child, f"{path}/{child}")
+    finally:
+        os.close(descriptor)
+
+
+def _header(path: str, status: os.stat_result) -> tarfile.TarInfo:
+    kind = TAR_TYPES.get(stat.S_IFMT(status.st_mode))
+    if kind is None:
+        raise RuntimeFailure(f"cannot copy {path}: it is a device file; remove it")
+    member = tarfile.TarInfo(path)
+    member.type, member.mode, member.mtime = kind, stat.S_IMODE(status.st_mode), status.st_mtime
+    member.uid, member.gid = status.st_uid, status.st_gid
+    return member
