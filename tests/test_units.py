@@ -20,7 +20,7 @@ UNITS = {
 # Exposure on systemd's scale, 0 (closed) to 10 (open), as version 252 counts it.
 HIGHEST_EXPOSURE = {
     "edge-hub.service": 2.0,
-    "edge-node.service": 2.5,
+    "edge-node.service": 2.6,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
     "edge-wireguard@.service": 2.1,

@@ -284,7 +284,7 @@ def change_operators(target, *operators):
     [
         (a.operator("other"), "not-authorised"),
         (a.operator(scope=documents.Scope(name="far", sites=("far",))), "out-of-scope"),
-        (a.operator(expires_at=a.NOW + 1), "expired-key"),
+        (a.operator(expires_at=a.NOW + 1), "expired"),
     ],
 )
 async def test_open_call_ends_when_its_operator_loses_access(
