@@ -29,7 +29,8 @@ GROWTH_ALLOWED = {
     "files": 150,
     "firewall_lines": 60,
     "interfaces": 3,
-    "containers": 3,
+    "containers": 12,  # devices create standby containers when they are idle
+    "duplicate_containers": 1,
     "volumes": 2,
     "images": 1,
 }
