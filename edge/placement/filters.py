@@ -220,10 +220,15 @@ def _has_foreign_ports(ask: Ask, node: NodeView, _load: Load) -> str | None:
     # A function that was signed without `ports` still uses one.
     function_ports = ports.http_trigger_host_ports(ask.was) if ask.was else ()
     for port in ask.workload.ports:
-        is_busy = any(ports.ports_conflict(port, busy) for busy in node.ports)
+        busy = [each.address for each in node.ports if ports.ports_conflict(port, each)]
         is_own = port in own or any(ports.ports_conflict(port, each) for each in function_ports)
-        if is_busy and not is_own:
-            return f"port {ports.format_port(port)} is taken by a program of the device"
+        if busy and not is_own:
+            problem = f"port {ports.format_port(port)} is taken by a program of the device"
+            # A device reports the address of a listener only if it is on loopback.
+            if not all(map(ports.is_loopback, busy)) or port.address in busy:
+                return problem
+            entry = f"ADDRESS:{port.host}:{port.container}/{port.protocol}"
+            return f'{problem}, on {busy[0]} only: publish it on the LAN address, as "{entry}"'
     return None
 
 

@@ -19,6 +19,10 @@ def ports_conflict(first: Port, second: Port) -> bool:
     return bool(wildcards) or first.address == second.address
 
 
+def is_loopback(address: str) -> bool:
+    return address.startswith("127.") or address == "::1"
+
+
 def format_port(port: Port) -> str:
     """Format a host port as ``8080/tcp``."""
     return f"{port.host}/{port.protocol}"

@@ -60,6 +60,14 @@ REJECTED: list[tuple[dict[str, Any], dict[str, Any], str]] = [
         {"ports": (HTTP,)},
         "port 8080/tcp is taken by a program of the device",
     ),
+    (
+        {"ports": (Port(host=53, container=53, protocol="udp"),)},
+        {"ports": (Port(host=53, container=53, protocol="udp", address="127.0.0.53"),)},
+        (
+            "port 53/udp is taken by a program of the device, on 127.0.0.53 only:"
+            ' publish it on the LAN address, as "ADDRESS:53:53/udp"'
+        ),
+    ),
     ({"resources": Resources(memory=1000 * MIB)}, {}, "needs 1000 MiB, has 960 MiB free"),
 ]
 ACCEPTED: list[tuple[dict[str, Any], dict[str, Any]]] = [
