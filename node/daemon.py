@@ -21,7 +21,7 @@ from edge.errors import EdgeError, StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.names import Slot
 from edge.placement import volumes
-from edge.services import firewalls
+from edge.services import firewalls, site_dns
 from node import status
 from node.containers import private_folders
 from node.containers.container_spec import HostSettings
@@ -117,6 +117,7 @@ class _Daemon:
         self.runtime = PodmanRuntime(settings.podman, self.host, private)
         self.volumes = VolumeInventory(settings.state, self.runtime.volumes, self._reset_init_jobs)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
+        self.network.dns.on_lan_status = self.report_due.set
         self.failover = FailoverService(
             agent=self.agent,
             runtime=self.runtime,
@@ -258,7 +259,7 @@ class _Daemon:
         """Periodically check for a firewall that blocks the containers' traffic."""
         veths = self.runtime.veths
         while veths.is_ready:
-            is_blocking = bool(self.agent.facts.firewall)
+            is_blocking = self.agent.facts.firewall or self.network.dns.lan_status == "firewall"
             interval = FIREWALL_RECHECK_INTERVAL if is_blocking else FIREWALL_CHECK_INTERVAL
             await asyncio.sleep(interval)
             await self._check_firewall()
@@ -266,7 +267,9 @@ class _Daemon:
     async def _check_firewall(self) -> None:
         """Put new containers on Podman's network while a host firewall blocks Tutti's network."""
         if self.runtime.veths.is_ready:
-            blocker = firewalls.blocking_firewall(await asyncio.to_thread(nft.list_ruleset))
+            ruleset = await asyncio.to_thread(nft.list_ruleset)
+            blocker = firewalls.blocking_firewall(ruleset)
+            self.network.dns.is_lan_blocked = firewalls.drops_lan_dns(ruleset)
             self.runtime.veths.is_blocked = firewalls.blocks_forwarding(blocker)
             if blocker != self.agent.facts.firewall:
                 self.agent.facts = structs.replace(self.agent.facts, firewall=blocker)
@@ -326,6 +329,7 @@ class _Daemon:
             address=self.hub.local_ip_address,
             replicas=self._statuses(),
             neighbours=self.failover.failover_loop.neighbour_statuses(),
+            active_features=site_dns.encode_status(self.network.dns.lan_status),
         )
         return await self.hub.send_report(structs.replace(report, volumes=stored))
 

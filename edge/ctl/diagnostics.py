@@ -7,6 +7,7 @@ the next command to run. Rules shared with the hub's alerts are in `edge.health_
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import islice
 
 from msgspec import Struct, field
 
@@ -16,6 +17,7 @@ from edge.api.broker import BrokerCheck
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voter_status import VoterStatus
+from edge.ctl.net import dns_status
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.documents import Deployment, schemas
@@ -68,6 +70,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """Maps each registry that rejects the fleet's login to its error message."""
     voters: tuple[VoterStatus, ...] = ()
     """The quorum status of each site that has a quorum, or needs one for ``strict`` replicas."""
+    dns_sites: tuple[str, ...] = ()
+    """The sites whose devices should answer DNS queries from the LAN."""
     documents: tuple[str, ...] = ()
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
@@ -221,6 +225,11 @@ def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
         text = f"{row.name}: {firewalls.describe_blocking_firewall(row.firewall)}"
         command = firewalls.allow_containers_command(row.firewall)
         yield problem_finding("devices", text, f"on {row.name}: {command}")
+
+
+def _site_dns(fleet: DoctorInput) -> Iterator[Finding]:
+    for site in sorted(fleet.dns_sites):
+        yield from islice(dns_status.check_site_dns(fleet.nodes, site), MAX_LISTED)
 
 
 def _disks(fleet: DoctorInput) -> Iterator[Finding]:
@@ -430,6 +439,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _nodes,
     _not_ready,
     _firewalls,
+    _site_dns,
     _disks,
     _sites,
     _secrets,

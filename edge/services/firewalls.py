@@ -7,7 +7,7 @@ if it is about traffic to the device itself and not about forwarded traffic.
 
 import re
 
-from edge.services import nft_trace
+from edge.services import nft_trace, site_dns
 from edge.services.nft_trace import Packet, Table
 
 CONTAINER_NETWORK = "240.0.0.0/7"
@@ -33,7 +33,15 @@ DNS_QUERY: Packet = {
     **NEW_CONNECTION,
     "meta l4proto": "udp",
     "ip daddr": "127.0.0.1",
-    "th dport": 47_011,  # dnsmasq listens on an ephemeral port
+    "th dport": 62_011,  # one of dnsmasq's ports
+}
+LAN_DNS_QUERY: Packet = {
+    "meta nfproto": "ipv4",
+    "meta iifname": nft_trace.ANY_UPLINK,
+    "meta l4proto": "udp",
+    "ct state": "new",
+    "ct status": "dnat",
+    "th dport": site_dns.SERVER_PORT,
 }
 
 FORWARD_RULES = (f"ip saddr {CONTAINER_NETWORK}", f"ip daddr {CONTAINER_NETWORK}")
@@ -85,6 +93,12 @@ def blocking_firewall(ruleset: str) -> str:
     while len(entries) > 1 and len(SEPARATOR.join(entries)) > MAX_REPORT_CHARS:
         entries.pop()  # reported once the others are fixed
     return SEPARATOR.join(entries)[:MAX_REPORT_CHARS]
+
+
+def drops_lan_dns(ruleset: str) -> bool:
+    """Return whether a firewall certainly drops the LAN's queries to Tutti's DNS server."""
+    tables = nft_trace.parse_tables(ruleset)
+    return any(nft_trace.dropping_chain(each, "input", LAN_DNS_QUERY) for each in tables)
 
 
 def _chain_that_blocks_forwarding(table: Table) -> str:

@@ -14,6 +14,8 @@ from msgspec import Struct, field
 Packet = Mapping[str, str | int]
 """The known properties of a packet, by nft's name for them, such as ``ip saddr``."""
 Statement = dict[str, Any]
+ANY_UPLINK = "?"
+"""An interface name that stands for any interface except loopback and Tutti's own."""
 VERDICTS = frozenset({"accept", "drop", "reject", "return", "jump", "goto", "queue"})
 SELECTORS = frozenset({"meta iifname", "meta oifname", "ip saddr", "ip daddr"})
 SYNONYMS = {
@@ -146,7 +148,13 @@ def _contains(pattern: object, value: str | int) -> bool | None:
         case {"range": [int(low), int(high)]} if isinstance(value, int):
             return low <= value <= high
         case str() if isinstance(value, str) and not pattern.startswith("@"):
-            return value.startswith(pattern[:-1]) if pattern.endswith("*") else value == pattern
+            return _matches_name(pattern, value)
         case int() if isinstance(value, int):
             return value == pattern
     return None
+
+
+def _matches_name(pattern: str, name: str) -> bool | None:
+    if name == ANY_UPLINK:
+        return False if pattern in {"lo", "tt*", "wgt*"} else None
+    return name.startswith(pattern[:-1]) if pattern.endswith("*") else name == pattern

@@ -17,6 +17,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     address: str,
     replicas: Iterable[ReplicaStatus],
     neighbours: Iterable[Neighbour] = (),
+    active_features: Iterable[str] = (),
 ) -> Report:
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device, features = agent.device, (secret_files.SECRET_FILES_FEATURE,)
@@ -31,7 +32,9 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         facts=agent.facts,
         replicas=tuple(replicas),
         held=inventory.stored_documents(device.ledger, device.store.missing),
-        schemas=schemas.encode_capabilities(schemas.newest_schema(), __version__, features),
+        schemas=schemas.encode_capabilities(
+            schemas.newest_schema(), __version__, (*features, *active_features)
+        ),
         neighbours=tuple(neighbours),
         failures=agent.rollouts.failures(),
     )

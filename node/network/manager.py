@@ -11,7 +11,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.install import oci_hook
@@ -19,8 +18,6 @@ from edge.names import Slot, WorkloadName
 from edge.placement import ports
 from edge.services import policy
 from node.containers.actions import Stop
-from node.containers.network import veth
-from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.network.veth_manager import interface_exists
 from node.containers.podman_runtime import PodmanRuntime
@@ -30,8 +27,8 @@ from node.device import facts
 from node.network import inherited, link_monitor, nft_table, stale_connections
 from node.network.backends import select_backends
 from node.network.conntrack import ConnectionCleaner
-from node.network.dns import etc_files
-from node.network.dns.dnsmasq import DnsmasqPool, ServiceNames, container_dns_args, lan_dns_args
+from node.network.dns.records import ServiceNames
+from node.network.dns.service import DnsService
 from node.network.firewall import Firewall, conntrack_warning
 from node.network.inherited import InheritedBackends
 from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
@@ -51,13 +48,9 @@ DNS_FILES_REFRESH_INTERVAL = 60.0
 """Seconds between checks of the device's own hosts and resolv.conf files."""
 WARNING_PREFIX_CHARS = 40
 """Characters compared to detect a repeated warning. The rest may hold changing numbers."""
-DEVICE_HOSTS_FILE = Path("/etc/hosts")
-RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 PROC_NET = Path("/proc/net")
 
 Endpoints = tuple[ContainerEndpoint, ...]
-ContainerServices = Mapping[str, ServiceNames]
-"""Container name → the services that it may call."""
 
 
 class ContainerNetwork(Struct, frozen=True, kw_only=True):
@@ -97,8 +90,7 @@ class NetworkManager:
         self._warning = ""
         self._lock = asyncio.Lock()
         self._overlay: OverlayNetwork | None = None
-        self._written: ContainerServices = {}
-        self._resolver = DnsmasqPool()
+        self.dns = DnsService(agent, self._veths)
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
         """A cache of the services each workload may call, and the config version it is for."""
 
@@ -252,16 +244,14 @@ class NetworkManager:
 
     async def _write(self, *, is_fresh: bool) -> None:
         endpoints, allowed = self._veths.endpoints, self._allowed_services()
-        services = {e.name: allowed[e.deployment, e.workload] for e in endpoints}
         state = self._snapshot(endpoints, allowed)
         if self._overlay is not None:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
             state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
-        state = self._add_dns_ports(state, services)
+        lan = self._overlay.lan_dns_records() if self._overlay else None
+        state = await self.dns.sync_servers(state, lan)
         await self._write_table(state)
-        if is_fresh or services != self._written:
-            await asyncio.to_thread(self._write_etc_files, endpoints, services, state)
-            self._written = services
+        await self.dns.write_etc_files(state, is_fresh=is_fresh)
 
     async def _write_table(self, state: NetworkState) -> None:
         """Update the nftables table, and end the connections that no longer match it."""
@@ -333,15 +323,6 @@ class NetworkManager:
             function_ports=self._function_ports,
         )
 
-    def _add_dns_ports(self, state: NetworkState, services: ContainerServices) -> NetworkState:
-        """Start DNS servers for containers and LAN; add their ports to ``state``."""
-        clients = (e.name for e in state.published if e.address and services.get(e.name))
-        configs = {name: container_dns_args(services[name]) for name in clients}
-        lan = lan_dns_args(state.lan_records) if state.lan_records else ()
-        ports = self._resolver.sync_processes({*configs.values(), *([lan] if lan else [])})
-        dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
-        return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan, 0))
-
     def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
         """Return the services each local workload may call (cached)."""
         ledger = self._agent.ledger
@@ -358,21 +339,6 @@ class NetworkManager:
         for key in callers - cache.keys():
             cache[key] = policy.reachable_services(ledger.deployments, *key)
         return {key: cache[key] for key in callers}
-
-    def _write_etc_files(
-        self, endpoints: Endpoints, services: ContainerServices, state: NetworkState
-    ) -> None:
-        device = _read_or_empty(DEVICE_HOSTS_FILE)
-        servers = [_read_or_empty(path) for path in RESOLV_CONF_FILES]
-        documents = self._agent.ledger.deployments
-        for endpoint in endpoints:
-            first = veth.GATEWAY_ADDRESS if endpoint.name in state.dns_ports else ""
-            resolv_conf = etc_files.render_resolv_conf(*servers, first=first)
-            own = (endpoint.address, endpoint.host_name)
-            gateway = veth.GATEWAY_ADDRESS if endpoint.address else nft_table.LOOPBACK
-            extra = policy.extra_hosts(documents, endpoint.deployment, endpoint.workload)
-            hosts = etc_files.render_hosts(device, own, gateway, services[endpoint.name], extra)
-            self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
 
 
 async def _wait_for_ports(endpoint: ContainerEndpoint) -> None:
@@ -396,10 +362,3 @@ def _port_in_use(endpoint: ContainerEndpoint) -> str:
         if any(ports.ports_conflict(port, own) for own in endpoint.ports):
             return ports.format_port(port)
     return ""
-
-
-def _read_or_empty(path: Path) -> str:
-    try:
-        return path.read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return ""

@@ -14,7 +14,7 @@ from edge.services.policy import Service, ServiceRecord
 from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
 from node.network import peers
-from node.network.peers import LanDnsRecords, RemoteReplica
+from node.network.peers import RemoteReplica
 
 TABLE_NAME = "inet tutti"
 LOOPBACK = "127.0.0.1"
@@ -91,8 +91,6 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Addresses of the devices at other sites that this device has a tunnel to."""
     allowed_inbound: Collection[tuple[str, Service]] = ()
     """Pairs of a remote gateway's address and a local service that it may call."""
-    lan_records: LanDnsRecords = field(default_factory=dict)
-    """DNS records for the LAN."""
     lan_dns_port: int = 0
     """Port of the DNS server for the LAN, or 0 for none."""
     dns_ports: Mapping[str, int] = field(default_factory=dict)
@@ -158,7 +156,8 @@ def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
         prefix = peers.subnet_prefix(state.number)
         yield "trying", f"{prefix}1", f"{prefix}{TEST_CONNECTION_OCTET}"
     if state.lan_dns_port:
-        yield "lan_asks", "udp", str(state.lan_dns_port)
+        for protocol in ("tcp", "udp"):
+            yield "lan_asks", protocol, str(state.lan_dns_port)
     for service in state.remote_services:
         for served in service.serves:
             yield "elsewhere", _destination(service.address, served), ""

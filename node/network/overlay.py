@@ -26,7 +26,6 @@ from node.network.tunnel_epochs import EPOCH_GOSSIP_KEY, TunnelEpochs
 from node.network.wireguard import WireGuardInterface
 
 PROC_NET = Path("/proc/net")
-DNS_PORT = 53
 STARTUP_PERIOD = 30.0
 """Seconds to wait for the first gossip. The other daemons may be restarting as well."""
 TUNNEL_PORT_OFFSET = 1
@@ -128,7 +127,6 @@ class OverlayNetwork:
         taken: Collection[Port] = ()
         if state.site_ports:
             taken = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
-        names = peers.lan_dns_records(ledger, view)
         return replace(
             state,
             number=number,
@@ -136,7 +134,6 @@ class OverlayNetwork:
             process_ids=peers.remote_process_ids(numbers, view),
             has_all_remotes=self._has_all_remotes,
             site_ports=_free_ports(state.site_ports, taken),
-            lan_records={} if any(each.host == DNS_PORT for each in taken) else names,
             remote_services=routes.remote_services,
             remote_gateways=[f"{peers.subnet_prefix(each.number)}1" for each in remote_peers],
             allowed_inbound=routes.allowed_inbound,
@@ -160,6 +157,10 @@ class OverlayNetwork:
                     outdated.append(peer.device)
         if outdated:
             await asyncio.to_thread(self._tunnel.reset_peers, outdated)
+
+    def lan_dns_records(self) -> peers.LanDnsRecords | None:
+        """Return the DNS records for the LAN, or None if site DNS is off."""
+        return peers.lan_dns_records(self._agent.ledger, self._mesh.view)
 
     def device_subnets(self) -> Mapping[str, str]:
         """Return device names by subnet prefix, such as ``240.0.5``."""

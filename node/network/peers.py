@@ -270,18 +270,18 @@ def site_wide_ports(ledger: Ledger, device: str) -> dict[WorkloadKey, tuple[Port
     }
 
 
-def lan_dns_records(ledger: Ledger, view: MeshView) -> LanDnsRecords:
-    """Return the DNS records for the LAN, if an operator has enabled them.
+def lan_dns_records(ledger: Ledger, view: MeshView) -> LanDnsRecords | None:
+    """Return the DNS records for the LAN, or None if no operator has enabled them.
 
     They cover the site-wide ports, so each name resolves to every online device that
     serves the port.
     """
     site = ledger.site_of(ledger.me)
     settings = ledger.newest(SiteSettings).get(site)
-    if settings is None or not settings.dns or ledger.plan is None:
-        return {}
+    if settings is None or not settings.dns:
+        return None
     records: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {}
-    for member in ledger.plan.members:
+    for member in ledger.plan.members if ledger.plan else ():
         is_online = member.device == ledger.me or _is_online(view, member.device)
         if not (member.address and is_online):
             continue

@@ -63,14 +63,18 @@ UFW_INPUT = "iptables -A INPUT -i tt+ -s 240.0.0.0/7 -j ACCEPT\n"
 FROM_VETHS = 'iifname "tt*" accept'
 
 
-def report_after(script):
-    """Run a script in a new network namespace, and return what a device would report."""
+def ruleset_after(script):
+    """Run a script in a new network namespace, and return the resulting ruleset."""
     script = f"set -e\nnft -f {RULES_FILE}\n{script}\nnft --json --terse list ruleset"
     done = subprocess.run(
         ["unshare", "--net", "sh", "-c", script], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
-    return firewalls.blocking_firewall(done.stdout)
+    return done.stdout
+
+
+def report_after(script):
+    return firewalls.blocking_firewall(ruleset_after(script))
 
 
 CASES = {
@@ -98,6 +102,15 @@ CASES = {
 @pytest.mark.parametrize(("script", "expected"), CASES.values(), ids=CASES)
 def test_reports_a_firewall_only_if_it_certainly_blocks(script, expected):
     assert report_after(script) == expected
+
+
+@pytest.mark.parametrize(
+    ("rule", "expected"),
+    [(FROM_VETHS, True), ("udp dport 61053 accept", False), ('iifname "eth0" accept', False)],
+)
+def test_detects_a_firewall_that_drops_dns_queries_from_the_lan(rule, expected):
+    """Opening port 53 is not enough, because the queries are redirected first."""
+    assert firewalls.drops_lan_dns(ruleset_after(nft(own_firewall(inbound=rule)))) is expected
 
 
 def test_command_for_nftables_conf_works_at_once_and_after_a_reboot(tmp_path):

@@ -20,6 +20,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
+from edge.documents import SiteSettings
 from edge.errors import ConfigError, EdgeError
 from edge.placement import left_behind
 from edge.text_utils import pluralise
@@ -78,7 +79,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     """Query the hub and connect to the broker, but contact no registry."""
     fleet.sync_trust()
     distribution.fetch_devices_and_secrets(fleet)
-    fleet.fetch("deployment/", "voters/", "maintenance/")
+    fleet.fetch("deployment/", "voters/", "maintenance/", "site/")
     hub = fleet.hub
     info, status = hub.info(), hub.get_hub_status()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
@@ -112,6 +113,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
             voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
             for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)
         ),
+        dns_sites=tuple(site for site, e in fleet.ledger.newest(SiteSettings).items() if e.dns),
         documents=tuple(fleet.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger

@@ -1,16 +1,23 @@
 """`edgectl site`: manages a site's DNS, and the devices that vote in its failover quorum."""
 
+import time
+
 import click
 
+from edge.api.nodes import NodeRow
 from edge.ctl.failover import initial_voters, voter_status, voters
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.failover.voters import VoterChangeRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.net import dns_status
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import SiteSettings, Voters
+
+DNS_CONFIRMATION_TIMEOUT = 10.0
+"""Seconds to wait for the devices to report that they answer DNS."""
 
 
 @click.group()
@@ -49,6 +56,7 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
     """Show or set whether the devices of SITE serve DNS on their LAN.
 
     They resolve names such as web.shop.internal for ports that are published site-wide.
+    Each device that does not answer is named, with the reason.
     """
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("site/")
@@ -66,10 +74,31 @@ def dns(opts: GlobalOptions, site_name: str, *, is_on: bool | None) -> None:
             )
             fleet.submit(document)
         settings = fleet.ledger.newest(SiteSettings).get(site_name)
-    answers = settings is not None and settings.dns
-    verb = "answer" if answers else "do not answer"
-    text = f"devices of site {site_name} {verb} DNS on their network"
-    opts.print_result({"site": site_name, "dns": answers}, text)
+        is_enabled = settings is not None and settings.dns
+        timeout = DNS_CONFIRMATION_TIMEOUT if is_on else 0.0
+        devices = _wait_for_dns_status(fleet, site_name, timeout) if is_enabled else []
+    silent = dns_status.silent_devices(devices)
+    for name, (reason, remedy) in silent.items():
+        terminal.print_message(f"warning: {name} does not answer DNS: {reason}; {remedy}")
+    text = f"site {site_name}: DNS is off"
+    if is_enabled:
+        answering = f"{len(devices) - len(silent)} of {len(devices)} devices answer"
+        text = f"site {site_name}: DNS is on, {answering}"
+    reasons = {name: reason for name, (reason, _) in silent.items()}
+    opts.print_result({"site": site_name, "dns": is_enabled, "not_answering": reasons}, text)
+
+
+def _wait_for_dns_status(fleet: Fleet, site_name: str, timeout: float) -> list[NodeRow]:
+    """Return a site's devices once the online ones report a DNS status, or after the timeout."""
+    deadline = time.monotonic() + timeout
+    rows, etag = fleet.hub.list_nodes_if_changed("", 0.0)
+    while True:
+        devices = dns_status.site_devices(rows or (), site_name)
+        remaining = deadline - time.monotonic()
+        if remaining <= 0 or not any(map(dns_status.is_awaited, devices)):
+            return devices
+        changed, etag = fleet.hub.list_nodes_if_changed(etag, remaining)
+        rows = changed or rows
 
 
 def _parse_change(changes: dict[str, str | None]) -> VoterChangeRequest | None:

@@ -1,12 +1,11 @@
 """Builds the network fields of a container's Podman spec."""
 
 import re
-from collections.abc import Iterable
 from typing import Any
 
 from msgspec import Struct
 
-from edge.model import Port
+from edge.model import Port, Workload
 from edge.names import replica_of
 from edge.placement.ports import container_ports
 from node.containers.network import veth
@@ -40,7 +39,7 @@ def build_network_fields(replica: Replica, attachment: VethAttachment | None) ->
         # Without a hostname of its own, it uses the device's.
         if workload.hostname:
             network |= {"hostname": workload.hostname, "utsns": {"nsmode": "private"}}
-        return network | (_managed_files(attachment, (HOSTS_FILE,)) if attachment else {})
+        return network | (_managed_files(attachment, workload) if attachment else {})
     network["hostname"] = host_name(replica)
     # Without capabilities a process cannot bind port 80. Allowing that is safe in a
     # private network namespace.
@@ -53,19 +52,22 @@ def build_network_fields(replica: Replica, attachment: VethAttachment | None) ->
             hosts = sorted(workload.hosts.items())
             network["hostadd"] = [f"{name}:{address}" for name, address in hosts]
         return network
-    fields, address = _managed_files(attachment, ETC_FILES), attachment.endpoint.address
+    fields, address = _managed_files(attachment, workload), attachment.endpoint.address
     ports = veth.encode_ports_label(container_ports(workload))
     fields["labels"] |= {ADDRESS_LABEL: address, PORTS_LABEL: ports}
     fields["netns"] = {"nsmode": "none"}  # the OCI hook adds the interface
     fields["annotations"] = {ADDRESS_LABEL: address}
-    return network | fields | {"use_image_resolve_conf": True}
+    return network | fields
 
 
-def _managed_files(attachment: VethAttachment, files: Iterable[str]) -> dict[str, Any]:
+def _managed_files(attachment: VethAttachment, workload: Workload) -> dict[str, Any]:
     """Return the spec fields that mount the daemon-managed hosts and resolv.conf files."""
+    mounted = {each.target for each in workload.volumes}  # Podman rejects a second mount
+    files = [name for name in ETC_FILES if f"/etc/{name}" not in mounted]
     return {
         "labels": {NAME_LABEL: attachment.endpoint.host_name},
         "use_image_hosts": True,
+        "use_image_resolve_conf": True,
         "mounts": [_etc_file_mount(attachment, name) for name in files],
     }
 

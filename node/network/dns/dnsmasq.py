@@ -11,31 +11,27 @@ dnsmasq is optional: programs that read /etc/hosts work without it.
 import shutil
 import socket
 import subprocess
+import zlib
 from collections.abc import Iterable
 from contextlib import suppress
 
 from msgspec import Struct
 
-from edge.services.policy import SERVICE_DOMAIN, ServiceRecord
+from edge.services import site_dns
 from node.network.commands import SEARCH_PATH
-from node.network.nft_table import LOOPBACK
-from node.network.peers import LanDnsRecords
+from node.network.dns.records import LAN_DNS_ARGS, DnsmasqArgs
 
-ServiceNames = tuple[ServiceRecord, ...]
-"""The DNS records of the services that one container may call, sorted."""
-DnsmasqArgs = tuple[str, ...]
-"""The arguments of one dnsmasq process. They also identify the process."""
 DNSMASQ_COMMON_ARGS = (
-    "--no-daemon",  # also keeps the user ID, which the daemon may not change
-    "--conf-file=/dev/null",
-    "--no-hosts",
-    f"--local=/{SERVICE_DOMAIN}/",
+    "--keep-in-foreground",  # with --no-daemon, one TCP client would block all others
+    *("--user=", "--group="),  # the daemon may not change its user ID
+    *("--pid-file=", "--log-facility=-", "--conf-file=/dev/null", "--no-hosts"),
     "--dns-loop-detect",  # the device's DNS server may be a container that queries us
 )
-CONTAINER_DNS_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
-LAN_DNS_ARGS = ("--bind-dynamic", "--local-service")
-"""dnsmasq options for the LAN's DNS server, which answers only directly attached networks."""
 EXIT_WITH_PARENT_WRAPPER = ("setpriv", "--pdeathsig", "TERM", "--")
+CONTAINER_DNS_PORTS = range(61_100, 65_000)
+"""Above the kernel's ephemeral ports, so that no client socket takes one during a restart."""
+PORT_ATTEMPTS = 100
+STOP_TIMEOUT = 1.0  # seconds; dnsmasq exits within milliseconds
 
 
 class _Server(Struct):
@@ -53,6 +49,9 @@ class DnsmasqPool:
 
     def __init__(self) -> None:
         self._servers: dict[DnsmasqArgs, _Server] = {}
+        self.is_installed = True
+        self.failures: dict[DnsmasqArgs, str] = {}
+        """The servers that the last sync found dead or could not start, with the reason."""
 
     def sync_processes(self, configs: Iterable[DnsmasqArgs]) -> dict[DnsmasqArgs, int]:
         """Run one dnsmasq per argument list, and return the port of each.
@@ -60,19 +59,38 @@ class DnsmasqPool:
         The result is empty if dnsmasq is not installed.
         """
         program = shutil.which("dnsmasq", path=SEARCH_PATH)
+        self.is_installed, self.failures = program is not None, {}
         desired = set(configs) if program else set()
         for args in self._servers.keys() - desired:
-            self._servers.pop(args).process.terminate()
-        for args in desired:
-            server = self._servers.get(args)
-            if server is None or server.process.poll() is not None:
-                with suppress(OSError):
-                    self._servers[args] = _start(str(program), args)
+            _stop(self._servers.pop(args).process)
+        for args in sorted(desired):
+            if server := self._servers.get(args):
+                if server.process.poll() is None:
+                    continue
+                self.failures[args] = f"exit code {self._servers.pop(args).process.returncode}"
+            try:
+                self._servers[args] = _start(str(program), args, self._free_port(args))
+            except OSError as error:
+                self.failures[args] = str(error)
         return {args: each.port for args, each in self._servers.items()}
 
+    def _free_port(self, args: DnsmasqArgs) -> int:
+        """Return a port for a server; raise `OSError` if there is none.
 
-def _start(program: str, args: DnsmasqArgs) -> _Server:
-    port = _free_port()
+        A server gets the same port after a restart of the daemon, because conntrack keeps
+        sending the queries of a long-lived client socket there.
+        """
+        first = CONTAINER_DNS_PORTS[zlib.crc32(repr(args).encode()) % len(CONTAINER_DNS_PORTS)]
+        if LAN_DNS_ARGS[0] in args:
+            first = site_dns.SERVER_PORT
+        taken = {each.port for each in self._servers.values()}
+        for port in range(first, first + PORT_ATTEMPTS):
+            if port not in taken and _is_free(port):
+                return port
+        raise OSError(f"no free port from {first} on")
+
+
+def _start(program: str, args: DnsmasqArgs, port: int) -> _Server:
     process = subprocess.Popen(
         (*EXIT_WITH_PARENT_WRAPPER, program, *DNSMASQ_COMMON_ARGS, f"--port={port}", *args),
         stdin=subprocess.DEVNULL,
@@ -82,32 +100,20 @@ def _start(program: str, args: DnsmasqArgs) -> _Server:
     return _Server(process, port)
 
 
-def container_dns_args(names: ServiceNames) -> DnsmasqArgs:
-    """Return dnsmasq arguments that serve a container's service names and SRV records.
-
-    An SRV record looks like ``_5432._tcp.db.shop.internal``.
-    """
-    args = [*CONTAINER_DNS_ARGS]
-    for record in names:
-        args.append(f"--host-record={record.name},{record.address}")
-        for served in record.service.serves if record.name.endswith(SERVICE_DOMAIN) else ():
-            label = f"_{served.port}._{served.protocol}"
-            args.append(f"--srv-host={label}.{record.name},{record.name},{served.port}")
-    return tuple(args)
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """Stop a server and wait for it, so that its successor can have the same port."""
+    process.terminate()
+    with suppress(subprocess.TimeoutExpired):
+        process.wait(STOP_TIMEOUT)
+    process.kill()
 
 
-def lan_dns_args(names: LanDnsRecords) -> DnsmasqArgs:
-    """Return dnsmasq arguments that serve address and SRV records to the LAN."""
-    args = [*LAN_DNS_ARGS]
-    for name, (addresses, ports) in names.items():
-        args += [f"--host-record={name},{each}" for each in addresses]
-        for port in ports:
-            number = port.partition(".")[0].removeprefix("_")
-            args.append(f"--srv-host={port}.{name},{name},{number}")
-    return tuple(args)
-
-
-def _free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind((LOOPBACK, 0))
-        return int(probe.getsockname()[1])
+def _is_free(port: int) -> bool:
+    with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.socket() as tcp:
+        tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore TIME_WAIT
+        try:
+            udp.bind(("", port))
+            tcp.bind(("", port))
+        except OSError:
+            return False
+    return True

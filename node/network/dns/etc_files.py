@@ -1,7 +1,6 @@
 """Render a container's /etc/hosts and /etc/resolv.conf.
 
-Both look as Podman writes them for its own networks, plus the services that the
-container may call.
+Both are derived from the device's files. Unlike Podman, Tutti never adds a public DNS server.
 """
 
 import ipaddress
@@ -9,11 +8,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 
 from edge.services.policy import ServiceRecord
+from node.containers.network.veth import GATEWAY_ADDRESS
 
 HOST_ALIASES = ("host.containers.internal", "host.docker.internal")
 """Names by which a container reaches the device it runs on."""
-FALLBACK_DNS_SERVERS = ("8.8.8.8", "8.8.4.4")
-"""DNS servers used, as by Podman, if the device has only loopback servers."""
+RESOLVED_STUB_ADDRESS = "127.0.0.53"
 
 
 def render_hosts(
@@ -49,20 +48,23 @@ def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:
         yield "127.0.0.1\tlocalhost"
 
 
-def render_resolv_conf(*texts: str, first: str = "") -> str:
-    """Render a container's /etc/resolv.conf from one of the device's resolv.conf files.
+def render_resolv_conf(device: str, resolved: str, *, is_gateway_first: bool) -> str:
+    """Render /etc/resolv.conf for a container that has its own network namespace.
 
-    The first file with a DNS server that is not on loopback is used, because a container cannot
-    reach the device's loopback addresses. ``first`` is a server to query before the others.
+    ``device`` is the device's file, and ``resolved`` the one with systemd-resolved's upstream
+    servers. The servers that the container can reach answer while the gateway's dnsmasq is down.
+    If there are none, the gateway is the only server.
     """
-    preferred = [f"nameserver {first}"] if first else []
-    for text in texts:
+    uses_resolved = not device or RESOLVED_STUB_ADDRESS in device.split()
+    for text in (device, resolved) if uses_resolved else (device,):
         lines = [line for line in text.splitlines() if not _is_unreachable(line)]
         if any(map(_is_server, lines)):
-            return "\n".join([*preferred, *lines]) + "\n"
-    options = [line for line in (texts or ("",))[0].splitlines() if not _is_server(line)]
-    fallback = (f"nameserver {each}" for each in FALLBACK_DNS_SERVERS)
-    return "\n".join([*options, *preferred, *fallback]) + "\n"
+            break
+    else:
+        lines = [line for line in device.splitlines() if not _is_server(line)]
+        is_gateway_first = True
+    gateway = [f"nameserver {GATEWAY_ADDRESS}"] if is_gateway_first else []
+    return "\n".join([*gateway, *lines]) + "\n"
 
 
 def _is_server(line: str) -> bool:

@@ -12,6 +12,7 @@ from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.model import MIB
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
+from edge.services import site_dns
 from tests.support import builders as a
 
 
@@ -63,6 +64,23 @@ def test_warns_if_hub_keys_are_not_backed_up():
     (result,) = issues(are_hub_keys_backed_up=False)
     assert (result.level, result.subject) == ("warning", "hub")
     assert result.advice.startswith("edgectl hub adopt")
+
+
+@pytest.mark.parametrize(
+    ("statuses", "expected"),
+    [
+        (("serving", "serving"), []),
+        (("serving", "port-in-use"), [("warning", "n2")]),
+        (("serving", ""), [("warning", "n2")]),
+        (("no-dnsmasq",), [("problem", "n1")]),
+    ],
+)
+def test_names_the_devices_that_do_not_answer_dns(statuses, expected):
+    numbered = enumerate(map(site_dns.encode_status, statuses), 1)
+    nodes = tuple(node(name=f"n{number}", features=each) for number, each in numbered)
+    results = issues(nodes=nodes, dns_sites=("home",))
+    assert [(each.level, each.text.split()[2]) for each in results] == expected
+    assert issues(nodes=nodes) == []
 
 
 def test_reports_a_blocking_firewall_with_its_fix():

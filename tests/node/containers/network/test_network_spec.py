@@ -1,6 +1,6 @@
 """The network fields of a container spec."""
 
-from edge.model import Port
+from edge.model import Port, Volume
 from node.containers import container_spec
 from node.containers.network import network_spec, veth
 from node.containers.network.network_spec import VethAttachment
@@ -23,6 +23,16 @@ def test_veth_does_not_change_the_spec_digest():
     assert spec["annotations"] == {"tutti.address": endpoint.address}
     targets = [each["Destination"] for each in spec["mounts"]]
     assert targets == ["/etc/hosts", "/etc/resolv.conf"]
+
+
+def test_host_network_gets_a_managed_resolv_conf_unless_it_mounts_its_own():
+    own = Volume(source="/srv/resolv.conf", target="/etc/resolv.conf")
+    for volumes, expected in (((), ["hosts", "resolv.conf"]), ((own,), ["hosts"])):
+        replica = a_replica(workload=a_workload(network="host", volumes=volumes))
+        endpoint = AddressAllocator().allocate(replica, "web", "web-1")
+        attachment = VethAttachment(endpoint=endpoint, folder="/var/x")
+        mounts = network_spec.build_network_fields(replica, attachment)["mounts"]
+        assert [each["Source"].removeprefix("/var/x/") for each in mounts] == expected
 
 
 def test_function_port_is_not_published_by_its_container():

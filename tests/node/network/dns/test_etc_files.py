@@ -1,5 +1,9 @@
 """A container's /etc/hosts and /etc/resolv.conf."""
 
+import re
+
+import pytest
+
 from edge.model import Serve
 from edge.services.policy import Service, ServiceRecord
 from node.network.dns import etc_files
@@ -26,17 +30,28 @@ def test_hosts_always_has_localhost():
     assert "\n127.0.0.1\tlocalhost\n" in text
 
 
-def test_resolv_conf_skips_loopback_servers():
-    """It uses systemd-resolved's upstream servers, or else public ones."""
-    stub = "search lan\nnameserver 127.0.0.53\noptions edns0\n"
-    real = "search lan\nnameserver 10.0.0.1\nnameserver ::1\n"
-    assert etc_files.render_resolv_conf(stub, real) == "search lan\nnameserver 10.0.0.1\n"
-    assert etc_files.render_resolv_conf(real, "") == "search lan\nnameserver 10.0.0.1\n"
-    with_gateway = etc_files.render_resolv_conf(real, first=GATEWAY)
-    assert with_gateway == "nameserver 240.0.0.1\nsearch lan\nnameserver 10.0.0.1\n"
-    assert etc_files.render_resolv_conf(stub, "") == (
-        "search lan\noptions edns0\nnameserver 8.8.8.8\nnameserver 8.8.4.4\n"
-    )
+STUB = "search lan\nnameserver 127.0.0.53\n"
+UNBOUND = "search lan\nnameserver 127.0.0.1\n"
+ROUTER = "search lan\nnameserver 10.0.0.1\nnameserver ::1\n"
+
+
+@pytest.mark.parametrize(
+    ("device", "resolved", "is_gateway_first", "servers"),
+    [
+        (ROUTER, "", True, [GATEWAY, "10.0.0.1"]),
+        (ROUTER, "", False, ["10.0.0.1"]),
+        (STUB, ROUTER, True, [GATEWAY, "10.0.0.1"]),
+        (STUB, "", False, [GATEWAY]),
+        (UNBOUND, "", False, [GATEWAY]),
+        (UNBOUND, ROUTER, True, [GATEWAY]),
+    ],
+)
+def test_resolv_conf_has_only_servers_that_the_device_uses(
+    device, resolved, is_gateway_first, servers
+):
+    text = etc_files.render_resolv_conf(device, resolved, is_gateway_first=is_gateway_first)
+    assert re.findall("nameserver (.*)", text) == servers
+    assert "search lan" in text
 
 
 def test_hosts_includes_extra_hosts():

@@ -1,0 +1,132 @@
+"""Keeps the DNS servers and the containers' hosts and resolv.conf files up to date."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from edge.services import policy, site_dns
+from node.containers.network import veth
+from node.containers.network.network_spec import HOSTS_FILE, RESOLVER_FILE
+from node.containers.network.veth import ContainerEndpoint
+from node.containers.network.veth_manager import VethManager
+from node.desired.agent import Agent
+from node.device import facts
+from node.network import nft_table
+from node.network.dns import etc_files, records
+from node.network.dns.dnsmasq import DnsmasqPool
+from node.network.dns.records import DnsmasqArgs, ServiceNames
+from node.network.nft_table import NetworkState
+from node.network.peers import LanDnsRecords
+
+DEVICE_HOSTS_FILE = Path("/etc/hosts")
+RESOLV_CONF_FILES = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
+PROC_NET = Path("/proc/net")
+
+HostNames = tuple[ServiceNames, Mapping[str, str]]
+"""The services that a container may call, and the ``hosts`` of its manifest."""
+
+
+class DnsService:
+    """Name resolution for this device's containers and, if enabled, for its LAN."""
+
+    def __init__(self, agent: Agent, veths: VethManager) -> None:
+        self._agent = agent
+        self._veths = veths
+        self._pool = DnsmasqPool()
+        self._names: dict[str, HostNames] = {}
+        self._written: object = None
+        """The inputs from which the containers' files were last written."""
+        self._problem = ""
+        self.lan_status: site_dns.Status = ""
+        self.on_lan_status: Callable[[], None] = lambda: None
+        """Called when `lan_status` changes."""
+        self.is_lan_blocked = False
+        """Whether a host firewall drops the LAN's queries."""
+
+    async def sync_servers(self, state: NetworkState, lan: LanDnsRecords | None) -> NetworkState:
+        """Run the DNS servers, and add their ports to ``state``.
+
+        ``lan`` is None if DNS for the LAN is off.
+        """
+        self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
+        clients = (e.name for e in state.published if e.address and e.name in self._names)
+        configs = {name: records.container_dns_args(*self._names[name]) for name in clients}
+        conflict = "" if lan is None else await self._port_conflict(state)
+        lan_args = () if lan is None or conflict else records.lan_dns_args(lan)
+        ports = self._pool.sync_processes({*configs.values(), lan_args} - {()})
+        status = self._server_status(lan_args) if lan_args else conflict
+        if status != self.lan_status:
+            self.lan_status = status
+            self.on_lan_status()
+        self._warn_about_servers(has_clients=bool(configs))
+        dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
+        return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan_args, 0))
+
+    def _host_names(self, endpoint: ContainerEndpoint, state: NetworkState) -> HostNames:
+        key = (endpoint.deployment, endpoint.workload)
+        return tuple(state.allowed[key]), policy.extra_hosts(self._agent.ledger.deployments, *key)
+
+    async def _port_conflict(self, state: NetworkState) -> site_dns.Status:
+        """Return who else receives the LAN's queries on this device, if anyone does.
+
+        A workload keeps the port while it restarts, so that a DNS filter is never bypassed.
+        """
+        assigned = (each.workload.ports for each in self._agent.replicas())
+        groups = (*assigned, *(each.ports for each in state.published), *state.site_ports.values())
+        if any(site_dns.takes_lan_queries(port) for group in groups for port in group):
+            return "port-published"
+        listening = await asyncio.to_thread(facts.ports_in_use, PROC_NET, ())
+        return "port-in-use" if any(map(site_dns.takes_lan_queries, listening)) else ""
+
+    def _server_status(self, args: DnsmasqArgs) -> site_dns.Status:
+        if not self._pool.is_installed:
+            return "no-dnsmasq"
+        if args in self._pool.failures:
+            return "dnsmasq-failed"
+        return "firewall" if self.is_lan_blocked else "serving"
+
+    def _warn_about_servers(self, *, has_clients: bool) -> None:
+        problem = ""
+        if failure := min(self._pool.failures.values(), default=""):
+            problem = f"dnsmasq failed ({failure}); starting it again"
+        elif has_clients and not self._pool.is_installed:
+            problem = "cannot answer containers' DNS queries: install dnsmasq-base"
+        if problem and problem != self._problem:
+            self._agent.emit_event("weak", "network", problem)
+        self._problem = problem
+
+    async def write_etc_files(self, state: NetworkState, *, is_fresh: bool) -> None:
+        """Update the containers' files after `sync_servers`; raises `OSError`.
+
+        ``is_fresh`` forces that, because the device's own files may have changed.
+        """
+        inputs = (self._names, self._pool.is_installed, self._agent.facts.firewall)
+        if is_fresh or inputs != self._written:
+            await asyncio.to_thread(self._write_etc_files, state)
+            self._written = inputs
+
+    def _write_etc_files(self, state: NetworkState) -> None:
+        device_hosts = _read_or_empty(DEVICE_HOSTS_FILE)
+        device, resolved = map(_read_or_empty, RESOLV_CONF_FILES)
+        for endpoint in state.endpoints:
+            services, extra = self._names[endpoint.name]
+            gateway, resolv_conf = nft_table.LOOPBACK, device
+            if endpoint.address:
+                # Behind a firewall that drops it, each query to the gateway would take 5 s.
+                is_useful = bool(services) or not self._agent.facts.firewall
+                gateway, is_first = veth.GATEWAY_ADDRESS, is_useful and self._pool.is_installed
+                resolv_conf = etc_files.render_resolv_conf(
+                    device, resolved, is_gateway_first=is_first
+                )
+            own = (endpoint.address, endpoint.host_name)
+            hosts = etc_files.render_hosts(device_hosts, own, gateway, services, extra)
+            self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
+
+
+def _read_or_empty(path: Path) -> str:
+    try:
+        return path.read_text(encoding="utf-8", errors="replace")
+    except OSError:
+        return ""

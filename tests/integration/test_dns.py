@@ -1,0 +1,102 @@
+"""The DNS servers for containers and for the LAN, with the real dnsmasq and nftables."""
+
+import sys
+
+import pytest
+
+from node.network.dns.dnsmasq import EXIT_WITH_PARENT_WRAPPER
+from tests.support import small_network
+from tests.support.labs import wait
+from tests.support.small_network import DEVICE_ADDRESS
+
+OFFICE_ADDRESS, SERVICE_ADDRESS = "192.0.2.50", "241.1.2.3"
+RESOLVER = (
+    *EXIT_WITH_PARENT_WRAPPER,
+    *("dnsmasq", "--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"),
+    *("--bind-interfaces", "--listen-address=127.0.0.53", "--log-facility=/dev/null"),
+    *(f"--address=/#/{OFFICE_ADDRESS}", "--address=/#/2001:db8::50"),
+)
+"""The device's own resolver, on loopback only. It has an answer for every name."""
+SERVE = f"""
+import signal, subprocess
+from edge.model import Serve
+from edge.services.policy import Service, ServiceRecord
+from node.containers.network.veth import ContainerEndpoint
+from node.network import nft_table
+from node.network.dns import records
+from node.network.dns.dnsmasq import DnsmasqPool
+
+address = "{SERVICE_ADDRESS}"
+app = Service(deployment="shop", workload="app", address=address, serves=(Serve(port=80),))
+names = [ServiceRecord(name=e, address=address, service=app) for e in ("app", "app.shop.internal")]
+own = records.container_dns_args(tuple(names), {{"till.example": "192.0.2.9", "a,b/": "x"}})
+lan = records.lan_dns_args({{"web.shop.internal": (("{DEVICE_ADDRESS}",), ("_80._tcp",))}})
+pool = DnsmasqPool()
+ports = pool.sync_processes([own, lan])
+web = ContainerEndpoint(name="web", address="240.0.0.2", slot="", deployment="", workload="")
+state = nft_table.NetworkState(
+    endpoints=[web], dns_ports={{"web": ports[own]}}, lan_dns_port=ports[lan]
+)
+script = nft_table.render_nft_update_script(nft_table.build_table(state), {{}})
+subprocess.run(["nft", "-f", "-"], input=script, text=True, check=True)
+print("ready", flush=True)
+signal.pause()
+"""
+AS_DAEMON = ("setpriv", "--bounding-set=-all,+chown,+dac_read_search,+net_admin", sys.executable)
+QUERY_OVER_TCP = """
+import socket
+idle, asking = (socket.create_connection(("240.0.0.1", 53), timeout=10) for _ in range(2))
+query = bytes([0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0]) + b"\\3app\\0\\0\\1\\0\\1"
+asking.sendall(len(query).to_bytes(2) + query)
+print(socket.inet_ntoa(asking.makefile("rb").read(2 + len(query) + 16)[-4:]))
+"""
+
+
+def lookup(client, name, kind="a", server="240.0.0.1"):
+    output = client.run(f"busybox nslookup -type={kind} {name} {server} || true")
+    return output.partition("Name:")[2].partition("Address:")[2].strip()
+
+
+@pytest.fixture(scope="module")
+def network(tmp_path_factory):
+    resolv_conf = tmp_path_factory.mktemp("dns") / "resolv.conf"
+    resolv_conf.write_text("nameserver 127.0.0.53\n")
+    with small_network.create() as (device, container, neighbour):
+        for each in (device, container, neighbour):
+            each.run(f"mount --bind {resolv_conf} /etc/resolv.conf")
+        device.start(*RESOLVER)
+        assert device.start(*AS_DAEMON, "-c", SERVE).stdout.readline()
+        wait(lambda: lookup(container, "printer.lan"), "the containers' server")
+        wait(lambda: lookup(neighbour, "printer.lan", server=DEVICE_ADDRESS), "the LAN's server")
+        yield container, neighbour
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "expected"),
+    [
+        ("app", "a", SERVICE_ADDRESS),
+        ("app.shop.internal", "a", SERVICE_ADDRESS),
+        ("host.docker.internal", "a", "240.0.0.1"),
+        ("till.example", "a", "192.0.2.9"),
+        ("app", "aaaa", ""),
+        ("host.docker.internal", "aaaa", ""),
+        ("other.shop.internal", "a", ""),
+    ],
+)
+def test_own_names_are_never_forwarded(network, name, kind, expected):
+    assert lookup(network[0], name, kind) == expected
+
+
+@pytest.mark.parametrize("name", ["nas.office.internal", "example.app", "a.till.example", "nas"])
+def test_other_names_are_forwarded_to_the_resolver_of_the_device(network, name):
+    assert lookup(network[0], name) == OFFICE_ADDRESS
+
+
+def test_lan_gets_only_deployment_domains_from_tutti(network):
+    names = ("web.shop.internal", "other.shop.internal", "nas.office.internal")
+    answers = [lookup(network[1], name, server=DEVICE_ADDRESS) for name in names]
+    assert answers == [DEVICE_ADDRESS, "", OFFICE_ADDRESS]
+
+
+def test_tcp_query_is_answered_while_another_client_is_idle(network):
+    assert network[0].run(f"{sys.executable} -", QUERY_OVER_TCP) == SERVICE_ADDRESS
