@@ -227,7 +227,10 @@ def test_fetches_a_server_certificate_unverified():
     context.verify_mode = ssl.CERT_NONE
 
     def answer(listening: socket.socket) -> None:
-        with context.wrap_socket(listening.accept()[0], server_side=True) as peer:
+        with (
+            context.wrap_socket(listening.accept()[0], server_side=True) as peer,
+            suppress(ConnectionResetError),
+        ):
             peer.recv(1)
 
     with socket.create_server(("127.0.0.1", 0)) as listening:

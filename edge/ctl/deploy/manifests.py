@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
 from pathlib import Path
+from stat import S_ISREG
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -131,10 +132,12 @@ class ProjectFolder:
     def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""
         path = self._resolve(name)
-        if not path.exists():
+        try:
+            status = path.stat()  # newer Pythons' `exists` hides symlink loops and other errors
+        except (FileNotFoundError, NotADirectoryError):
             return None
-        if path.is_file():
-            return {"": path.stat().st_size}
+        if S_ISREG(status.st_mode):
+            return {"": status.st_size}
         files = islice(filter(Path.is_file, path.rglob("*")), MAX_LISTED_FILES)
         return {str(each.relative_to(path)): each.stat().st_size for each in files}
 

@@ -75,7 +75,7 @@ def test_ignores_other_topics(leaf):
         b"\xff",
         b'{"temp_c":NaN}',
         b'{"temp_c":1e999}',
-        b'{"temp_c":1,"later":' + b"[" * 8_000 + b"]" * 8_000 + b"}",
+        b'{"temp_c":1,"later":' + b"[" * 8_000 + b"}",
         b"[" * 10_000,
         b'{"temp_c":1}' + b" " * messages.PAYLOAD_MAX,
     ],

@@ -53,7 +53,8 @@ def test_post_reconnects_after_a_long_idle_time(server, monkeypatch):
 
 def test_uses_the_https_proxy(tmp_path, monkeypatch):
     ca, pem = create_private_ca(tmp_path, "hub.test")
-    context = ssl.create_default_context(cadata=ca)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(cadata=ca)
     with (
         fake_proxy() as proxy,
         serve_scripted(lambda _: ScriptedResponse(body=b"there"), pem) as server,
