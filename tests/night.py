@@ -49,7 +49,11 @@ PARTS = {
         integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
-    "jobs": Part(12, "jobs and functions", integration("runs runs_power update_order functions")),
+    "jobs": Part(
+        15,
+        "jobs and functions",
+        integration("runs runs_power update_order update_order_fleet functions"),
+    ),
     "alerts": Part(15, "alerts and their notifications", integration("alerts")),
     "failover": Part(
         15,
