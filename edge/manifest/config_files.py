@@ -38,9 +38,9 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
 
 
 def read_reload_signal(table: TomlTable) -> str:
-    """Return the signal that makes the workload reload its files, or ""."""
-    if "reload" in table and "files" not in table:
-        problem = "cannot reload: `reload` is for `files`, and this workload has no `files`"
+    """Return the signal that makes the workload reload its files and secret files, or ""."""
+    if "reload" in table and "files" not in table and "secrets" not in table:
+        problem = "cannot reload: `reload` is for `files` and `secrets`; this workload has neither"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")
 

@@ -45,6 +45,8 @@ class ProvideSecrets(Struct, frozen=True, kw_only=True):
     replica: Replica
     container: str
     reason: str
+    signal: str = ""
+    """The signal that makes the running program read the files again, if any."""
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""

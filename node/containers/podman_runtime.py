@@ -184,11 +184,13 @@ class PodmanRuntime:
     async def reload_container_config(self, action: Reload) -> None:
         """Update a container's config files, and signal it if it is running."""
         texts = action.replica.workload.files
-        await asyncio.to_thread(self._files.overwrite_in_place, action.name, texts)
+        if texts:
+            await asyncio.to_thread(self._files.overwrite_in_place, action.name, texts)
         if action.signal:
             path = f"/containers/{action.container}/kill"
             await self._call(PodmanRequest("POST", path, query={"signal": action.signal}))
-        await asyncio.to_thread(self._files.mark_loaded_by_container, action.name, texts)
+        if texts:
+            await asyncio.to_thread(self._files.mark_loaded_by_container, action.name, texts)
 
     async def start(self, container: str) -> None:
         """Start a container, which also resets Podman's restart counter.

@@ -122,6 +122,13 @@ class Vault:
                 else:
                     write(path, content, access.owner, FILE_MODE)
             self._drop_others(container, set(map(Path, paths.values())))
+        except OSError as error:
+            raise self._failure("provide", error) from error
+        self.write_digest(container, digest)
+
+    def write_digest(self, container: str, digest: str) -> None:
+        """Record which versions of its secrets a container has."""
+        try:
             _write(self._digest(container), digest.encode(), ROOT_UID_GID, FILE_MODE)
         except OSError as error:
             raise self._failure("provide", error) from error

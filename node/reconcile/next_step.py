@@ -326,7 +326,10 @@ def _secret_actions(inputs: ReplicaStepInput, *, is_new: bool = False) -> Action
     if not is_new and inputs.secret_digests.get(inputs.name) == wanted:
         return ()
     reason = "new values" if inputs.secret_digests.get(inputs.name) else "not in memory"
-    return (ProvideSecrets(replica=inputs.replica, container=inputs.name, reason=reason),)
+    is_running = inputs.current is not None and inputs.current.is_running
+    signal = inputs.replica.workload.reload if is_running else ""
+    fields = {"container": inputs.name, "reason": reason, "signal": signal}
+    return (ProvideSecrets(replica=inputs.replica, **fields),)
 
 
 def _stops(containers: Iterable[Container], reason: str) -> Actions:

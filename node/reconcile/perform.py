@@ -7,7 +7,7 @@ tmpfs that holds them (`Vault`).
 from collections.abc import Callable, Mapping
 
 from edge import secret_files
-from node.containers.actions import Action, Create, ProvideSecrets, WipeSecrets
+from node.containers.actions import Action, Create, ProvideSecrets, Reload, WipeSecrets
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
 from node.containers.vault import SecretAccess, Vault
@@ -34,7 +34,15 @@ async def perform_action(
                 mounted=await runtime.mount_points(action.container),
             )
             files = {target: values[name] for name, target in secrets.items()}
-            vault.write_secrets(action.container, files, access, action.replica.secrets)
+            name, digest = action.container, action.replica.secrets
+            if action.signal:
+                # The digest comes last, so that the signal is repeated after an interruption.
+                vault.write_secrets(name, files, access, "")
+                fields = {"container": name, "name": name, "signal": action.signal}
+                await runtime.perform(Reload(replica=action.replica, **fields))
+                vault.write_digest(name, digest)
+            else:
+                vault.write_secrets(name, files, access, digest)
         case WipeSecrets():
             vault.wipe(action.container)
         case Create():

@@ -49,13 +49,14 @@ def test_rejects_an_invalid_file_with_its_line(files, content, fragment):
     assert str(raised.value).startswith("shop.toml:6: workload.web.files")
 
 
-def test_reload_needs_files():
+def test_reload_needs_files_or_secrets():
     text = TEXT.format(files=ONE)
     (draft,) = manifest.parse(f'{text}reload = "SIGHUP"').workloads
     assert draft.template.reload == "SIGHUP"
     without = "\n".join(line for line in text.splitlines() if "files" not in line)
     with pytest.raises(ManifestError, match="`reload` is for `files`"):
         manifest.parse(f'{without}\nreload = "HUP"')
+    manifest.parse(f'{without}\nreload = "HUP"\nsecrets = {{ cert = "/run/tls/cert" }}')
 
 
 def test_missing_file_is_named():

@@ -12,7 +12,7 @@ from node.containers import container_spec
 from node.containers.probes import Prober
 from node.containers.replica import Container, Replica
 from tests.support.podman_box import PodmanBox, run
-from tests.support.podman_device import SLEEP, VALUES, Device, signed, words, workload_pid
+from tests.support.podman_device import SLEEP, VALUES, Device, signed, until, words, workload_pid
 from tests.support.replicas import a_replica
 
 
@@ -253,3 +253,19 @@ async def test_secrets_of_an_unknown_user_are_refused(device, web):
     await device.runtime.create(wanted)
     with pytest.raises(RuntimeFailure, match="nobody-here"):
         await device.runtime.process_owner(container_spec.container_name(wanted))
+
+
+async def test_reload_signal_follows_a_new_value_once(device, web):
+    script = "trap 'cat /run/tls/token >>/tmp/read' HUP; : >/tmp/read; while :; do sleep 0.05; done"
+    secrets = {"token": "/run/tls/token"}
+    workload = Workload(
+        name="web", image=web, secrets=secrets, command=("sh", "-c", script), reload="SIGHUP"
+    )
+    before = await device.running(a_replica(workload=workload, secrets="p"))
+    rotated = a_replica(workload=workload, secrets="q")
+    await device.settle(rotated, values={"token": b"new"})
+    read = Path(f"/proc/{before.pid}/root/tmp/read")
+    await until(lambda: bool(read.read_text()))
+    assert not (await device.plan(rotated)).actions
+    assert read.read_text() == "new"
+    assert (await device.one(rotated)).process_key == before.process_key
