@@ -43,6 +43,7 @@ PARTS = {
         "canary and blue-green rollouts under faults",
         integration("staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout"),
     ),
+    "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "workloads": Part(
         15,
         "Compose, autoscaling, VMs, the examples and the demo",

@@ -160,6 +160,13 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""
     job: JobRow | None = None
     data_left_on: Annotated[str, doc("a device on which this replica left its data behind")] = ""
+    rotation: Annotated[
+        str,
+        doc(
+            "for a service with secrets: `current`, or during a secret rotation `waiting`, "
+            "`baking` or `failed`"
+        ),
+    ] = ""
     ended: Annotated[
         Counter, doc("a job's last successful run on any device: its scheduled time or revision")
     ] = 0

@@ -20,6 +20,7 @@ from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.net import dns_status
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
+from edge.ctl.secrets import rotation
 from edge.documents import Deployment, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
@@ -404,6 +405,17 @@ def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("secrets", text, "edgectl secret sync")
 
 
+def _rotations(fleet: DoctorInput) -> Iterator[Finding]:
+    rotating = [row for row in fleet.replicas if row.rotation not in {"", "current"}]
+    for name in sorted({row.deployment for row in rotating}):
+        progress = rotation.rotation_progress(name, fleet.replicas)
+        text = f"{name}: {progress.summary}"
+        if progress.failed:
+            yield problem_finding("secrets", text, progress.advice)
+        else:
+            yield warning_finding("secrets", text, f"edgectl rollout status {name}")
+
+
 def _logins(fleet: DoctorInput) -> Iterator[Finding]:
     for name, why in sorted(fleet.refused_logins.items()):
         yield problem_finding("registries", why, f"edgectl registry login {name}")
@@ -443,6 +455,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _disks,
     _sites,
     _secrets,
+    _rotations,
     _logins,
     _voters,
     _deployments,

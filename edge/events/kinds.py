@@ -128,6 +128,8 @@ EVENT_KINDS: Mapping[str, EventKind] = {
         "hub",
         "A rollout changed state (for example, paused) or moved to its next batch of devices.",
     ),
+    "rotated": EventKind("device", "A replica stayed healthy with a secret's new value."),
+    "rotation failed": EventKind("device", "A replica failed with a secret's new value."),
     "run": EventKind("device", "A job run ended, was missed or is retried."),
     "scaled": EventKind("hub", "Autoscaling added or removed a replica."),
     "served": EventKind("device", "A replica is serving again after a failover."),

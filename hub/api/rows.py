@@ -29,6 +29,7 @@ from edge.documents import schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
+from edge.rollout import secret_rotation
 from edge.text_utils import join_truncated
 from hub.api import takeover_reasons
 from hub.api.takeover_reasons import FailoverCandidates
@@ -264,6 +265,7 @@ def _replicas_on(
             job=JobRow(**structs.asdict(status.job)) if status.job else None,
             ended=status.ended,
         )
+        row = _with_rotation_state(view, row) if slot in wanted else row
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
@@ -275,6 +277,20 @@ def _replicas_on(
             reason = f"no device can take it over: {stuck}" if stuck else row.reason
             row = structs.replace(row, reason=reason)
         yield row
+
+
+def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
+    """Add the state of the replica's secret rotation; the hub's is newer than the device's."""
+    deployment = view.ledger.deployments.get(row.deployment)
+    if deployment is None or row.workload not in secret_rotation.services_with_secrets(deployment):
+        return row
+    reported, rotation = secret_rotation.parse_state(row.reason), view.rotations.get(row.deployment)
+    state = rotation.states.get((row.node, row.slot)) if rotation else None
+    if state is None:
+        return structs.replace(row, rotation=reported or "current")
+    text = "still has the old value" if state == "waiting" else "has the new value"
+    reason = secret_rotation.format_reason(state, text, "" if reported else row.reason)
+    return structs.replace(row, rotation=state, reason=reason)
 
 
 def _waiting(place: ReplicaPlace) -> ReplicaStatus:

@@ -99,14 +99,19 @@ def alert_messages(fleet: FleetName, alerts: Alerts, now: float) -> Iterator[Ret
         )
 
 
-def messages_for_device(
+def messages_for_device(  # noqa: PLR0913 - the last two are optional
     fleet: FleetName,
     cache: DocumentCache,
     status: DeviceStatus,
     assignment: Assignment | None,
     evidence: HealthReportsForDevice = NO_HEALTH_REPORTS,
+    *,
+    withheld: frozenset[str] = frozenset(),
 ) -> tuple[RetainedMessage, ...]:
-    """Return the retained MQTT messages with a device's secrets and desired state."""
+    """Return the retained MQTT messages with a device's secrets and desired state.
+
+    ``withheld`` names the secrets that wait for the device's turn in a rotation.
+    """
     if status.is_revoked:
         cleared = retained_topics(fleet, status.name)
         return tuple(RetainedMessage(topic=topic, rank=PUBLISH_ORDER_FIRST) for topic in cleared)
@@ -129,7 +134,7 @@ def messages_for_device(
         surplus=evidence.surplus.union(each.digest for each in held.values()),
         rank=PUBLISH_ORDER_DESIRED,
     )
-    return _secrets(fleet, cache, status, set(assigned), held), desired
+    return _secrets(fleet, cache, status, set(assigned), withheld), desired
 
 
 def reported_documents(report: Report | None) -> dict[str, Held]:
@@ -186,14 +191,16 @@ def _secrets(
     cache: DocumentCache,
     status: DeviceStatus,
     assigned: set[str],
-    held: Mapping[str, Held],
+    withheld: frozenset[str],
 ) -> RetainedMessage:
     def order(document: CachedDocument) -> tuple[bool, str]:
         return document.stream.split("/")[1] not in assigned, document.stream
 
     sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
     current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
-    missing = missing_documents(sorted(current, key=order), held)
+    held = reported_documents(status.latest.report if status.latest else None)
+    released = (document for document in current if document.stream not in withheld)
+    missing = missing_documents(sorted(released, key=order), held)
     return RetainedMessage(
         topic=topics.secrets(fleet, status.name),
         documents=document_cache.documents_within_size_limit(missing),

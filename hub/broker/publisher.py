@@ -25,7 +25,7 @@ from hub.fleet.retained import ClearRetained, PublishRetained, RetainedMessage, 
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
 from hub.integrations import home_assistant
-from hub.rollouts import health_reports
+from hub.rollouts import health_reports, secret_rotation
 from hub.store import recovery
 from hub.store.state import HubState
 
@@ -206,7 +206,10 @@ def desired_retained_messages(
         if status is not None:
             assignment = state.assignments.get(status.device)
             health = health_reports.health_reports_for_device(sources, status, assignment)
-            desired += messages.messages_for_device(fleet, state.cache, status, assignment, health)
+            withheld = secret_rotation.withheld_secrets(state.ledger, state.rotations, status)
+            desired += messages.messages_for_device(
+                fleet, state.cache, status, assignment, health, withheld=withheld
+            )
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.failover_plan_message(source, status, plan))

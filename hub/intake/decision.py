@@ -27,9 +27,10 @@ from hub.placement.assignments import AssignmentChanges, CurrentPlacement, Desir
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
 from hub.placement.site_plans import FailoverPlanUpdate
-from hub.rollouts import health_reports, manager, units
+from hub.rollouts import health_reports, manager, secret_rotation, units
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
+from hub.rollouts.secret_rotation import Rotation, RotationInput
 from hub.store.state import HubState
 
 _T = TypeVar("_T")
@@ -56,6 +57,8 @@ class SchedulingDecision(Struct, frozen=True, kw_only=True):
     """The signed health reports that each rollout forwards to devices."""
     new_evidence: Mapping[str, RolloutHealthReports] = field(default_factory=dict)
     """The health reports that rollouts forward to devices, where changed and not yet stored."""
+    rotations: Mapping[str, Rotation] = field(default_factory=dict)
+    """The unfinished secret rotations, by deployment."""
     scales: AutoscalerStatuses = field(default_factory=dict)
     """The autoscaler's status for each autoscaled workload."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
@@ -105,8 +108,17 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
     failover_input = _site_plan_input(state, snapshot.statuses, targets, plan)
-
+    rotation_input = RotationInput(
+        ledger=state.ledger,
+        history=state.cache.history,
+        statuses=snapshot.statuses,
+        reports=state.reports,
+        assignments=_assignments_after(state, plan),
+        known_at=known_at,
+        now=now,
+    )
     return SchedulingDecision(
+        rotations=secret_rotation.advance_rotations(rotation_input, state.rotations),
         placement=placed,
         former_slots=former,
         left_behind=orphaned,
@@ -144,7 +156,9 @@ def apply_scheduling_decision(
     state.rollout_records.update(decision.rollout_records)
     state.rollout_states = decision.rollout_states
     state.evidence = dict(decision.evidence)
-    times = (manager.next_wake_time(decision.rollout_states.values()), decision.site_plans.wake_at)
+    state.rotations = decision.rotations
+    times = [manager.next_wake_time(decision.rollout_states.values()), decision.site_plans.wake_at]
+    times += (each.wake_at for each in decision.rotations.values())
     state.next_decision_at = min((at for at in times if at is not None), default=None)
     state.scales = decision.scales
     state.placement = decision.placement

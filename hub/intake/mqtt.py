@@ -35,7 +35,7 @@ from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
 from hub.placement import takeovers
-from hub.rollouts import manager
+from hub.rollouts import manager, secret_rotation
 from hub.store import recovery, unknown_devices
 from hub.store.state import HubState
 from hub.telemetry.cost import MqttTraffic
@@ -209,6 +209,7 @@ class MessageHandler(Struct, kw_only=True):
                 takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)
             )
             or manager.report_affects_rollout(state.rollout_states, previous, report)
+            or secret_rotation.report_affects_rotation(state.rotations, previous, report)
             or (came_back and self._is_waited_for(state, report.device)),
             needs_fleet_publish=schemas.reported_schema(report.schemas) != schema,
             is_change=True,
@@ -250,6 +251,9 @@ class MessageHandler(Struct, kw_only=True):
             bool(state.placement.unplaced)
             or manager.is_device_in_rollout(rollouts, assigned)
             or manager.is_device_on_wrong_revision(rollouts, assigned)
+            or (
+                assigned is not None and secret_rotation.is_involved(state.rotations, assigned.node)
+            )
         )
 
     def _handle_refused_report(

@@ -38,7 +38,7 @@ from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
-from hub.rollouts import manager
+from hub.rollouts import manager, secret_rotation
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch
@@ -342,6 +342,10 @@ class StateWriter:
         self._pending_events = [*scaled, *decision_events.scheduling_events(self.state, decided)]
         evidence = self.state.evidence
         signed = tuple(decision.sign_document(each, key) for each in decided.documents_to_sign)
+        if decided.rotations != self.state.rotations:
+            released = secret_rotation.newly_released(self.state.rotations, decided.rotations)
+            self.queue.publish(*released)
+            self.changes.notify()
         decision.apply_scheduling_decision(self.state, decided, signed)
         if evidence != self.state.evidence:
             self.queue.publish(*manager.nodes_on_wrong_revision(decided.rollout_states.values()))

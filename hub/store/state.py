@@ -32,6 +32,7 @@ from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import manager
 from hub.rollouts.health_reports import HealthReportSources, RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord, RolloutState
+from hub.rollouts.secret_rotation import Rotation
 from hub.rollouts.units import RolloutSpec
 from hub.store.records import DeviceReportRow, DocumentRow
 from hub.store.recovery import LostDocumentTracker
@@ -71,6 +72,8 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """Device name → its certificates."""
     scales: Mapping[str, str] = field(default_factory=dict)
     """``deployment/workload`` → a summary of its replica count and CPU load."""
+    rotations: Mapping[str, Rotation] = field(default_factory=dict)
+    """The unfinished secret rotations, by deployment name."""
     former_slots: Mapping[NodeName, Sequence[Slot]] = field(default_factory=dict)
     """The unassigned replicas that last ran on each device, by device name."""
     left_behind: Sequence[LeftBehindVolume] = ()
@@ -131,6 +134,8 @@ class HubState(Struct, kw_only=True):
     """The state of each rollout after the last scheduler run, by deployment name."""
     evidence: dict[str, RolloutHealthReports] = field(default_factory=dict)
     """The health reports that each rollout forwards to devices, by deployment name."""
+    rotations: Mapping[str, Rotation] = field(default_factory=dict)
+    """The unfinished secret rotations, by deployment name."""
     scales: AutoscalerStatuses = field(default_factory=dict)
     """The autoscaler's status for each autoscaled workload."""
     next_decision_at: float | None = None
@@ -198,6 +203,7 @@ class HubState(Struct, kw_only=True):
             connectivity=neighbours.connectivity_by_device(statuses, self.heartbeats, now),
             issued=self._without_revoked_viewers(),
             scales={name: each.format_scale_summary(now) for name, each in self.scales.items()},
+            rotations=self.rotations,
             former_slots=self.former_slots,
             left_behind=self.left_behind,
         )

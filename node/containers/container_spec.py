@@ -22,12 +22,11 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from edge import secret_files
 from edge.errors import ConfigError
 from edge.model import MIB, SIGNALS, Resources, Tmpfs, Ulimit, Volume, Workload
 from edge.names import DeploymentName, Slot, WorkloadName, replica_of
 from edge.placement import platforms
-from edge.rollout import replacement
+from edge.rollout import replacement, secret_rotation
 from node.containers import log_config, secret_mounts, vm_spec
 from node.containers.config import config_mounts, run_mounts
 from node.containers.network import network_spec
@@ -128,12 +127,10 @@ def spec_digest(replica: Replica, host: HostSettings) -> str:
     shape, is_strict = replacement.container_spec(replica.workload)
     fence = replica.term if is_strict else 0
     identity = [replica.deployment, replica.slot, image_id(replica, host.architecture)]
-    if replica.workload.disk:  # a guest gets its secrets when it boots
-        identity += [*image_ids(replica, host.architecture), replica.secrets]
-    elif secret_mounts.secret_env_var_names(replica.workload.secrets.values()):
-        identity.append(replica.secrets)  # a program reads its variables once
-    elif secret_files.world_readable_secret_paths(replica.workload):
-        identity.append(replica.secrets)  # like a changed entry of `files`
+    if replica.workload.disk:
+        identity += image_ids(replica, host.architecture)
+    if secret_rotation.recreates_container(replica.workload):
+        identity.append(replica.secrets)
     device = [host.fleet, host.node, host.secrets]
     parts = (SPEC_VERSION, shape, is_strict, fence, identity, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()

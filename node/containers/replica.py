@@ -49,6 +49,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     term: int = 1
     secrets: str = ""
     """A digest of the names and versions of the replica's secrets, or "" if it has none."""
+    secret_versions: Mapping[str, int] = {}
+    """The version to use of each secret, by full name; empty for the newest versions."""
     waits_for: str = ""
     """Why the replica cannot start yet, as a message for users, or "" if it can start."""
     update_note: str = ""

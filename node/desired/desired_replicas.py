@@ -128,6 +128,11 @@ def apply_start_conditions(
     )
 
 
+def with_secret_versions(replica: Replica, versions: Mapping[str, int]) -> Replica:
+    """Return a replica that uses these versions of its secrets, keyed by full name."""
+    return replace(replica, secrets=_digest(versions), secret_versions=versions)
+
+
 def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
     """Return the full names of a workload's secrets: ``sensor/token``."""
     return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))

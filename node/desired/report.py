@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from edge import __version__, secret_files
 from edge.documents import Report, schemas
 from edge.model import Neighbour, ReplicaStatus
+from edge.rollout import secret_rotation
 from node.desired import inventory
 from node.desired.agent import Agent
 
@@ -20,7 +21,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     active_features: Iterable[str] = (),
 ) -> Report:
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
-    device, features = agent.device, (secret_files.SECRET_FILES_FEATURE,)
+    device, features = agent.device, (secret_files.SECRET_FILES_FEATURE, secret_rotation.FEATURE)
     return Report(
         fleet=device.ledger.fleet,
         node=device.name,

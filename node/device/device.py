@@ -6,7 +6,7 @@ verifies every stored document again on later starts.
 
 import fcntl
 import os
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from edge.joinfile import DIGEST, JoinFile
 from edge.registry import access
 from edge.registry.access import RegistryAccess
 from edge.trust import Ledger
-from node.device import identity
+from node.device import identity, pinned_secrets
 from node.device.identity import Identity, RandomBytes
 from node.device.store import StateStore
 from node.settings import Settings
@@ -66,21 +66,28 @@ class Device(Struct, frozen=True, kw_only=True):
         me = self.identity.device
         return {name: sealed[me] for name, sealed in self.ledger.secrets.items() if me in sealed}
 
-    def decrypt_secret(self, name: str) -> bytes:
-        """Decrypt a secret, given its full name.
+    def decrypt_secret(self, name: str, version: int = 0) -> bytes:
+        """Decrypt a secret, given its full name: ``version`` if it was kept, else the newest.
 
         Raises `TrustError` if it is missing or its content does not match its header.
         """
         me = self.identity
-        document = self.store.document(f"secret/{name}/{me.device}")
+        pinned = pinned_secrets.read(self.store, name, version) if version else None
+        document = pinned or self.store.document(f"secret/{name}/{me.device}")
         if not isinstance(document, Secret):
             problem = f"cannot decrypt secret {name}: its file is not on this disk"
             raise TrustError("not-sealed-to-us", problem)
         return trust.open_secret(document, me.seal, self.ledger)
 
-    def decrypt_secrets(self, deployment: str, names: Iterable[str]) -> dict[str, bytes]:
-        """Decrypt a deployment's secrets, keyed by short name; raise `TrustError` on failure."""
-        return {name: self.decrypt_secret(f"{deployment}/{name}") for name in sorted(names)}
+    def decrypt_secrets(
+        self, deployment: str, names: Iterable[str], versions: Mapping[str, int] | None = None
+    ) -> dict[str, bytes]:
+        """Decrypt a deployment's secrets, keyed by short name; raise `TrustError` on failure.
+
+        ``versions`` is keyed by full name. The default is the newest version.
+        """
+        full, wanted = {name: f"{deployment}/{name}" for name in sorted(names)}, versions or {}
+        return {name: self.decrypt_secret(each, wanted.get(each, 0)) for name, each in full.items()}
 
     def registry_credentials(
         self, image: str, scopes: Collection[str] = ()

@@ -23,6 +23,7 @@ from node.images.repair import ImageRepairer
 from node.network import permissions
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.loop import PreStartHook, PreStopHook, Reconciler
+from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.runs.scheduler import JobScheduler
 from node.settings import Settings
@@ -66,7 +67,10 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         folder=settings.state,
     )
     collector = _image_collector(deps, puller)
+    rotator = SecretRotator(agent=agent, host=deps.host)
+    rotator.load()
     return Reconciler(
+        secrets=rotator,
         agent=agent,
         runtime=runtime,
         vault=vault,

@@ -44,6 +44,7 @@ from node.reconcile import health, job_step, outcome, perform, planner, start_or
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
+from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.rollout import failures
 from node.rollout.bake_time import HealthSample
@@ -75,6 +76,7 @@ class Reconciler(Struct, kw_only=True):
     image_repair: ImageRepairer
     storage: StorageLimiter
     runs: JobScheduler
+    secrets: SecretRotator
     host: HostSettings
     free_space: Callable[[], FreeSpace]
     clock: Clock
@@ -137,6 +139,7 @@ class Reconciler(Struct, kw_only=True):
             self.observation_failed.set()
             return self.clock() + PODMAN_RETRY_INTERVAL
         now, containers = self.clock(), self._snapshot.containers
+        older, newer = self.secrets.pin_secrets(older, newer, containers, self.vault.digests)
         newer = self.runs.advance(newer, containers, self._flight.unsettled_replicas, self._history)
         self.runs.prune(self.agent.active_deployments())
         newer = self._in_hours(newer)
@@ -154,6 +157,9 @@ class Reconciler(Struct, kw_only=True):
         self._history = plan.history
         failing = self._evaluate_bake(group, plan, newer, now)
         self._detect_crash_loops(group, plan, newer)
+        if self.secrets.advance(newer, observed, plan, self.health_checks.states, now):
+            self.wakeup.request_replan()
+            self.report_due.set()
         for chain in plan.chains:
             if chain.key not in failing:  # do not restart a failed revision
                 self._begin(group, chain)
@@ -193,6 +199,7 @@ class Reconciler(Struct, kw_only=True):
         """Yield the times at which a pass is due even without an event."""
         yield now + self.resync_every
         yield self._hours_at
+        yield self.secrets.rotation.next_check_time()
         if plan.wake_at is not None:
             yield plan.wake_at
         verdict_at = self.agent.rollouts.bake.next_evaluation_time()
@@ -447,7 +454,8 @@ class Reconciler(Struct, kw_only=True):
             processes.kill_orphaned_container(orphan)
 
     def _open_secrets(self, replica: Replica) -> dict[str, bytes]:
-        return self.agent.device.decrypt_secrets(replica.deployment, replica.workload.secrets)
+        names, versions = replica.workload.secrets, replica.secret_versions
+        return self.agent.device.decrypt_secrets(replica.deployment, names, versions)
 
     def _update_statuses(self, plan: ReconcilePlan) -> None:
         before = {status.slot: status.restarts for status in self.statuses}

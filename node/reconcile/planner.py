@@ -447,6 +447,8 @@ class _Planner:
 
     def _subject(self, replica: Replica) -> str:
         subject = f"{replica.version}:{container_spec.spec_digest(replica, self.host)}"
+        if replica.secrets and not replica.workload.run:  # no backoff delays a corrected value
+            subject += f":{replica.secrets}"
         attempt = replica.attempt
         return f"{subject}:{attempt.run}:{attempt.number}" if attempt else subject
 

@@ -8,7 +8,7 @@ from functools import partial
 import click
 import msgspec
 
-from edge.ctl.deploy import overrides, planner, submission, undo, watch
+from edge.ctl.deploy import overrides, planner, rotation_watch, submission, undo, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub.rollout_views import RolloutView
@@ -17,7 +17,9 @@ from edge.ctl.output import live, tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
+from edge.ctl.secrets import rotation
 from edge.documents import Control
+from edge.rollout import secret_rotation
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
@@ -32,10 +34,18 @@ def rollout() -> None:
 @NAME_ARGUMENT
 @global_options
 def status(opts: GlobalOptions, name: str) -> None:
-    """Show the status of the rollout of NAME."""
+    """Show the status of the rollout or secret rotation of NAME."""
     with open_fleet(opts.context) as fleet:
         view = _fetch_rollout(fleet, name)
-    lines = (*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view))
+        progress = rotation.rotation_progress(name, fleet.hub.replicas(name))
+    lines = [*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view)]
+    if progress.is_active and view.phase in {"done", "idle"}:
+        phase = "paused" if progress.failed else "rolling"
+        view = msgspec.structs.replace(view, phase=phase, reason=progress.summary)
+        lines = []
+    if progress.is_active or progress.offline:
+        lines += (f"{name}: {progress.summary}", *(f"  {line}" for line in progress.details))
+        lines += [f"→ {progress.advice}"] if progress.failed else []
     opts.print_result(view, "\n".join(lines))
 
 
@@ -44,7 +54,7 @@ def status(opts: GlobalOptions, name: str) -> None:
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait (default: forever).")
 @global_options
 def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None:
-    """Watch the rollout of NAME until it ends.
+    """Watch the rollout or secret rotation of NAME until it ends.
 
     Ctrl-C only stops watching. Exits with 0 when it is done or awaits promotion, 6 when
     it was rolled back or is stalled, 7 on a timeout, and 8 when a newer revision was
@@ -56,6 +66,10 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         if not watch.has_staged_rollout(newest):
             ask = watch.all_at_once_rollout_poller(fleet.hub, name, newest.workloads)
         view, on_change = live.create_progress_view(), _change_printer(opts)
+        began = time.monotonic()
+        if secret_rotation.services_with_secrets(newest):
+            rotation_watch.wait_until_rotated(fleet.hub, name, timeout)
+            timeout = timeout and max(1, round(timeout - time.monotonic() + began))
         last = watch.watch_rollout(
             ask, name, newest.version, view, timeout=timeout, on_change=on_change
         )

@@ -7,9 +7,10 @@ from typing import Any
 import click
 
 from edge import files
+from edge.ctl.deploy import rotation_watch, watch
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, GlobalOptions, global_options
+from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.secrets import (
@@ -19,11 +20,13 @@ from edge.ctl.secrets import (
     login_recipients,
     recipients,
     registry_logins,
+    rotation,
     sealed,
 )
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.secrets.sealed import MAX_SECRET_BYTES, PlainSecret
+from edge.documents import Deployment
 from edge.errors import StoreError
 from edge.registry import access
 from edge.text_utils import join_truncated
@@ -45,12 +48,18 @@ def secret() -> None:
     metavar="FILE|-",
     help="File that holds the secret's value, or - for stdin.",
 )
+@click.option("--wait", is_flag=True, help="Wait until the replicas are healthy with the value.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait; implies --wait.")
 @yes_option
 @global_options
-def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> None:
+def set_secret(  # noqa: PLR0913 - one for each option
+    opts: GlobalOptions, *, name: str, source: str, wait: bool, timeout: float | None, yes: bool
+) -> None:
     """Create or update a secret.
 
-    Running replicas receive the new value without being recreated.
+    Running replicas get the new value in the background, within the limits of [rollout]. Those
+    that have a secret in a variable restart. With --wait, exits with 6 if the value breaks a
+    replica, and with 7 on a timeout.
     """
     owner, short = sealed.split_secret_name(name)
     content = sealed.check_secret_size(_content(source))
@@ -68,15 +77,32 @@ def set_secret(opts: GlobalOptions, *, name: str, source: str, yes: bool) -> Non
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
         result = distributor.seal_new_value(value, deployment, short)
+        replicas = fleet.hub.replicas(owner) if deployment else ()
         submit_secrets(fleet, result)
         uses = recipients.secret_names(deployment) if deployment else ()
-    if deployment is None:
-        terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
-    elif short not in uses:
-        terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
-    if content.endswith(b"\n"):
-        terminal.print_message("warning: the value ends with a newline, which is stored too")
-    _require_delivered(result)
+        if deployment is None:
+            terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
+        elif short not in uses:
+            terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
+        if content.endswith(b"\n"):
+            terminal.print_message("warning: the value ends with a newline, which is stored too")
+        users = rotation.replicas_using(deployment, short, replicas) if deployment else []
+        for line in rotation.describe_effects(deployment, users) if deployment else ():
+            terminal.print_message(line)
+        _require_delivered(result)
+        if deployment and users and (wait or timeout is not None):
+            _wait_for_rotation(fleet, deployment, {each.workload for each in users}, timeout)
+        elif users:
+            terminal.print_message(f"to wait for the result, run `edgectl rollout watch {owner}`")
+
+
+def _wait_for_rotation(
+    fleet: Fleet, deployment: Deployment, workloads: set[str], timeout: float | None
+) -> None:
+    if timeout is None and deployment.rollout is None:
+        timeout = watch.DEFAULT_WATCH_TIMEOUT
+    rotation_watch.wait_until_rotated(fleet.hub, deployment.name, timeout, workloads)
+    terminal.print_message(f"{deployment.name}: the replicas are healthy with the new value")
 
 
 @secret.command()

@@ -146,7 +146,7 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
         problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise CommandExit(ExitCode.INTERRUPTED, problem) from stop
     lines = rollout_text.progress_log_lines(rollout) if rollout is not None else ()
-    raise _timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
+    raise timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
 
 
 def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) -> None:
@@ -169,7 +169,7 @@ def wait_until_deleted(hub: HubClient, name: str, version: int, timeout: float) 
         if error.status == HTTP_NOT_FOUND:
             return
         raise
-    raise _timed_out(f"the deletion of {name}", timeout, lines)
+    raise timed_out(f"the deletion of {name}", timeout, lines)
 
 
 def wait_until_scaled_down(
@@ -206,7 +206,7 @@ def wait_until_scaled_down(
             return status
         lines = drain_status.format_replicas(surplus)
         log.show((), lines)
-    raise _timed_out(f"revision {version} of {name}", timeout, lines)
+    raise timed_out(f"revision {version} of {name}", timeout, lines)
 
 
 def wait_until_drained(
@@ -223,7 +223,7 @@ def wait_until_drained(
         lines = drain_status.format_replicas(drain_status.rows_for_replicas(rows, slots))
         log.show((), lines)
         time.sleep(RETRY_INTERVAL)
-    raise _timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
+    raise timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
 
 
 def _is_done(rollout: RolloutView, version: int) -> bool:
@@ -248,7 +248,7 @@ def _is_done(rollout: RolloutView, version: int) -> bool:
             return False
 
 
-def _timed_out(subject: str, timeout: float, lines: tuple[str, ...]) -> CommandExit:
+def timed_out(subject: str, timeout: float, lines: tuple[str, ...]) -> CommandExit:
     """Return the timeout error, with the last status seen."""
     last = f"; last seen: {'; '.join(lines)}" if lines else ""
     problem = f"timed out after {timeout:g} s waiting for {subject}"

@@ -88,7 +88,7 @@ NODE_FIELDS = _fields(
 )
 REPLICA_FIELDS = _fields(
     """deployment workload replica revision node site state healthy address since slot
-    term restarts device wanted scale data_left_on""",
+    term restarts device wanted scale data_left_on rotation""",
     reason=FREE_TEXT,
     job=JOB_FIELDS,
 )

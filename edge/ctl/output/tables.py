@@ -69,7 +69,9 @@ def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
 
 
 def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
-    """Return a replica's row for `edgectl ps -o json`; only jobs get extra fields."""
+    """Return a replica's row for `edgectl ps -o json`; jobs and rotations add fields."""
+    if row.rotation not in {"", "current"}:
+        return pick_fields(row, (*PS_FIELDS, "reason", "rotation"))
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
@@ -177,7 +179,7 @@ def _column(title: str, *texts: str) -> list[str]:
 def _replica_note(row: ReplicaRow) -> str:
     note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
-        note = row.scale
+        note = row.scale if row.rotation in {"", "current"} else row.reason
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
     return "; ".join(filter(None, (note, left)))
 

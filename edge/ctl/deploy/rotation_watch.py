@@ -1,0 +1,50 @@
+"""Waits for a secret rotation by long polling. The rotation does not depend on the watcher."""
+
+from collections.abc import Collection
+from functools import partial
+
+from edge.ctl.deploy.watch import LONG_POLL_SECONDS, LongPoller, timed_out
+from edge.ctl.hub.api import HubClient
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.output.live import PlainTextProgressView
+from edge.ctl.secrets import rotation
+from edge.text_utils import join_truncated
+
+
+def wait_until_rotated(
+    hub: HubClient, name: str, timeout: float | None, workloads: Collection[str] = ()
+) -> None:
+    """Wait until no online replica is rotating; raise if a value breaks one, or on a timeout.
+
+    The online replicas of ``workloads`` must also be healthy.
+    """
+    watch = LongPoller(partial(hub.list_replicas_if_changed, name), timeout)
+    log = PlainTextProgressView()
+    lines: tuple[str, ...] = ()
+    while watch.seconds_left > 0:
+        rows = watch.poll(LONG_POLL_SECONDS)
+        if rows is None:
+            continue
+        users = [each for each in rows if each.workload in workloads and each.node]
+        if users and not any(each.rotation for each in users):
+            problem = "the secret is set, but this hub is too old to report a rotation"
+            raise CommandExit(ExitCode.FAILURE, f"cannot wait: {problem}; upgrade edge-hub")
+        progress = rotation.rotation_progress(name, rows)
+        down = [
+            e for e in progress.current if e in users and not e.healthy and e.state != "unknown"
+        ]
+        lines = (*progress.details, *(f"{rotation.label(e)}: {e.state}" for e in down))
+        log.show((), lines)
+        if progress.failed:
+            problem = f"{name}: {progress.summary}; run {progress.advice}"
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
+        if progress.pending or down:
+            continue
+        if offline := join_truncated(map(rotation.label, progress.offline)):
+            if not any(each.state != "unknown" for each in progress.current):
+                problem = f"cannot confirm the new value: {offline} will get it on reconnecting"
+                raise CommandExit(ExitCode.TIMED_OUT, problem)
+            terminal.print_message(f"warning: offline replicas rotate on reconnecting: {offline}")
+        return
+    raise timed_out(f"the secret rotation of {name}", timeout or 0.0, lines)

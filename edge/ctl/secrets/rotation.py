@@ -1,0 +1,92 @@
+"""Describes a secret rotation: what it will do, and how far it has got."""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec import Struct
+
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.rollout import secret_rotation as rules
+from edge.text_utils import join_truncated, pluralise
+
+MAX_REPLICAS_SHOWN = 10
+
+
+class RotationProgress(Struct, frozen=True, kw_only=True):
+    """The replicas of one deployment that use secrets, by rotation state."""
+
+    deployment: str
+    failed: tuple[ReplicaRow, ...] = ()
+    pending: tuple[ReplicaRow, ...] = ()
+    """Replicas on online devices that wait for their turn or are in their bake time."""
+    offline: tuple[ReplicaRow, ...] = ()
+    """Replicas on offline devices that have not finished."""
+    current: tuple[ReplicaRow, ...] = ()
+
+    @property
+    def is_active(self) -> bool:
+        return bool(self.failed or self.pending)
+
+    @property
+    def summary(self) -> str:
+        if self.failed:
+            broken = join_truncated(map(label, self.failed))
+            count = sum(each.rotation == "waiting" for each in (*self.pending, *self.offline))
+            kept = f"; the old value stays on {pluralise(count, 'replica')}" if count else ""
+            return f"secret rotation stopped: the new value breaks {broken}{kept}"
+        total = len(self.pending) + len(self.offline) + len(self.current)
+        return f"rotating secrets, {len(self.current)} of {total} replicas done"
+
+    @property
+    def advice(self) -> str:
+        return f"edgectl secret set {self.deployment}/NAME --from-file FILE, with a working value"
+
+    @property
+    def details(self) -> tuple[str, ...]:
+        rows = (*self.failed, *self.pending, *self.offline)[:MAX_REPLICAS_SHOWN]
+        return tuple(f"{label(each)}: {each.reason}" for each in rows)
+
+
+def rotation_progress(deployment: str, rows: Iterable[ReplicaRow]) -> RotationProgress:
+    """Sort a deployment's replicas by their rotation state."""
+    own = [each for each in rows if each.deployment == deployment and each.rotation]
+    unfinished = [each for each in own if each.rotation in {"waiting", "baking"}]
+    return RotationProgress(
+        deployment=deployment,
+        failed=tuple(each for each in own if each.rotation == "failed"),
+        pending=tuple(each for each in unfinished if each.state != "unknown"),
+        offline=tuple(each for each in unfinished if each.state == "unknown"),
+        current=tuple(each for each in own if each.rotation == "current"),
+    )
+
+
+def label(row: ReplicaRow) -> str:
+    return row.replica if "@" in row.replica else f"{row.replica} on {row.node}"
+
+
+def replicas_using(
+    deployment: Deployment, secret: str, rows: Iterable[ReplicaRow]
+) -> list[ReplicaRow]:
+    """Return the scheduled service replicas that use a secret, given by its short name."""
+    users = {
+        e.name for e in rules.services_with_secrets(deployment).values() if secret in e.secrets
+    }
+    return [e for e in rows if e.deployment == deployment.name and e.workload in users and e.node]
+
+
+def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Iterator[str]:
+    """Yield a line for each workload on what a new value does to its replicas, ``users``."""
+    users, is_staged = tuple(users), rules.is_staged(deployment)
+    for name, workload in rules.services_with_secrets(deployment).items():
+        if not (replicas := [label(each) for each in users if each.workload == name]):
+            continue
+        listed, pace = join_truncated(replicas), " in turn" if is_staged else " now"
+        if rules.recreates_container(workload) and not is_staged:
+            advice = "; with a [rollout] table they restart in turn" if replicas[1:] else ""
+            yield f"warning: restarting {listed} now{'' if deployment.rollout else advice}"
+        elif rules.recreates_container(workload):
+            yield f"restarting {listed} in turn"
+        elif workload.reload:
+            yield f"updating the file and sending {workload.reload} to {listed}{pace}"
+        else:
+            yield f"updating the file of {listed}{pace}, without a restart or a signal"

@@ -1,0 +1,71 @@
+"""Rules for secret rotation that devices, the hub and `edgectl` share.
+
+A device reports a replica's rotation state as a prefix of `ReplicaStatus.reason`. A new field would
+be dropped from all reports as long as the fleet has one older device.
+"""
+
+from collections.abc import Mapping
+from typing import Literal
+
+from edge import secret_files
+from edge.documents import Deployment
+from edge.model import Workload
+
+FEATURE = "secret-rotation"
+"""The feature flag of devices that rotate one replica at a time and report the result."""
+MIN_BAKE_TIME = 2.0
+"""Seconds that a replica must stay healthy at least; a program needs a moment to reject a value."""
+DEFAULT_DEADLINE = 600.0
+"""Seconds within which a replica must be healthy with a new value, without a ``[rollout]``."""
+
+RotationState = Literal["waiting", "baking", "failed"]
+REASON_PREFIXES: Mapping[RotationState, str] = {
+    "waiting": "secret rotation pending: ",
+    "baking": "secret rotation in progress: ",
+    "failed": "secret rotation failed: ",
+}
+"""The hub parses these, so they must not change."""
+
+
+def format_reason(state: RotationState, *details: str) -> str:
+    """Return the status reason of a replica in this rotation state."""
+    return REASON_PREFIXES[state] + "; ".join(filter(None, details))
+
+
+def parse_state(reason: str) -> RotationState | None:
+    """Return the rotation state in a replica's status reason, or None if it is not rotating."""
+    return next((state for state, text in REASON_PREFIXES.items() if reason.startswith(text)), None)
+
+
+def is_staged(deployment: Deployment | None) -> bool:
+    """Return whether a deployment's replicas get a new secret value in turn, not all at once."""
+    rollout = deployment.rollout if deployment else None
+    return rollout is not None and rollout.strategy != "all-at-once"
+
+
+def bake_time(deployment: Deployment | None) -> float:
+    """Return the seconds for which a replica must stay healthy with a new value."""
+    rollout = deployment.rollout if deployment else None
+    return max(MIN_BAKE_TIME, rollout.healthy_for if rollout else 0.0)
+
+
+def deadline(deployment: Deployment | None) -> float:
+    """Return the seconds within which a replica must become healthy with a new value."""
+    rollout = deployment.rollout if deployment else None
+    return rollout.progress_deadline if rollout else DEFAULT_DEADLINE
+
+
+def services_with_secrets(deployment: Deployment) -> dict[str, Workload]:
+    """Return the workloads that rotation affects, by name. A job reads its secrets at each run."""
+    return {each.name: each for each in deployment.workloads if each.secrets and not each.run}
+
+
+def recreates_container(workload: Workload) -> bool:
+    """Return whether a new secret value needs a new container.
+
+    A program reads its variables once, and a virtual machine gets its secrets when it boots. A
+    world-readable secret is treated like an entry of `files`.
+    """
+    has_variables = any(target.startswith("$") for target in workload.secrets.values())
+    is_readable = bool(secret_files.world_readable_secret_paths(workload))
+    return bool(workload.disk) or has_variables or is_readable

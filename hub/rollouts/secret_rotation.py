@@ -1,0 +1,393 @@
+"""Limits how many devices rotate a deployment's secrets at once, by withholding the new values.
+
+- A device gets new values in its turn. The turn ends when all its replicas have stayed healthy with
+  them (`node.rollout.secret_rotation`). The hub times that itself for older devices.
+- The first turn is a canary. After it, ``max_unavailable`` and ``group_by`` apply as in a rollout:
+  replicas that are down count too, unless they were down before the rotation.
+- After a failure no turn begins. A device in its turn gets any later value at once.
+- An offline device has its turn when it reconnects. Devices without replicas get the values last.
+- A device that has no value yet is never kept waiting.
+
+Nothing is stored: a restarted hub reads the progress from the devices' reports.
+"""
+
+import math
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.documents import Assignment, Deployment, Report, schemas
+from edge.model import ReplicaPlace, ReplicaStatus
+from edge.names import NodeName
+from edge.rollout import replacement, waves
+from edge.rollout import secret_rotation as rules
+from edge.rollout.secret_rotation import RotationState
+from edge.runs import dependencies
+from edge.trust import Ledger
+from hub.fleet import neighbours
+from hub.fleet.devices import DeviceStatus, ReceivedReport
+from hub.fleet.revisions import RevisionHistory
+
+ReplicaKey = tuple[str, str]
+"""A device's name and a replica's ID."""
+RECEIPT_CHECK_INTERVAL = 5.0
+"""Seconds between checks that a device which has not confirmed its new values is still online."""
+
+
+class Turn(Struct, frozen=True, kw_only=True):
+    """A device's turn to rotate."""
+
+    started_at: float
+    has_failed: bool = False
+    healthy_since: float | None = None
+    """For an older device: since when it has been healthy with this number of ``restarts``."""
+    restarts: int = 0
+
+
+class Rotation(Struct, frozen=True, kw_only=True):
+    """The state of one deployment's unfinished secret rotation."""
+
+    versions: Mapping[str, int]
+    """The newest version of each secret that the deployment's services use."""
+    turns: Mapping[str, Turn] = {}
+    released: frozenset[str] = frozenset()
+    """The names of the devices that may get the new values."""
+    has_passed: bool = False
+    """Whether the canary has stayed healthy with these versions."""
+    down_since: Mapping[ReplicaKey, float] = {}
+    """When each unhealthy replica went down; minus infinity if that was before the rotation."""
+    states: Mapping[ReplicaKey, RotationState] = {}
+    """The replicas' states that their devices cannot report."""
+    nodes: frozenset[str] = frozenset()
+    """The devices whose reports can advance the rotation."""
+    wake_at: float | None = None
+
+
+class RotationInput(Struct, frozen=True, kw_only=True):
+    """The fleet's state, as input for advancing all secret rotations."""
+
+    ledger: Ledger
+    history: RevisionHistory
+    statuses: Mapping[NodeName, DeviceStatus]
+    reports: Mapping[str, ReceivedReport]
+    assignments: Mapping[str, Assignment]
+    known_at: float = 0.0
+    """When a restarted hub will know which devices are online."""
+    now: float
+
+
+class _Device(Struct, frozen=True, kw_only=True):
+    """One device's part in a rotation."""
+
+    status: DeviceStatus
+    is_online: bool
+    outdated: frozenset[str]
+    """The short names of the secrets of which it has only an older value."""
+    places: tuple[ReplicaPlace, ...]
+    """Its replicas of the deployment's services."""
+    users: tuple[ReplicaPlace, ...]
+    """Those of its replicas that use secrets."""
+    reported: Mapping[str, ReplicaStatus]
+
+    @property
+    def states(self) -> set[RotationState]:
+        reasons = (self.reported[e.slot].reason for e in self.users if e.slot in self.reported)
+        return {state for reason in reasons if (state := rules.parse_state(reason))}
+
+    @property
+    def is_starting_up(self) -> bool:
+        """Return whether its report lacks a replica, as it does just after a daemon start."""
+        is_able = self.is_online and not self.status.not_ready_reason
+        return is_able and any(each.slot not in self.reported for each in self.users)
+
+    @property
+    def can_report(self) -> bool:
+        latest = self.status.latest
+        return rules.FEATURE in schemas.reported_features(latest.report.schemas if latest else ())
+
+    @property
+    def down(self) -> list[ReplicaKey]:
+        healthy = {slot for slot, each in self.reported.items() if each.healthy}
+        return [(self.status.name, each.slot) for each in self.places if each.slot not in healthy]
+
+
+def advance_rotations(inputs: RotationInput, before: Mapping[str, Rotation]) -> dict[str, Rotation]:
+    """Return the unfinished rotations, by deployment name."""
+    rotations, ledger = {}, inputs.ledger
+    online: frozenset[str] | None = None
+    for name, deployment in ledger.deployments.items():
+        heads = {e: ledger.secrets.get(f"{name}/{e}", {}) for e in _secret_names(deployment)}
+        outdated = _outdated_secrets(name, heads, inputs.reports)
+        if not outdated and name not in before:
+            continue
+        online = _online_devices(inputs) if online is None else online
+        versions = {short: max(each.values(), default=0) for short, each in heads.items()}
+        devices = list(_devices(inputs, deployment, outdated, online))
+        rotation = _Step(inputs, deployment, devices, before.get(name), versions).advance()
+        if rotation.turns or any(each.outdated for each in devices):
+            rotations[name] = rotation
+    return rotations
+
+
+def withheld_secrets(
+    ledger: Ledger, rotations: Mapping[str, Rotation], status: DeviceStatus
+) -> frozenset[str]:
+    """Return the document names of the secrets whose new value a device must not get yet.
+
+    Values are withheld unless released, so a restarted hub sends none before its first decision.
+    """
+    withheld = set()
+    for held in status.latest.report.held if status.latest else ():
+        kind, _, rest = held.stream.partition("/")
+        name, _, rest = rest.partition("/")
+        deployment = ledger.deployments.get(name) if kind == "secret" else None
+        if deployment is None or not rules.is_staged(deployment):
+            continue
+        is_released = name in rotations and status.name in rotations[name].released
+        if not is_released and rest.partition("/")[0] in _secret_names(deployment):
+            withheld.add(held.stream)
+    return frozenset(withheld)
+
+
+def newly_released(before: Mapping[str, Rotation], after: Mapping[str, Rotation]) -> set[str]:
+    """Return the devices whose secrets must be published again."""
+    nodes: set[str] = set()
+    for name in before.keys() | after.keys():
+        old, new = before.get(name), after.get(name)
+        if new is not None:
+            nodes |= new.released ^ (old.released if old else frozenset())
+        elif old is not None:  # the deployment may no longer be staged
+            nodes |= old.nodes - old.released
+    return nodes
+
+
+def is_involved(rotations: Mapping[str, Rotation], node: str) -> bool:
+    """Return whether a device takes part in an unfinished rotation."""
+    return any(node in each.nodes for each in rotations.values())
+
+
+def report_affects_rotation(
+    rotations: Mapping[str, Rotation], before: Report | None, report: Report
+) -> bool:
+    """Return whether a device's new status report may advance a rotation."""
+    return is_involved(rotations, report.node) and (
+        before is None or (before.held, before.replicas) != (report.held, report.replicas)
+    )
+
+
+def _secret_names(deployment: Deployment) -> set[str]:
+    return {name for e in rules.services_with_secrets(deployment).values() for name in e.secrets}
+
+
+def _outdated_secrets(
+    deployment: str, heads: Mapping[str, Mapping[str, int]], reports: Mapping[str, ReceivedReport]
+) -> dict[str, set[str]]:
+    """Return the secrets of which devices have only an older value, by device ID."""
+    outdated: dict[str, set[str]] = {}
+    for short, versions in heads.items():
+        for device, version in versions.items():
+            held = reports[device].report.held if version > 1 and device in reports else ()
+            stream = f"secret/{deployment}/{short}/{device}"
+            if any(each.stream == stream and each.version < version for each in held):
+                outdated.setdefault(device, set()).add(short)
+    return outdated
+
+
+def _online_devices(inputs: RotationInput) -> frozenset[str]:
+    """Return the online devices' names; neighbours notice a death long before the broker does."""
+    links = neighbours.connectivity_by_device(inputs.statuses, {}, inputs.now)
+    alive = (name for name, each in links.items() if each.state != "dead")
+    return frozenset(name for name in alive if inputs.statuses[name].is_reporting)
+
+
+def _devices(
+    inputs: RotationInput,
+    deployment: Deployment,
+    outdated: Mapping[str, set[str]],
+    online: frozenset[str],
+) -> Iterator[_Device]:
+    """Yield the devices that run the deployment's services or have an outdated secret."""
+    name, users = deployment.name, rules.services_with_secrets(deployment)
+    services = {each.name for each in deployment.workloads if not each.run}
+    for status in inputs.statuses.values():
+        if status.is_revoked or status.latest is None:
+            continue
+        device, report = status.device, status.latest.report
+        assigned = inputs.assignments[device].replicas if device in inputs.assignments else ()
+        places = tuple(e for e in assigned if e.deployment == name and e.workload in services)
+        if places or device in outdated:
+            yield _Device(
+                status=status,
+                is_online=status.name in online,
+                outdated=frozenset(outdated.get(device, ())),
+                places=places,
+                users=tuple(each for each in places if each.workload in users),
+                reported={each.slot: each for each in report.replicas if each.deployment == name},
+            )
+
+
+class _Step:
+    """One decision about one deployment's rotation."""
+
+    def __init__(
+        self,
+        inputs: RotationInput,
+        deployment: Deployment,
+        devices: Iterable[_Device],
+        before: Rotation | None,
+        versions: Mapping[str, int],
+    ) -> None:
+        self.inputs, self.deployment, self.now = inputs, deployment, inputs.now
+        self.devices: dict[str, _Device] = {each.status.name: each for each in devices}
+        self.workloads = {each.name: each for each in deployment.workloads}
+        self.deadline = rules.deadline(deployment)
+        self.before, self.versions = before or Rotation(versions={}), versions
+        self.is_new = self.before.versions != versions
+        self.has_passed = self.before.has_passed and not self.is_new
+        went_down = -math.inf if self.is_new else self.now
+        online = (each for each in self.devices.values() if each.is_online)
+        down = (key for each in online for key in each.down)
+        self.down_since = {key: self.before.down_since.get(key, went_down) for key in down}
+        self.turns: dict[str, Turn] = {}
+
+    def advance(self) -> Rotation:
+        for name, device in self.devices.items():
+            if turn := self._continue_turn(device, self.before.turns.get(name)):
+                self.turns[name] = turn
+        waiting = [e for name, e in self.devices.items() if self._outdated_users(e)]
+        waiting = [e for e in waiting if e.status.name not in self.turns and e.is_online]
+        is_staged, is_stopped = rules.is_staged(self.deployment), self._is_stopped()
+        if not is_staged:
+            self.turns |= {each.status.name: Turn(started_at=self.now) for each in waiting}
+        elif not is_stopped and self.now >= self.inputs.known_at:
+            self._begin_turns(waiting)
+        released = set(self.turns)
+        if not is_staged or not (is_stopped or waiting or self._counted_turns()):
+            released |= {name for name, e in self.devices.items() if not self._outdated_users(e)}
+        return Rotation(
+            versions=self.versions,
+            turns=self.turns,
+            released=frozenset(released),
+            has_passed=self.has_passed,
+            down_since=self.down_since,
+            states=dict(self._replica_states()),
+            nodes=frozenset(self.devices),
+            wake_at=min((at for at in self._wake_times() if at > self.now), default=None),
+        )
+
+    def _outdated_users(self, device: _Device) -> list[ReplicaPlace]:
+        users = device.users if device.outdated else ()
+        return [
+            e for e in users if not device.outdated.isdisjoint(self.workloads[e.workload].secrets)
+        ]
+
+    def _continue_turn(self, device: _Device, turn: Turn | None) -> Turn | None:
+        """Return a device's turn if it has begun and is not over."""
+        may_be_testing = device.is_starting_up and not device.outdated
+        if turn is None and (device.states or may_be_testing):
+            turn = Turn(started_at=self.now)
+        if turn is None or not device.users:
+            return None
+        if device.outdated:
+            started_at = self.now if self.is_new and device.is_online else turn.started_at
+            # An offline device that has not begun loses its turn.
+            return Turn(started_at=started_at) if device.is_online or device.states else None
+        if device.states:
+            return replace(turn, has_failed="failed" in device.states)
+        if may_be_testing:
+            return turn
+        if not device.can_report and (timed := self._time_older_device(device, turn)):
+            return timed
+        states = {device.reported[e.slot].state for e in device.users if e.slot in device.reported}
+        self.has_passed |= states == {"running"} and not self.is_new
+        return None
+
+    def _time_older_device(self, device: _Device, turn: Turn) -> Turn | None:
+        """Run the bake time for a device that cannot; return None once it has passed."""
+        slots = {each.slot for each in device.users}
+        down = [e for e in device.down if e[1] in slots and self.down_since.get(e) != -math.inf]
+        if down:
+            states = {device.reported[slot].state for _, slot in down if slot in device.reported}
+            is_failing = "backing-off" in states or self.now >= turn.started_at + self.deadline
+            return replace(turn, healthy_since=None, has_failed=turn.has_failed or is_failing)
+        restarts = sum(each.restarts for slot, each in device.reported.items() if slot in slots)
+        if turn.healthy_since is None or restarts != turn.restarts:
+            return replace(turn, healthy_since=self.now, restarts=restarts)
+        return turn if self.now < turn.healthy_since + rules.bake_time(self.deployment) else None
+
+    def _is_stopped(self) -> bool:
+        """Return whether a replica has failed with the newest values."""
+        return any(each.has_failed for each in self.turns.values())
+
+    def _counted_turns(self) -> list[_Device]:
+        """Return the devices in their turn, except those that have not responded in time."""
+        return [
+            device
+            for name, turn in self.turns.items()
+            if ((device := self.devices[name]).is_online and not device.outdated)
+            or self.now < turn.started_at + self.deadline
+        ]
+
+    def _begin_turns(self, waiting: Iterable[_Device]) -> None:
+        rollout = self.deployment.rollout
+        assert rollout is not None  # noqa: S101 - the rotation is staged
+        replicas = sum(len(each.places) for each in self.devices.values())
+        allowed = max(1, waves.allowed(rollout.max_unavailable, replicas))
+        rotating = self._counted_turns()
+        recent = (key for key, at in self.down_since.items() if self.now < at + self.deadline)
+        down = [node for node, _ in recent if node not in self.turns]
+
+        def order(device: _Device) -> tuple[int, bool, int, int, str]:
+            users, node, name = (
+                self._outdated_users(device),
+                device.status.name,
+                self.deployment.name,
+            )
+            needs = min(dependencies.count_dependencies(self.workloads, e.workload) for e in users)
+            wave = waves.wave_of(name, rollout, node)
+            return needs, not device.down, wave, waves.lot(name, node), node
+
+        for device in sorted(waiting, key=order):
+            node, site = device.status.name, device.status.site
+            has_room = len(rotating) < (allowed if self.has_passed else 1) and (
+                node in down or len(rotating) + len(down) < allowed
+            )
+            if has_room and rollout.group_by == "site":
+                has_room = all(each.status.site != site for each in rotating)
+            if has_room or self._is_being_replaced(device):
+                self.turns[node] = Turn(started_at=self.now)
+                rotating.append(device)
+                down = [each for each in down if each != node]
+
+    def _is_being_replaced(self, device: _Device) -> bool:
+        """Return whether a rollout replaces a container here; the new one may need the values."""
+        for place in self._outdated_users(device):
+            running = device.reported.get(place.slot)
+            if running is None or not running.version < place.version == self.deployment.version:
+                continue
+            old = self.inputs.history.deployment(place.deployment, running.version)
+            before = (
+                each for each in (old.workloads if old else ()) if each.name == place.workload
+            )
+            if not any(replacement.can_keep_container(e, self.workloads[e.name]) for e in before):
+                return True
+        return False
+
+    def _replica_states(self) -> Iterator[tuple[ReplicaKey, RotationState]]:
+        for name, device in self.devices.items():
+            turn = self.turns.get(name)
+            if turn and not device.can_report and not device.outdated:
+                state: RotationState = "failed" if turn.has_failed else "baking"
+                yield from (((name, each.slot), state) for each in device.users)
+            yield from (((name, each.slot), "waiting") for each in self._outdated_users(device))
+
+    def _wake_times(self) -> Iterator[float]:
+        yield self.inputs.known_at
+        yield from (at + self.deadline for at in self.down_since.values())
+        for name, turn in self.turns.items():
+            yield turn.started_at + self.deadline
+            if self.devices[name].outdated:
+                yield min(self.now + RECEIPT_CHECK_INTERVAL, turn.started_at + self.deadline)
+            if turn.healthy_since is not None:
+                yield turn.healthy_since + rules.bake_time(self.deployment)

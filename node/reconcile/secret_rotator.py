@@ -1,0 +1,170 @@
+"""Connects secret rotation (`node.rollout.secret_rotation`) to the reconciler and the disk.
+
+If its state cannot be saved or is lost, replicas get the newest values after a daemon restart.
+"""
+
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct, field
+
+from edge.errors import StoreError
+from edge.model import ReplicaStatus
+from edge.rollout import secret_rotation as rules
+from node.containers import container_spec
+from node.containers.container_spec import HostSettings
+from node.containers.replica import Container, Replica
+from node.desired import desired_replicas
+from node.desired.agent import Agent
+from node.device import checksum, pinned_secrets
+from node.device.store import MAX_STATE_FILE_BYTES
+from node.reconcile.health import ProbeState
+from node.reconcile.planner import PlannerInput, ReconcilePlan
+from node.rollout.secret_rotation import RotationSample, SecretPin, SecretRotation, SecretVersions
+
+STATE_FILE = "secret-pins.json"
+Replicas = tuple[Replica, ...]
+
+
+class SecretRotator(Struct, kw_only=True):
+    """Gives each service replica the secret versions that it should use now."""
+
+    agent: Agent
+    host: HostSettings
+    rotation: SecretRotation = field(default_factory=SecretRotation)
+    _saved: dict[str, SecretPin] = field(default_factory=dict)
+    _announced: dict[str, SecretPin] = field(default_factory=dict)
+
+    def load(self) -> None:
+        """Restore the state from disk."""
+        with suppress(StoreError, msgspec.MsgspecError):
+            content = checksum.read_and_verify(self._path, at_most=MAX_STATE_FILE_BYTES)
+            self._saved = msgspec.json.decode(content or b"{}", type=dict[str, SecretPin])
+        self.rotation.pins, self._announced = dict(self._saved), dict(self._saved)
+
+    def pin_secrets(
+        self,
+        blues: Replicas,
+        replicas: Replicas,
+        containers: Sequence[Container],
+        read_digests: Callable[[], Mapping[str, str]],
+    ) -> tuple[Replicas, Replicas]:
+        """Return the blue and the other replicas, each with the secret versions to use.
+
+        A blue replica follows its green one, because the two may share a container.
+        """
+        services = {e.slot: e for e in replicas if e.workload.secrets and not e.workload.run}
+        others = {each.slot for each in replicas} - services.keys()
+        self.rotation.keep_only(self.agent.assigned.keys() - others)
+        if not services:
+            return blues, replicas
+        stored, digests = self.agent.device.secret_versions(), read_digests()
+        for replica in services.values():
+            if (newest := _with_versions(replica, stored)).secret_versions:
+                self._select_versions(newest, containers, digests)
+
+        def pinned(replica: Replica) -> Replica:
+            pin = self.rotation.pins.get(replica.slot)
+            return _with_versions(replica, stored | pin.in_use) if pin else replica
+
+        return tuple(map(pinned, blues)), tuple(map(pinned, replicas))
+
+    def advance(
+        self,
+        replicas: Iterable[Replica],
+        observed: PlannerInput,
+        plan: ReconcilePlan,
+        probes: Mapping[str, ProbeState],
+        now: float,
+    ) -> bool:
+        """Advance the rotations after a plan and save them; return whether anything changed."""
+        agent, statuses = self.agent, {each.slot: each for each in plan.statuses}
+        services = (each for each in replicas if not each.workload.run)
+        if self.rotation.pins:
+            samples = [_sample(e, statuses[e.slot], observed, plan, probes) for e in services]
+            deployments, newest = agent.ledger.deployments, agent.device.secret_versions()
+            self.rotation.advance(samples, deployments, newest, now)
+        if self.rotation.pins == self._announced:
+            with suppress(StoreError):  # already reported
+                self._save()
+            return False
+        self._emit_events()
+        try:
+            self._save()
+        except StoreError as error:
+            agent.emit_event("failed", "store", str(error))
+        return True
+
+    def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+        """Return the statuses with each replica's rotation state in its reason."""
+        newest = self.agent.device.secret_versions()
+        return tuple(self.rotation.annotate(each, newest) for each in statuses)
+
+    @property
+    def _path(self) -> Path:
+        return self.agent.device.store.folder / STATE_FILE
+
+    def _select_versions(
+        self, newest: Replica, containers: Iterable[Container], digests: Mapping[str, str]
+    ) -> None:
+        def spec_with(versions: SecretVersions) -> str:
+            replica = desired_replicas.with_secret_versions(newest, versions)
+            return container_spec.spec_digest(replica, self.host)
+
+        # An older release may have rotated it, and that must not be undone.
+        own = (each for each in containers if each.slot == newest.slot and each.is_running)
+        is_rotated = any(digests.get(each.name) == newest.secrets for each in own)
+        is_staged = rules.is_staged(self.agent.ledger.deployments.get(newest.deployment))
+        self.rotation.select_versions(
+            newest.slot, newest.secret_versions, spec_with, can_wait=is_staged and not is_rotated
+        )
+
+    def _save(self) -> None:
+        pins, device = self.rotation.pins, self.agent.device
+        if pins != self._saved:
+            # First, so that a full disk cannot keep a value that must be deleted.
+            in_use = {item for each in pins.values() for item in each.in_use.items()}
+            pinned_secrets.keep_only(device.store, device.identity.device, in_use)
+            checksum.write(self._path, msgspec.json.encode(pins))
+            self._saved = dict(pins)
+
+    def _emit_events(self) -> None:
+        before, self._announced = self._announced, dict(self.rotation.pins)
+        for slot in sorted(before.keys() & self._announced.keys()):
+            old, new = before[slot], self._announced[slot]
+            if new.problem and not old.problem:
+                self.agent.emit_event("rotation failed", slot, new.problem)
+            elif old.target and not new.target:
+                self.agent.emit_event("rotated", slot, "healthy with its new secret values")
+
+
+def _with_versions(replica: Replica, available: SecretVersions) -> Replica:
+    """Return a replica with these versions of its secrets, or unchanged if it lacks one."""
+    names = desired_replicas.secret_names(replica.deployment, replica.workload)
+    if not all(name in available for name in names):
+        return replica
+    return desired_replicas.with_secret_versions(replica, {name: available[name] for name in names})
+
+
+def _sample(
+    replica: Replica,
+    status: ReplicaStatus,
+    observed: PlannerInput,
+    plan: ReconcilePlan,
+    probes: Mapping[str, ProbeState],
+) -> RotationSample:
+    record = plan.history[replica.key]
+    probe = probes.get(record.process_key)
+    own = (each for each in observed.snapshot.containers if each.process_key == record.process_key)
+    has_values = any(observed.secret_digests.get(each.name) == replica.secrets for each in own)
+    return RotationSample(
+        status=status,
+        process_key=record.process_key,
+        has_values=has_values or bool(replica.pause_reason),
+        failures=record.consecutive_failures,
+        probed_at=math.inf if probe is None else (None if probe.failures else probe.counted_at),
+        problem=record.problem or status.reason or (probe.reason if probe else ""),
+    )

@@ -1,0 +1,220 @@
+"""Rotates secrets on one device: which replica uses which values, and whether new ones work.
+
+- With a ``[rollout]``, a deployment's replicas switch one at a time. The others stay pinned to
+  their old values until that replica has been healthy for the bake time.
+- A replica that fails with a new value keeps it, and blocks the others until it recovers. A replica
+  whose turn has begun gets any later value at once, so a corrected value never waits.
+- A replica that was already failing, or does not run, switches without a test.
+
+The hub limits how many devices rotate at once (`hub.rollouts.secret_rotation`).
+"""
+
+import math
+from collections.abc import Callable, Collection, Iterable, Mapping
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.documents import Deployment
+from edge.model import ReplicaStatus
+from edge.names import deployment_of
+from edge.rollout import secret_rotation as rules
+from edge.runs import dependencies
+from node.rollout.failures import MAX_REASON_LENGTH
+
+SecretVersions = Mapping[str, int]
+"""A secret's full name → its version."""
+FAILURES_TO_REJECT = 2
+"""Exits or failed health checks after which a value counts as broken, as for a new revision."""
+BAKE_POLL_INTERVAL = 1.0  # seconds; a passed probe does not wake the reconciler
+
+
+class SecretPin(Struct, frozen=True, kw_only=True):
+    """The secret versions of one replica. It is stored on disk."""
+
+    versions: dict[str, int]
+    """The versions that the replica last ran with successfully, or started with."""
+    spec: str = ""
+    """The hash of the replica's container spec with these versions."""
+    target: dict[str, int] = {}
+    """The new versions that the replica is being tested with, if any."""
+    problem: str = ""
+    """Why the replica failed with the new versions, or ""."""
+
+    @property
+    def in_use(self) -> dict[str, int]:
+        return self.target or self.versions
+
+
+class RotationSample(Struct, frozen=True, kw_only=True):
+    """The health of one service replica after a reconcile pass."""
+
+    status: ReplicaStatus
+    process_key: str = ""
+    has_values: bool = True
+    """Whether its container has been given the versions that it should use."""
+    failures: int = 0
+    """Consecutive exits and failed health checks."""
+    probed_at: float | None = None
+    """When its last probe passed, infinity without a health check, or None if it failed."""
+    problem: str = ""
+
+    @property
+    def is_failing(self) -> bool:
+        return not self.status.healthy and self.failures >= FAILURES_TO_REJECT
+
+    @property
+    def is_active(self) -> bool:
+        """Return whether the replica serves or is about to, so that it can test a new value."""
+        return self.status.state in {"running", "starting"} and not self.is_failing
+
+
+class _BakeTimer(Struct, frozen=True, kw_only=True):
+    started_at: float
+    healthy_since: float | None
+    process_key: str
+    check_at: float
+
+
+class SecretRotation(Struct, kw_only=True):
+    """The rotation state of this device's service replicas; times are CLOCK_BOOTTIME."""
+
+    pins: dict[str, SecretPin] = field(default_factory=dict)
+    _timers: dict[str, _BakeTimer] = field(default_factory=dict)
+
+    def select_versions(
+        self,
+        slot: str,
+        newest: SecretVersions,
+        spec_with: Callable[[SecretVersions], str],
+        *,
+        can_wait: bool,
+    ) -> None:
+        """Pin the versions that a replica must use now; ``newest`` has all that it needs.
+
+        ``spec_with`` returns the hash of its container spec. A container that is replaced anyway
+        gets the newest values, unless they are known to be broken.
+        """
+        pin = self.pins.get(slot) or SecretPin(versions=dict(newest))
+        old = {name: pin.versions.get(name, version) for name, version in newest.items()}
+        spec = spec_with(old)
+        is_kept = can_wait and (spec == pin.spec or self._has_failed(deployment_of(slot)))
+        if not pin.target and (old == newest or is_kept):
+            self.pins[slot] = SecretPin(versions=old, spec=spec)
+        elif pin.target != newest:
+            self._begin(slot, newest)
+
+    def keep_only(self, slots: Collection[str]) -> None:
+        """Forget all other replicas."""
+        self.pins = {slot: each for slot, each in self.pins.items() if slot in slots}
+        self._timers = {slot: each for slot, each in self._timers.items() if slot in slots}
+
+    def advance(
+        self,
+        samples: Iterable[RotationSample],
+        deployments: Mapping[str, Deployment],
+        newest: SecretVersions,
+        now: float,
+    ) -> None:
+        """Check the replicas that have new values, and give the next replica its turn."""
+        by_deployment: dict[str, list[RotationSample]] = {}
+        for sample in samples:
+            by_deployment.setdefault(sample.status.deployment, []).append(sample)
+        for name, replicas in by_deployment.items():
+            testing = [each for each in replicas if self._is_testing(each.status.slot)]
+            for sample in testing:
+                self._bake(sample, deployments.get(name), now)
+            if not testing:  # else the next pass first pins the result
+                self._begin_next(replicas, deployments.get(name), newest)
+
+    def next_check_time(self) -> float:
+        """Return when to check the replicas again even without an event; infinity for never."""
+        return min((each.check_at for each in self._timers.values()), default=math.inf)
+
+    def annotate(self, status: ReplicaStatus, newest: SecretVersions) -> ReplicaStatus:
+        """Return a replica's status with its rotation state in the reason.
+
+        It compares with ``newest``, so a report never lists a new value as stored while the replica
+        seems to be done with it.
+        """
+        pin = self.pins.get(status.slot)
+        if pin is None:
+            return status
+        if outdated := _changed_names(pin.in_use, newest):
+            text = f"still has the old value of {outdated}"
+            return replace(status, reason=rules.format_reason("waiting", text, status.reason))
+        if not pin.target:
+            return status
+        names = _changed_names(pin.versions, pin.target) or "a secret"
+        if pin.problem:
+            reason = rules.format_reason("failed", f"with the new value of {names}: {pin.problem}")
+        else:
+            text = f"checking health with the new value of {names}"
+            reason = rules.format_reason("baking", text, status.reason)
+        return replace(status, reason=reason)
+
+    def _is_testing(self, slot: str) -> bool:
+        return slot in self.pins and bool(self.pins[slot].target)
+
+    def _has_failed(self, deployment: str) -> bool:
+        return any(e.problem for slot, e in self.pins.items() if deployment_of(slot) == deployment)
+
+    def _begin(self, slot: str, newest: SecretVersions) -> None:
+        self.pins[slot] = replace(self.pins[slot], target=dict(newest), problem="")
+        self._timers.pop(slot, None)
+
+    def _begin_next(
+        self, replicas: list[RotationSample], deployment: Deployment | None, newest: SecretVersions
+    ) -> None:
+        """Start the turn of one outdated replica, dependencies (``needs``) first."""
+        candidates = {}
+        for sample in replicas:
+            slot = sample.status.slot
+            pinned = self.pins[slot].versions if slot in self.pins else {}
+            if not _changed_names(pinned, newest):
+                continue
+            target = {name: newest.get(name, version) for name, version in pinned.items()}
+            if sample.is_active:
+                candidates[slot] = target
+            else:
+                self.pins[slot] = SecretPin(versions=target)
+        starting = [each for each in replicas if each.is_active and not each.status.healthy]
+        # While a replica is starting, no healthy one may stop.
+        statuses = [each.status for each in starting or replicas if each.status.slot in candidates]
+        if statuses:
+            workloads = {each.name: each for each in deployment.workloads} if deployment else {}
+            _, first = min(
+                (dependencies.count_dependencies(workloads, each.workload), each.slot)
+                for each in statuses
+            )
+            self._begin(first, candidates[first])
+
+    def _bake(self, sample: RotationSample, deployment: Deployment | None, now: float) -> None:
+        status, probed_at = sample.status, sample.probed_at
+        pin, timer = self.pins[status.slot], self._timers.pop(status.slot, None)
+        started_at = timer.started_at if timer else now
+        since = timer.healthy_since if timer and timer.process_key == sample.process_key else None
+        if status.healthy and sample.has_values and probed_at is not None:
+            since = now if since is None else since
+            check_at = since + rules.bake_time(deployment)
+            if status.state == "ready" or (probed_at > since and now >= check_at):
+                self.pins[status.slot] = SecretPin(versions=pin.target)
+                return
+        else:
+            since, late_at = None, started_at + rules.deadline(deployment)
+            if not pin.problem and (sample.is_failing or now >= late_at):
+                problem = sample.problem or "not healthy within progress_deadline"
+                pin = self.pins[status.slot] = replace(pin, problem=problem[:MAX_REASON_LENGTH])
+            check_at = math.inf if pin.problem else late_at
+            check_at = now if status.healthy else check_at
+        self._timers[status.slot] = _BakeTimer(
+            started_at=started_at,
+            healthy_since=since,
+            process_key=sample.process_key,
+            check_at=check_at if check_at > now else now + BAKE_POLL_INTERVAL,
+        )
+
+
+def _changed_names(old: SecretVersions, new: SecretVersions) -> str:
+    """Return the secrets whose version differs, as text for users; "" if there are none."""
+    return ", ".join(name for name in sorted(old) if new.get(name, old[name]) != old[name])

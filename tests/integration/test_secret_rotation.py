@@ -1,0 +1,134 @@
+"""Secret rotation on a real fleet: two devices with two replicas each.
+
+The tests share one lab, and build on each other.
+"""
+
+import json
+import threading
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from tests.support import labs
+from tests.support.labs import Lab, wait
+
+pytestmark = pytest.mark.long
+
+WORKLOAD = """
+[workload.{name}]
+image = "REGISTRY/web:1"
+command = ["sh", "-c", '''
+  [ "$PW" != bad ] || exit 1
+  sleep 1; mkdir -p /tmp/w; echo $PW >/tmp/w/index.html
+  trap exit TERM; httpd -f -p 80 -h /tmp/w & wait''']
+ports = ["{port}:80"]
+every = "*"
+secrets = {{ pw = "$PW" }}
+health = {{ http = "http://:80/", every = "500ms", start_period = "30s" }}
+"""
+PORTS = {"a": 8081, "b": 8082}
+WORKLOADS = "".join(WORKLOAD.format(name=name, port=port) for name, port in PORTS.items())
+STAGED = f'name = "api"\n{WORKLOADS}\n[rollout]\nmax_unavailable = 1\nhealthy_for = "3s"\n'
+REPLICAS = [(node, port) for node in ("n1", "n2") for port in PORTS.values()]
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    with labs.lab(tmp_path_factory.mktemp("rotation"), "--nodes", "2") as lab:
+        set_secret(lab, "one")
+        lab.edgectl("deploy", lab.manifest("api", STAGED), "--yes")
+        yield lab
+
+
+def set_secret(lab: Lab, value: str, *options: str, code: int = 0) -> str:
+    words = ("secret", "set", "api/pw", "--from-file", "-", "--yes", *options)
+    return lab.edgectl(*words, given=value, code=code).stderr
+
+
+def served(lab: Lab) -> Counter[str]:
+    """Count the replicas by the value that they serve; "" for those that are down."""
+    return Counter(lab.fetch(node, port=port) for node, port in REPLICAS)
+
+
+def wait_until_served(lab: Lab, expected: dict[str, int]) -> None:
+    try:
+        wait(lambda: served(lab) == expected, f"replicas that serve {expected}", within=120)
+    except AssertionError:
+        print(served(lab), *(lab.edgectl(each).stdout for each in ("ps", "events")), sep="\n")
+        raise
+
+
+def phase(lab: Lab) -> str:
+    return json.loads(lab.edgectl("rollout", "status", "api", "-o", "json").stdout)["phase"]
+
+
+@contextmanager
+def counting_replicas_down(lab: Lab) -> Iterator[list[int]]:
+    counts: list[int] = []
+    stop = threading.Event()
+
+    def poll() -> None:
+        while not stop.wait(0.2):
+            counts.append(served(lab)[""])
+
+    thread = threading.Thread(target=poll)
+    thread.start()
+    try:
+        yield counts
+    finally:
+        stop.set()
+        thread.join()
+
+
+def test_replicas_restart_one_at_a_time(fleet):
+    with counting_replicas_down(fleet) as down:
+        set_secret(fleet, "skipped")
+        set_secret(fleet, "two")
+        wait_until_served(fleet, {"two": 4})
+    assert max(down) == 1
+    fleet.edgectl("rollout", "watch", "api")
+
+
+def test_broken_value_stops_at_one_replica_and_is_reported(fleet):
+    set_secret(fleet, "bad", "--timeout", "60s", code=6)
+    assert served(fleet) == {"two": 3, "": 1}
+    assert phase(fleet) == "paused"
+    fleet.edgectl("rollout", "watch", "api", code=6)
+    assert "rotation" in fleet.edgectl("ps").stdout
+    assert "rotation" in fleet.edgectl("doctor", code=1).stdout
+
+
+def test_old_value_outlasts_a_power_cut_of_everything(fleet):
+    for verb in ("kill", "boot"):
+        for machine in ("hub", "n1", "n2"):
+            fleet.lab(verb, machine)
+    wait_until_served(fleet, {"two": 3, "": 1})
+    fleet.edgectl("rollout", "watch", "api", code=6)
+    assert served(fleet) == {"two": 3, "": 1}
+
+
+def test_corrected_value_gets_through(fleet):
+    with counting_replicas_down(fleet) as down:
+        set_secret(fleet, "three", "--timeout", "2m")
+    assert (served(fleet), max(down)) == ({"three": 4}, 1)
+    assert phase(fleet) in {"done", "idle"}
+    for node in ("n1", "n2"):
+        assert len(list(fleet.machine(node).glob("**/pinned-secrets/*"))) == 1
+
+
+def test_offline_device_rotates_when_it_is_back(fleet):
+    fleet.lab("kill", "n2")
+    wait(lambda: "unknown" in {e["state"] for e in fleet.rows("ps")}, "n2 to be missed")
+    assert "n2" in set_secret(fleet, "four", "--timeout", "2m").splitlines()[-2]
+    fleet.lab("boot", "n2")
+    wait_until_served(fleet, {"four": 4})
+
+
+def test_without_a_rollout_all_restart_and_a_failure_is_reported(fleet):
+    fleet.edgectl("deploy", fleet.manifest("api", f'name = "api"\n{WORKLOADS}'), "--yes")
+    printed = set_secret(fleet, "bad", "--wait", code=6)
+    assert all(f"{name}@{node}" in printed for name in PORTS for node in ("n1", "n2"))
+    set_secret(fleet, "five", "--wait")
+    assert served(fleet) == {"five": 4}
