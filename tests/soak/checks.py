@@ -20,8 +20,8 @@ QUIET_AFTER = 200.0
 """An alert resolves 120 s after its cause, and a failed backup is repeated within 60 s."""
 HISTORY_ALERTS = frozenset({"flapping"})
 """These count the past hour's restarts, of which the soak test causes many."""
-OTHER_ALERTS = frozenset({"data-left-behind", "rollout-stuck", "job-failed", "job-missed"})
-"""Earlier events raise these, and they do not say that a service is down."""
+OUTAGE_ALERTS = frozenset({"device-gone", "workload-down"})
+"""The alerts that say that a service is down. Others may be left over from earlier events."""
 GROWTH_ALLOWED = {
     "memory_kib": 8 * 1024,
     "open_files": 8,
@@ -81,7 +81,7 @@ def check_alerts(seen: Observations) -> Iterator[str]:
         if outage >= OUTAGE_REPORTED_AFTER:
             if not diagnosis.problems:
                 yield f"clients have failed for {outage:.0f} s, and doctor finds no problem"
-            if not set(diagnosis.alerts) - HISTORY_ALERTS - OTHER_ALERTS:
+            if OUTAGE_ALERTS.isdisjoint(diagnosis.alerts):
                 yield f"clients have failed for {outage:.0f} s, and no alert reports it"
         elif not is_quiet(diagnosis) and working_time(seen, diagnosis.at) >= QUIET_AFTER:
             remaining = "; ".join((*diagnosis.problems, *diagnosis.alerts))

@@ -232,7 +232,7 @@ def parse(event: str) -> tuple[Kind, str]:
 
 
 def random_sequence(count: int, seed: int) -> Sequence[str]:
-    """Return shuffled rounds of all kinds, with long outages in the first two thirds."""
+    """Return shuffled rounds of all kinds, with at least one long outage."""
     rng = random.Random(seed)
 
     def choose_target(name: str) -> str:
@@ -246,7 +246,8 @@ def random_sequence(count: int, seed: int) -> Sequence[str]:
                 events.append(event)
     outages = [name for name, kind in KINDS.items() if kind.is_long_outage]
     rng.shuffle(outages)
-    early = range(max(count * 2 // 3, 1))
-    for number, index in enumerate(rng.sample(early, -(-count // EVENTS_PER_LONG_OUTAGE))):
+    # They are far apart, so that one's alert has resolved before the next begins.
+    for number, first in enumerate(range(0, count, EVENTS_PER_LONG_OUTAGE)):
+        index = first + rng.randrange(min(count - first, EVENTS_PER_LONG_OUTAGE) // 2 + 1)
         events[index] = choose_target(outages[number % len(outages)])
     return events[:count]
