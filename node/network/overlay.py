@@ -150,7 +150,7 @@ class OverlayNetwork:
             return
         outdated = []
         for peer in await asyncio.to_thread(self._tunnel.peer_stats):
-            if peer.device in changes and peer.last_handshake:
+            if peer.device in changes and peer.received:
                 # The previous daemon has probably handled the epochs that a new one finds.
                 was_handled = changes[peer.device] and self.is_starting and self._is_restart
                 if not was_handled or now - peer.last_handshake > wireguard.SESSION_LIFETIME:

@@ -118,3 +118,17 @@ def test_heartbeats_do_not_change_the_digest():
     n1, n2 = gossip_store(N1), gossip_store(N2)
     n1.announce(HEARTBEAT_KEY, b"1")
     assert n1.digest == n2.digest == 0
+
+
+def test_restarted_device_keeps_deferred_entries_until_it_has_announced_its_own():
+    old, peer = gossip_store(N1), gossip_store(N2)
+    entries = [old.announce(key, b"x") for key in ("=a/kept.1", "=a/gone.1", "=a/gone.2")]
+    restarted = gossip_store(N1)
+    for entry in entries:
+        peer.receive(entry, 0.0)
+        restarted.receive(entry, 0.0)
+    assert not list(restarted.entries_of_device(N1.id))
+    for entry in (restarted.announce("=a/kept.1", b"y"), *restarted.withdraw_deferred()):
+        peer.receive(entry, 0.0)
+    assert peer.values_of_device(N1.id) == {"=a/kept.1": b"y"}
+    assert peer.digest == restarted.digest
