@@ -148,6 +148,10 @@ def _network_keys() -> dict[str, tuple[Schema, str]]:
         "calls": (_list(TEXT), 'Workloads of other deployments that this one calls: "shop/db".'),
         "accepts": (_list(TEXT), "Workloads of other deployments that can connect to this one."),
         "reach": (_choice(sections.REACH_CHOICES), 'Where clients can be. Default: "site".'),
+        "load_balancing": (
+            _choice(sections.LOAD_BALANCING_CHOICES),
+            'Whether clients prefer a replica on their own device. Default: "auto".',
+        ),
         "hostname": (TEXT, "The host name inside the container."),
         "hosts": (_map(TEXT), "Extra entries for /etc/hosts, as name = address."),
     }

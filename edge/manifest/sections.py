@@ -5,7 +5,19 @@ import re
 from edge import virtual_machines
 from edge.manifest import config_files, converters, cron, kernel, mounts, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
-from edge.model import Health, Hours, Log, LogPlace, Publish, Reach, Resources, Run, Security, Serve
+from edge.model import (
+    Health,
+    Hours,
+    LoadBalancing,
+    Log,
+    LogPlace,
+    Publish,
+    Reach,
+    Resources,
+    Run,
+    Security,
+    Serve,
+)
 from edge.names import deployment_of, is_name
 from edge.placement import ports
 from edge.rollout import crontab
@@ -26,6 +38,7 @@ MAX_IN_MEMORY_LOG_BYTES = 64 * MIB  # secrets and sockets share that tmpfs
 LOG_KEEP_CHOICES: tuple[LogPlace, ...] = ("disk", "memory")
 PUBLISH_CHOICES: tuple[Publish, ...] = ("node", "site")
 REACH_CHOICES: tuple[Reach, ...] = ("site", "fleet")
+LOAD_BALANCING_CHOICES: tuple[LoadBalancing, ...] = ("auto", "local", "spread")
 PROBE_INTERVAL_RANGE = (0.1, DAY)
 PROBE_TIMEOUT_RANGE = (0.1, HOUR)
 START_PERIOD_RANGE = (0.0, DAY)  # longer would in effect disable the check
@@ -347,6 +360,16 @@ def read_service_visibility(table: TomlTable) -> Reach:
     if scope != "site" and not _has_port(table):
         raise table.error("reach", "cannot use `reach` without a port: write serves = [ … ]")
     return scope
+
+
+def read_load_balancing(table: TomlTable) -> LoadBalancing:
+    """Return how connections to a service are distributed over its replicas."""
+    choices = LOAD_BALANCING_CHOICES
+    mode = table.read("load_balancing", scalars.choice_parser(choices), choices[0])
+    if mode != "auto" and not _has_port(table):
+        problem = "cannot use `load_balancing` without a port: write serves = [ … ]"
+        raise table.error("load_balancing", problem)
+    return mode
 
 
 def read_http_port(table: TomlTable) -> int:

@@ -186,6 +186,7 @@ def _with_service_fields(table: TomlTable, template: Workload, deployment: str) 
         accepts=sections.read_allowed_ingress(table, deployment),
         publish=sections.read_port_publish_mode(table),
         reach=sections.read_service_visibility(table),
+        load_balancing=sections.read_load_balancing(table),
     )
 
 

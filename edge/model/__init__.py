@@ -59,6 +59,7 @@ Protocol = Literal["tcp", "udp"]
 LogPlace = Literal["disk", "memory"]
 Publish = Literal["node", "site"]
 Reach = Literal["site", "fleet"]
+LoadBalancing = Literal["auto", "local", "spread"]
 PortNumber = Annotated[int, Meta(ge=1, le=65535)]
 Bytes = Annotated[int, Meta(ge=0, le=2**53 - 1)]
 Words = Annotated[tuple[Text, ...], Meta(max_length=256)]
@@ -347,6 +348,8 @@ class Workload(Value, frozen=True):
     """Where the ports are published: on each replica's device, or on all devices of its site."""
     reach: Annotated[Reach, Since(6)] = "site"
     """From where other workloads may connect to this one: its own site, or the whole fleet."""
+    load_balancing: Annotated[LoadBalancing, Since(11)] = "auto"
+    """Whether callers prefer a replica on their own device; ``auto`` does unless autoscaled."""
     run: Annotated[Run | None, Since(8)] = None
     """The job settings; None for a long-running workload."""
     needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()

@@ -62,6 +62,7 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         accepts=(),
         publish="node",
         reach="site",
+        load_balancing="auto",
         run=Run() if workload.run else None,
         needs=(),
         hours=None,

@@ -26,6 +26,10 @@ class Service(Struct, frozen=True, kw_only=True):
     serves: tuple[Serve, ...]
     aliases: tuple[str, ...] = ()
     """Additional DNS names of the service, valid within its own deployment."""
+    is_spread: bool = False
+    """Whether connections go to all replicas of the site, without preferring local ones."""
+    replica: str = ""
+    """The ID of the only replica that this address leads to, or "" for any replica."""
 
     @property
     def name(self) -> str:
@@ -176,7 +180,15 @@ def _service(deployment: str, workload: Workload) -> Service:
         address=addresses.service_address(deployment, workload.name),
         serves=service_ports(workload),
         aliases=workload.aliases,
+        is_spread=_is_spread(workload),
     )
+
+
+def _is_spread(workload: Workload) -> bool:
+    """Autoscaled workloads spread by default, or the added replicas would stay idle."""
+    if workload.load_balancing == "auto":
+        return workload.scale is not None
+    return workload.load_balancing == "spread"
 
 
 def _workload(deployments: Mapping[str, Deployment], full: str) -> Workload | None:

@@ -17,6 +17,7 @@ from edge.install import oci_hook
 from edge.names import Slot, WorkloadName
 from edge.placement import ports
 from edge.services import policy
+from edge.services.replica_names import ReplicaNames
 from node.containers.actions import Stop
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.network.veth_manager import interface_exists
@@ -93,6 +94,7 @@ class NetworkManager:
         self.dns = DnsService(agent, self._veths)
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
         """A cache of the services each workload may call, and the config version it is for."""
+        self._names = ReplicaNames({}, ())
 
     async def create_nftables_table(self, hooks: Path) -> None:
         """Create the nftables table before any container starts.
@@ -335,9 +337,11 @@ class NetworkManager:
         }
         if self._allowed_cache[0] != ledger.revision:
             self._allowed_cache = (ledger.revision, {})
+            devices = [each.name for each in ledger.plan.members] if ledger.plan else []
+            self._names = ReplicaNames(ledger.deployments, devices)
         cache = self._allowed_cache[1]
-        for key in callers - cache.keys():
-            cache[key] = policy.reachable_services(ledger.deployments, *key)
+        for key in sorted(callers - cache.keys()):
+            cache[key] = self._names.reachable_names(*key)
         return {key: cache[key] for key in callers}
 
 

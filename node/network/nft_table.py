@@ -33,7 +33,7 @@ ANY_IPV4 = "0.0.0.0"  # noqa: S104 - compared, not bound
 
 NFT_SET_NAMES = (
     *("replicas", "ports", "ports6", "ports_at", "ports6_at", "shared", "shared_to"),
-    *("asks", "lan_asks", "elsewhere", "far", "welcome"),
+    *("spread", "asks", "lan_asks", "elsewhere", "far", "welcome"),
     *("may_call", "itself", "itself6"),
     *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
     *("functions", "devices_may_start"),
@@ -132,16 +132,18 @@ def _load_balancing(
     for service in (*_services(state.allowed), *(each for _, each in state.allowed_inbound)):
         workload = (service.deployment, service.workload)
         addresses = _backends(service, state)
+        if service.is_spread:
+            yield "spread", service.address, ""
         for served in service.serves:
             key = _destination(service.address, served)
             backends = [f"{each} . {served.port}" for each in addresses]
             if (served.port, served.protocol) == (state.http_ports.get(workload), "tcp"):
-                backends = _local_listeners(workload, state) or _remote_listeners(workload, state)
+                backends = _function_backends(service, state)
             yield from _buckets("replicas", key, backends)
     for workload, addresses in remote.items():
         for port in state.site_ports[workload]:
             key = f"{port.protocol} . {port.host}"
-            targets = addresses or _offline_backends(workload, state)
+            targets = addresses or _offline_backends(_remotes(workload, state), state)
             backends = [f"{each} . {port.container}" for each in targets]
             if (port.container, port.protocol) == (state.http_ports.get(workload), "tcp"):
                 backends = _remote_listeners(workload, state)
@@ -201,25 +203,38 @@ def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterat
 
 
 def _backends(service: Service, state: NetworkState) -> list[str]:
-    """Return a service's local backend addresses, or else the remote ones."""
+    """Return the addresses to which a service's new connections go."""
     key = (service.deployment, service.workload)
-    local = (each for each in state.endpoints if (each.deployment, each.workload) == key)
-    healthy = [each.address for each in local if each.name in state.healthy]
-    online = sorted(healthy) or _remote_backends(key, state)
-    if online or any(each.name == service.name for each in state.remote_services):
+    own = (each for each in state.endpoints if (each.deployment, each.workload) == key)
+    local = [e.address for e in own if e.name in state.healthy and service.replica in {"", e.slot}]
+    if local and not service.is_spread:
+        return sorted(local)
+    remotes = [each for each in _remotes(key, state) if service.replica in {"", each.slot}]
+    online = _rotate((*local, *(each.address for each in remotes)), state)
+    if online or service in state.remote_services:
         return online
-    return _offline_backends(key, state)
+    return _offline_backends(remotes, state)
 
 
-def _offline_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
+def _function_backends(service: Service, state: NetworkState) -> list[str]:
+    key = (service.deployment, service.workload)
+    local = _local_listeners(key, state)
+    if local and not service.is_spread:
+        return local
+    return _rotate((*local, *(e.function_endpoint for e in _remotes(key, state))), state)
+
+
+def _remotes(key: tuple[str, str], state: NetworkState) -> list[RemoteReplica]:
+    return [each for each in state.remotes if (each.deployment, each.workload) == key]
+
+
+def _offline_backends(replicas: Iterable[RemoteReplica], state: NetworkState) -> list[str]:
     """Return the backends on devices that have just gone silent, and may well still work."""
-    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
     return _rotate((each.last_resort for each in replicas), state)
 
 
 def _remote_backends(key: tuple[str, str], state: NetworkState) -> list[str]:
-    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
-    return _rotate((each.address for each in replicas), state)
+    return _rotate((each.address for each in _remotes(key, state)), state)
 
 
 def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
@@ -229,8 +244,7 @@ def _local_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
 
 
 def _remote_listeners(key: tuple[str, str], state: NetworkState) -> list[str]:
-    replicas = (e for e in state.remotes if (e.deployment, e.workload) == key)
-    return _rotate((each.function_endpoint for each in replicas), state)
+    return _rotate((each.function_endpoint for each in _remotes(key, state)), state)
 
 
 def _rotate(backends: Iterable[str], state: NetworkState) -> list[str]:
@@ -283,7 +297,7 @@ def _published(endpoint: ContainerEndpoint, port: Port) -> Iterator[SetEntry]:
 def _services(allowed: AllowedServices) -> Iterable[Service]:
     """Return each service that some local workload may call."""
     services = (each.service for names in allowed.values() for each in names)
-    return {(each.deployment, each.workload): each for each in services}.values()
+    return {(each.name, each.replica): each for each in services}.values()
 
 
 def _buckets(map_name: str, key: str, backends: list[str]) -> Iterator[SetEntry]:

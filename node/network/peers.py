@@ -71,6 +71,7 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
 
     deployment: str
     workload: str
+    slot: str = ""
     address: str = ""
     """The replica's container address, or "" if it accepts no new connections."""
     draining: tuple[str, ...] = ()
@@ -240,6 +241,7 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
     return RemoteReplica(
         deployment=parts["deployment"],
         workload=parts["workload"],
+        slot=slot,
         address=first,
         draining=(*others, device) if port else tuple(others),
         function_endpoint=f"{device} . {port}" if port and owns else "",

@@ -149,6 +149,8 @@ def test_parses_service_fields() -> None:
         (f"serves = {list(range(1, 130))}", "serves", "at most 128"),
         ('publish = "site"', "publish", "write ports"),
         ('reach = "fleet"', "reach", "write serves"),
+        ('load_balancing = "spread"', "load_balancing", "write serves"),
+        ('serves = [80]\nload_balancing = "random"', "load_balancing", "spread"),
         ('ports = ["80:80"]\npublish = "lan"', "publish", "node"),
         (
             'ports = ["81:81", "127.0.0.1:80:80"]\npublish = "site"',

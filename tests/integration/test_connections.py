@@ -1,5 +1,7 @@
 """Long-lived connections and constant load through link breaks, restarts and power cuts."""
 
+import base64
+import errno
 import os
 import select
 import signal
@@ -15,7 +17,14 @@ from dataclasses import dataclass
 import pytest
 
 from edge.services.addresses import service_address
-from tests.support import labs, manual_node, namespaces, sites
+from tests.support import (
+    container_network,
+    labs,
+    manual_node,
+    namespaces,
+    sites,
+    wireguard_handshake,
+)
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -205,6 +214,63 @@ def test_power_cut_resets_tcp_callers_and_udp_senders_are_heard_again(site):
             return heard == targets.keys()
 
         wait(has_heard_all, "all senders to be heard")
+
+
+BALANCED = """
+name = "lb"
+
+[workload.api]
+image = "REGISTRY/web:1"
+replicas = {{ min = 2, max = 3, cpu = "70%" }}
+resources = {{ cpus = 0.5 }}
+serves = [80]
+{setting}
+
+[workload.cli]
+image = "REGISTRY/web:1"
+every = "*"
+"""
+
+
+def test_autoscaled_service_spreads_calls_and_its_replicas_have_names(site):
+    lab = site.lab
+
+    def answers(node: str, name: str, count: int) -> set[str]:
+        fetch = f"for _ in $(seq {count}); do curl --silent --max-time 5 http://{name}/; done; true"
+        output = container_network.run(lab, node, f"lb/cli@{node}", fetch)
+        return {line.split()[-1] for line in output.splitlines()}
+
+    lab.edgectl("deploy", lab.manifest("lb", BALANCED.format(setting="")))
+    for node in ("n1", "n2"):
+        wait(lambda n=node: answers(n, "api", 20) == {"api-1", "api-2"}, "both replicas to answer")
+        assert answers(node, "api-1", 4) == {"api-1"}
+        assert answers(node, "api-2.lb.internal", 4) == {"api-2"}
+        assert not answers(node, "api-3", 1)
+    with namespaces.open_socket(site.namespace("n1", "cli")) as outsider:
+        assert outsider.connect_ex((service_address("lb", "api.1"), 80)) == errno.ECONNREFUSED
+    containers = lab.containers("n1", "lb")
+    lab.edgectl("deploy", lab.manifest("lb", BALANCED.format(setting='load_balancing = "local"')))
+    wait(lambda: len(answers("n1", "api", 20)) == 1, "only the local replica to answer")
+    assert lab.containers("n1", "lb") == containers
+    lab.edgectl("delete", "lb", "--yes")
+
+
+def test_device_whose_clock_went_back_reaches_its_neighbour(site):
+    """The server has seen a handshake from an hour ahead, and sends nothing of its own accord."""
+    lab = site.lab
+
+    def key(node: str, kind: str) -> bytes:
+        interface = lab.run(node, "ip -o link | grep -o 'wgt[0-9a-z]*'")
+        return base64.b64decode(lab.run(node, f"wg show {interface} {kind}-key"))
+
+    keys = key(site.caller, "private"), key(site.server, "public")
+    with namespaces.open_socket(f"/run/netns/{lab.name}-{site.caller}", socket.SOCK_DGRAM) as sock:
+        handshake = wireguard_handshake.initiation(*keys, time.time() + 3600)
+        sock.sendto(handshake, (lab.address(site.server), 8446))
+        assert sock.recv(200)[0] == 2  # a handshake response
+    lab.lab("kill", site.caller)
+    lab.lab("boot", site.caller)
+    site.connect().close()
 
 
 def test_failover_resets_a_reading_caller(site):

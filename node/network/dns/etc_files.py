@@ -30,7 +30,9 @@ def render_hosts(
     """
     lines = [f"{gateway}\t{' '.join(HOST_ALIASES)}", *(["\t".join(own)] if own[0] else [])]
     lines += [f"{address}\t{name}" for name, address in sorted(extra_hosts.items())]
-    lines += [f"{e.address}\t{e.name}" for e in services if e.name not in extra_hosts]
+    # A replica's own name stays at its own address, to which programs bind.
+    others = (each for each in services if not (each.service.replica and each.name == own[1]))
+    lines += [f"{e.address}\t{e.name}" for e in others if e.name not in extra_hosts]
     taken = {word for line in lines for word in line.split()[1:]}
     return "\n".join([*_without_names(device_hosts, taken), *lines]) + "\n"
 

@@ -1,8 +1,11 @@
 """Network policy and service names."""
 
+import pytest
 from hypothesis import given
 
+from edge.model import Scale, Serve
 from edge.services import policy
+from tests.support import builders as a
 from tests.support.services import FLEETS, POSTED, POSTED_BEFORE, SQL, fleet
 
 
@@ -118,3 +121,18 @@ def test_an_http_function_is_a_service_for_others():
         ("till", "till"),
     )
     assert not policy.reachable_services(fleet(shop={"hook": {"run": POSTED}}), "shop", "hook")
+
+
+@pytest.mark.parametrize(
+    ("mode", "scale", "is_spread"),
+    [
+        ("auto", None, False),
+        ("auto", Scale(max=4, cpu=70), True),
+        ("local", Scale(max=4, cpu=70), False),
+        ("spread", None, True),
+    ],
+)
+def test_only_autoscaled_services_are_spread_by_default(mode, scale, is_spread):
+    api = a.workload("api", serves=(Serve(port=80),), load_balancing=mode, scale=scale)
+    (service,) = policy.list_services({"shop": a.deployment("shop", workloads=(api,))})
+    assert service.is_spread == is_spread

@@ -191,3 +191,30 @@ def test_routes_a_function_to_a_local_then_a_remote_listener():
     assert backends(function_ports=listeners) == {"127.0.0.1 . 4711"}
     assert backends(number=5, remotes=[remote]) == {remote.function_endpoint}
     assert backends(number=5, remotes=[remote], function_ports=listeners) == {"240.0.5.1 . 4711"}
+
+
+def targets_of(service):
+    """Return the backends of a service with one local and one remote replica."""
+    state = NetworkState(
+        endpoints=[endpoint(2, "db")],
+        healthy={"tutti-2"},
+        allowed={("shop", "web"): [ServiceRecord(name="x", address="241.0.0.9", service=service)]},
+        remotes=[
+            RemoteReplica(deployment="shop", workload="db", slot="shop/db.1", address="240.0.7.9")
+        ],
+    )
+    return Counter(each.split()[0] for each in nft_table.build_table(state)["replicas"].values())
+
+
+def test_backends_are_local_unless_the_service_is_spread_or_names_one_replica():
+    db = {
+        "deployment": "shop",
+        "workload": "db",
+        "address": "241.0.0.9",
+        "serves": (Serve(port=5),),
+    }
+    assert targets_of(Service(**db)).keys() == {"240.0.0.2"}
+    assert targets_of(Service(**db, is_spread=True)) == {"240.0.0.2": 10, "240.0.7.9": 10}
+    assert targets_of(Service(**db, replica="shop/db.1")).keys() == {"240.0.7.9"}
+    assert targets_of(Service(**db, replica="shop/db.2")).keys() == {"240.0.0.2"}
+    assert not targets_of(Service(**db, replica="shop/db.3"))

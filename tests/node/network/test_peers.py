@@ -39,7 +39,9 @@ def test_remote_address_uses_the_peers_subnet():
     gossip = {"=shop/db.1": peers.encode_endpoints("240.0.0.9")}
     actual = peers.remote_replicas(NUMBERS, view(gossip), lambda _slot: OTHER)
     (db,) = actual
-    assert db == RemoteReplica(deployment="shop", workload="db", address="240.1.2.9")
+    assert db == RemoteReplica(
+        deployment="shop", workload="db", slot="shop/db.1", address="240.1.2.9"
+    )
 
 
 @pytest.mark.parametrize(

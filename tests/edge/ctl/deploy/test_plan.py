@@ -120,6 +120,7 @@ NON_DEFAULTS = {
     "accepts": ("reports/daily",),
     "publish": "site",
     "reach": "fleet",
+    "load_balancing": "spread",
     "files": {"/etc/app.conf": "a = 1"},
     "values": ("table",),
     "reload": "HUP",
@@ -147,7 +148,7 @@ def test_slot_is_unchanged_exactly_if_the_device_keeps_its_container(field):
 
 NON_CONTAINER_FIELDS = [
     *("replicas", "prefer", "sites", "failover", "health"),
-    *("serves", "accepts", "publish", "reach"),
+    *("serves", "accepts", "publish", "reach", "load_balancing"),
 ]
 
 
