@@ -218,12 +218,12 @@ def test_function_logs_in_with_a_secret_and_runs_a_retained_message_once(lab: La
         lab.edgectl("exec", "door/broker", "--", *words.split())
         wait(lambda: run in str(lab.rows("runs", "door")), run)
 
-    lab.edgectl("secret", "set", "door/mqtt", given="wrong")
+    lab.edgectl("secret", "set", "door/mqtt", "--from-file=-", "--yes", given="wrong")
     assert lab.edgectl(
-        "deploy", lab.manifest("door", DOOR), "--timeout", "3s", code=None
+        "deploy", lab.manifest("door", DOOR), "--yes", "--timeout", "3s", code=None
     ).returncode
     wait(lambda: "Not authorized" in status()["reason"], "the refusal to show")
-    lab.edgectl("secret", "set", "door/mqtt", given=site_broker.PASSWORD)
+    lab.edgectl("secret", "set", "door/mqtt", "--from-file=-", "--yes", given=site_broker.PASSWORD)
     wait(lambda: status()["state"] == "ready", "the login")
     publish("--retain", "@m1")
     lab.edgectl("deploy", lab.manifest("door", f"{DOOR}retries = 1"))

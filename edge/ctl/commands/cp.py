@@ -98,12 +98,14 @@ def _locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
 
 def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
     volume, node = _locate_volume(fleet, name)
-    row = volumes.find_volume(volumes.list_volumes(fleet, (node,), has_sizes=False), volume)
+    rows = volumes.list_volumes(fleet, (node,), has_sizes=False).volumes
     if target.is_dir():
         target /= f"{volume.deployment}-{volume.volume}.tar"
     with call_client.open_call(fleet, node, "volume-save", volume) as stream:
         archive.save(stream, target)
-    if row.used_by:
+    if any(
+        (e.deployment, e.volume) == (volume.deployment, volume.volume) and e.used_by for e in rows
+    ):
         problem = f"{volume.title} is in use, so its files may be from different moments"
         terminal.print_message(f"warning: {problem}; stop a database before you save it")
     terminal.print_message(f"saved {volume.title} on {node} to {target}")
