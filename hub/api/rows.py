@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import structs
 
-from edge import placement
+from edge import placement, secret_rotation
 from edge.api import deployments
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import (
@@ -29,7 +29,6 @@ from edge.documents import schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
-from edge.rollout import secret_rotation
 from edge.text_utils import join_truncated
 from hub.api import takeover_reasons
 from hub.api.takeover_reasons import FailoverCandidates

@@ -17,13 +17,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge import secret_rotation as rules
 from edge.documents import Assignment, Deployment, Report, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import NodeName
 from edge.rollout import replacement, waves
-from edge.rollout import secret_rotation as rules
-from edge.rollout.secret_rotation import RotationState
 from edge.runs import dependencies
+from edge.secret_rotation import RotationState
 from edge.trust import Ledger
 from hub.fleet import neighbours
 from hub.fleet.devices import DeviceStatus, ReceivedReport

@@ -22,11 +22,12 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
+from edge import secret_rotation
 from edge.errors import ConfigError
 from edge.model import MIB, SIGNALS, Resources, Tmpfs, Ulimit, Volume, Workload
 from edge.names import DeploymentName, Slot, WorkloadName, replica_of
 from edge.placement import platforms
-from edge.rollout import replacement, secret_rotation
+from edge.rollout import replacement
 from node.containers import log_config, secret_mounts, vm_spec
 from node.containers.config import config_mounts, run_mounts
 from node.containers.network import network_spec

@@ -2,10 +2,9 @@
 
 from collections.abc import Iterable
 
-from edge import __version__, secret_files
+from edge import __version__, secret_files, secret_rotation
 from edge.documents import Report, schemas
 from edge.model import Neighbour, ReplicaStatus
-from edge.rollout import secret_rotation
 from node.desired import inventory
 from node.desired.agent import Agent
 

@@ -11,9 +11,9 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, field
 
+from edge import secret_rotation as rules
 from edge.errors import StoreError
 from edge.model import ReplicaStatus
-from edge.rollout import secret_rotation as rules
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica

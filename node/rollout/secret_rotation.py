@@ -15,10 +15,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import secret_rotation as rules
 from edge.documents import Deployment
 from edge.model import ReplicaStatus
 from edge.names import deployment_of
-from edge.rollout import secret_rotation as rules
 from edge.runs import dependencies
 from node.rollout.failures import MAX_REASON_LENGTH
 

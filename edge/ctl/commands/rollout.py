@@ -8,6 +8,7 @@ from functools import partial
 import click
 import msgspec
 
+from edge import secret_rotation
 from edge.ctl.deploy import overrides, planner, rotation_watch, submission, undo, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -19,7 +20,6 @@ from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.secrets import rotation
 from edge.documents import Control
-from edge.rollout import secret_rotation
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")

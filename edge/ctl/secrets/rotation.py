@@ -4,9 +4,9 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
+from edge import secret_rotation as rules
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
-from edge.rollout import secret_rotation as rules
 from edge.text_utils import join_truncated, pluralise
 
 MAX_REPLICAS_SHOWN = 10

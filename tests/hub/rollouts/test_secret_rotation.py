@@ -4,10 +4,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from edge import secret_rotation as rules
 from edge import topics
 from edge.documents import schemas
 from edge.model import Held, Neighbour
-from edge.rollout import secret_rotation as rules
 from edge.rollout.shapes import Limit, Rollout, Wave
 from hub.api import rows
 from hub.broker.publisher import desired_retained_messages
