@@ -3,7 +3,7 @@
 import re
 
 from edge import virtual_machines
-from edge.manifest import config_files, converters, cron, kernel, mounts, rollout, scalars
+from edge.manifest import converters, cron, kernel, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
 from edge.model import (
     Health,
@@ -181,7 +181,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
         timeout=inner.read_seconds("timeout", JOB_TIMEOUT_RANGE, default.timeout),
     )
-    _check_trigger_options(table, inner, job)
+    _check_trigger_options(inner, job)
     if job.at:
         from edge.runs import schedule  # noqa: PLC0415 - few manifests have a schedule
 
@@ -194,25 +194,15 @@ def read_job_settings(table: TomlTable) -> Run | None:
     return job
 
 
-def _check_trigger_options(workload: TomlTable, run: TomlTable, job: Run) -> None:
-    """Raise if an option of a function's trigger has no effect, or refers to something missing."""
+def _check_trigger_options(run: TomlTable, job: Run) -> None:
+    """Raise if an option of a function's trigger has no effect."""
     for key, required in REQUIRED_JOB_KEYS.items():
         if key in run and not run.content.get(required):
             raise run.error(key, f"cannot use `{key}` without `{required}`: add it to `run`")
     if "methods" in run and not job.methods:
         raise run.error("methods", 'cannot use an empty list: write methods = ["POST"]')
-    if (name := job.password_secret) and name not in mounts.read_secrets(workload):
-        problem = "cannot find this name in the workload's `secrets`"
-        advice = 'write the name of a secret, such as "mqtt", not the password itself, and add '
-        advice += 'secrets = { mqtt = "/run/secrets/mqtt" }'
-        raise run.error("password_secret", f"{problem}: {advice}")
-    if not job.ca_file:
-        return
-    if not job.topic.startswith("mqtts://"):
+    if job.ca_file and not job.topic.startswith("mqtts://"):
         raise run.error("ca_file", "cannot use `ca_file` without TLS: start `topic` with mqtts://")
-    if job.ca_file not in {each.target for each in config_files.read_files(workload)}:
-        advice = f'add files = {{ "{job.ca_file}" = "ca.pem" }}'
-        raise run.error("ca_file", f"cannot find {job.ca_file} in the workload's `files`: {advice}")
 
 
 def read_operating_hours(table: TomlTable) -> Hours | None:

@@ -129,6 +129,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
     template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
     _check_secret_selectors(table, template)
     _check_secret_variables(table, template)
+    _check_broker_credentials(table, template)
     return _make_draft(table, template, image, disk)
 
 
@@ -366,6 +367,20 @@ def _check_secret_variables(table: TomlTable, workload: Workload) -> None:
             problem = f"cannot keep a secret in variable {variable}: it has another value already"
             place = table.place.at("secrets", name)
             raise place.error(f"{problem}; take it out of `env`, or rename it")
+
+
+def _check_broker_credentials(table: TomlTable, workload: Workload) -> None:
+    """Raise if a function's broker login names a secret or a file that the workload lacks."""
+    run = workload.run
+    if run and run.password_secret and run.password_secret not in workload.secrets:
+        problem = "cannot find this name in the workload's `secrets`"
+        advice = 'write the name of a secret, such as "mqtt", not the password itself, and add '
+        advice += 'secrets = { mqtt = "/run/secrets/mqtt" }'
+        raise table.place.at("run", "password_secret").error(f"{problem}: {advice}")
+    if run and run.ca_file and all(e.target != run.ca_file for e in config_files.read_files(table)):
+        problem = f"cannot find {run.ca_file} in the workload's `files`"
+        advice = f'add files = {{ "{run.ca_file}" = "ca.pem" }}'
+        raise table.place.at("run", "ca_file").error(f"{problem}: {advice}")
 
 
 def _round_trip(table: TomlTable, template: Workload) -> Workload:
