@@ -98,7 +98,7 @@ def test_failed_job_and_full_hub_disk_are_reported_and_notified(tmp_path):
             update = lab.manifest("web", WEB + 'env = { A = "b" }\n')
             for _ in range(2):
                 assert lab.edgectl("deploy", update, "--yes", code=None).returncode != 0
-            assert {e["name"]: e["revision"] for e in lab.rows("get", "deployments")}["web"] == 1
+            assert {e["name"]: e["version"] for e in lab.rows("get", "deployments")}["web"] == 1
             assert "hub" in doctor_problems(lab)
             for kind in ("hub-write-failed", "job-failed"):
                 wait(partial(received, receiver, kind), kind, within=ALERT_TIMEOUT)
@@ -113,12 +113,14 @@ def on_small_disk(lab, folder):
     """Restart the hub with its state folder on a tmpfs of 16 MiB."""
     lab.lab("kill", "hub")
     saved = folder.rename(folder.with_suffix(".saved"))
-    folder.mkdir()
-    subprocess.run(("mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", folder), check=True)
+    disk = lab.folder / "small-disk"  # the lab unmounts everything in a machine's folder
+    disk.mkdir()
+    folder.symlink_to(disk)
+    subprocess.run(("mount", "-t", "tmpfs", "-o", "size=16m", "tmpfs", disk), check=True)
     try:
-        subprocess.run(("cp", "-a", f"{saved}/.", folder), check=True)
+        subprocess.run(("cp", "-a", f"{saved}/.", disk), check=True)
         lab.lab("boot", "hub")
-        wait(lambda: lab.rows_or_none("get", "nodes"), "the hub", within=ALERT_TIMEOUT)
+        wait(lambda: lab.rows_or_none("get", "nodes"), "the hub")
         yield
     finally:
-        subprocess.run(("umount", "--lazy", folder), check=True)
+        subprocess.run(("umount", "--lazy", disk), check=True)
