@@ -18,8 +18,6 @@ from edge.units import MINUTE
 
 DOWN_DEVICE_STATES = frozenset({"dead", "leaving"})
 """Device states in which its replicas are known not to run. In others they may still run."""
-ACTIVE_RUN_STATES = frozenset({"running", "backing-off"})
-"""States of a job whose run has started. Its timeout and retries then decide the result."""
 
 
 class WorkloadInput(Struct, frozen=True, kw_only=True):
@@ -104,7 +102,7 @@ def _outages(
 
 def _is_available(row: ReplicaRow) -> bool:
     """Return whether a replica accepts work. A function does so even after a failed run."""
-    return row.healthy or (row.job is not None and row.state == "failed")
+    return row.healthy or row.old_running or (row.job is not None and row.state == "failed")
 
 
 def _is_confirmed(fleet: WorkloadInput, rows: Iterable[ReplicaRow]) -> bool:
@@ -139,7 +137,7 @@ def _missed_run(
     This uses the schedule instead of the device's events, because a dead device sends none.
     """
     job = row.job or JobRow()
-    if row.state in ACTIVE_RUN_STATES:
+    if row.state == "running":  # its timeout decides the result
         return
     last_run_at = max(job.ended_at, row.ended) or row.since
     missed = _next_run(run, max(last_run_at, deployment.issued_at) // MINUTE * MINUTE)

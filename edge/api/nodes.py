@@ -167,6 +167,7 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
             "`baking` or `failed`"
         ),
     ] = ""
+    old_running: Annotated[bool, doc("during an update: the previous container still runs")] = False
     ended: Annotated[
         Counter, doc("a job's last successful run on any device: its scheduled time or revision")
     ] = 0

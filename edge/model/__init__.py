@@ -437,6 +437,8 @@ class ReplicaStatus(Value, frozen=True):
     Unix time.
     """
     job: Annotated[JobStatus | None, Since(9)] = None
+    old_running: Annotated[bool, Since(11)] = False
+    """Whether the previous container still runs while this revision is not healthy yet."""
 
 
 class VolumeStatus(Value, frozen=True):

@@ -263,6 +263,7 @@ def _replicas_on(
             scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
             job=JobRow(**structs.asdict(status.job)) if status.job else None,
             ended=status.ended,
+            old_running=status.old_running and not is_unreachable,
         )
         row = _with_rotation_state(view, row) if slot in wanted else row
         if alarm and slot not in reported:

@@ -267,9 +267,19 @@ class _Planner:
             reason=step.reason or replica.update_note or self.blue_notes.get(replica.slot, ""),
             ended=job.ended if job else 0,
             job=job.status if job else None,
+            old_running=not (job or step.is_healthy) and self._is_old_container_running(replica),
         )
         entry = _Entry(key=replica.key, record=record, actions=step.actions, wake_at=step.wake_at)
         return entry if replica.is_blue else replace(entry, status=status)
+
+    def _is_old_container_running(self, replica: Replica) -> bool:
+        current, verdicts = self.current[replica.key], self.observed.verdicts
+        return any(
+            each is not current
+            and each.is_running
+            and verdicts.get(each.process_key) != "unhealthy"
+            for each in self.slots.get(replica.slot, ())
+        )
 
     def unwanted(self) -> Iterable[_Entry]:
         """Yield the removal of the containers of replicas that are no longer assigned."""

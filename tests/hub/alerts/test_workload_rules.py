@@ -74,6 +74,13 @@ def test_one_healthy_replica_is_enough() -> None:
     assert alerts(fleet({}, replicas=2)) == []
 
 
+def test_workload_is_not_down_while_its_old_revision_runs() -> None:
+    state = fleet({"state": "pulling", "healthy": False, "old_running": True})
+    assert alerts(state) == []
+    kill_n1(state)
+    assert alerts(state) == ["workload-down"]
+
+
 def test_unschedulable_workload_is_down() -> None:
     state = fleet(None, require={"role": "gate"})
     assert alerts(state) == ["workload-down"]
@@ -152,6 +159,12 @@ def test_job_stays_missed_after_its_device_returns_until_it_runs() -> None:
     now, next_at = FIRST_RUN + 3 * HOUR, FIRST_RUN + DAY
     assert alerts(at(idle_job(next_at, since=now), now), now) == ["job-missed"]
     assert alerts(at(idle_job(next_at, ended_at=now), now), now) == []
+
+
+def test_job_whose_image_cannot_be_pulled_is_missed() -> None:
+    now = FIRST_RUN + 3 * HOUR
+    state = idle_job(FIRST_RUN + DAY, state="backing-off", healthy=False)
+    assert alerts(at(state, now), now) == ["job-missed"]
 
 
 def test_run_on_another_device_or_not_yet_reported_is_not_missed() -> None:

@@ -38,6 +38,13 @@ def test_old_revision_runs_during_the_pull():
     assert kinds(device.plan([newer])) == [Pull]
 
 
+def test_status_shows_that_the_old_revision_runs_during_the_pull():
+    newer = a_replica(version=2, workload=a_workload(image=image(3)))
+    for device, is_running in ((ready(a_replica()), True), (ready(), False)):
+        (status,) = device.plan([newer]).statuses
+        assert (status.healthy, status.old_running) == (False, is_running)
+
+
 def test_new_container_is_created_before_the_old_one_stops():
     device = ready(a_replica())
     newer = a_replica(version=2, workload=a_workload(env={"A": "2"}))
