@@ -132,3 +132,34 @@ def test_without_a_rollout_all_restart_and_a_failure_is_reported(fleet):
     assert all(f"{name}@{node}" in printed for name in PORTS for node in ("n1", "n2"))
     set_secret(fleet, "five", "--wait")
     assert served(fleet) == {"five": 4}
+
+
+RELOADING = """
+name = "api"
+
+[workload.a]
+image = "REGISTRY/web:1"
+command = ["sh", "-c", '''
+  load() { rm -f /tmp/w/*; grep -q bad /run/secrets/pw || cat /run/secrets/pw >/tmp/w/index.html; }
+  mkdir -p /tmp/w; load; trap load HUP; trap exit TERM
+  httpd -p 80 -h /tmp/w; while :; do sleep 0.2; done''']
+ports = ["8081:80"]
+every = "*"
+secrets = { pw = "/run/secrets/pw" }
+reload = "HUP"
+health = { http = "http://:80/", every = "500ms" }
+
+[rollout]
+healthy_for = "3s"
+"""
+
+
+def test_secret_file_is_reloaded_in_turn_without_a_restart(fleet):
+    fleet.edgectl("deploy", fleet.manifest("api", RELOADING), "--yes")
+    wait_until_served(fleet, {"five": 2, "": 2})
+    before = [fleet.containers(node, "api") for node in ("n1", "n2")]
+    set_secret(fleet, "bad", "--timeout", "2m", code=6)
+    assert served(fleet) == {"five": 1, "": 3}
+    set_secret(fleet, "six", "--timeout", "2m")
+    assert served(fleet) == {"six": 2, "": 2}
+    assert [fleet.containers(node, "api") for node in ("n1", "n2")] == before
