@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from tests.soak import checks, images
 from tests.soak.application import DEPLOYMENTS, NAMES
 from tests.soak.observations import MESSAGES, Audit
-from tests.soak.session import FAILED_ROLLOUT, TIMEOUT, Session, SoakError
+from tests.soak.session import FAILED_ROLLOUT, Session, SoakError
 
 SHORT_OUTAGE = 3.0
 """Seconds without link or power: long enough for the other devices to start a failover."""
@@ -73,7 +73,7 @@ def rename(session: Session, deployment: str) -> None:
 def rotate_secret(session: Session, _: str) -> None:
     """Change the database's password, and wait until every server that has it was replaced."""
     since = time.monotonic()
-    session.set_password(secrets.token_hex(8))
+    session.set_password(secrets.token_hex(8), "--wait", session.timeout_option)
     workloads = ("db/postgres.", f"shop/{session.settings['shop'].name}.")
 
     def is_rotated() -> bool:
@@ -150,8 +150,8 @@ def long_bad_update(session: Session, deployment: str) -> None:
 
 
 def _drain(session: Session, device: str, *options: str, code: int) -> None:
-    timeout = f"--timeout={TIMEOUT * session.fleet.slowdown:.0f}s"
-    session.edgectl("node", "drain", device, "--wait", timeout, *options, codes=(code,))
+    options = ("--wait", session.timeout_option, *options)
+    session.edgectl("node", "drain", device, *options, codes=(code,))
 
 
 def _cut_power(session: Session, role: str, stay_off: Callable[[], None]) -> None:

@@ -35,6 +35,7 @@ class Session:
         """Each deployment's successful revisions, oldest first."""
         self.discarded: set[str] = set()
         """The messages in volumes that the operator has deleted."""
+        self.timeout_option = f"--timeout={TIMEOUT * fleet.slowdown:.0f}s"
         self._checks = checks.CHECKS[:-1]  # growth shows only at the end
 
     def edgectl(self, *arguments: str, stdin: str = "", codes: tuple[int, ...] = (0,)) -> str:
@@ -48,8 +49,7 @@ class Session:
 
     def change(self, *arguments: str, codes: tuple[int, ...] = (0,)) -> str:
         """Run a command that signs a revision and waits for it."""
-        timeout = f"--timeout={TIMEOUT * self.fleet.slowdown:.0f}s"
-        return self.edgectl(*arguments, "--yes", timeout, codes=codes)
+        return self.edgectl(*arguments, "--yes", self.timeout_option, codes=codes)
 
     def query(self, *arguments: str) -> Any:
         """Return the JSON output of a command, or None if there is none."""
@@ -68,10 +68,10 @@ class Session:
         settings = replace(self.settings[deployment], **changes)
         self.change("deploy", self._manifest(deployment, settings), codes=(FAILED_ROLLOUT,))
 
-    def set_password(self, password: str) -> None:
+    def set_password(self, password: str, *options: str) -> None:
         """Set the database's password, then the Python service's copy of it."""
         for name in ("db/password", "shop/password"):
-            self.edgectl("secret", "set", name, "--from-file=-", "--yes", stdin=password)
+            self.edgectl("secret", "set", name, "--from-file=-", "--yes", *options, stdin=password)
 
     def find_device(self, role: str) -> str:
         """Return the device of ``db`` or ``broker``, or for ``other`` one that has neither."""
