@@ -26,8 +26,6 @@ class Settings:
     """A variable of PostgreSQL or Mosquitto, or of nginx and the echo service."""
     version: str = "1"
     """The image tag of the Python service."""
-    replicas: int = 2
-    """The replicas of the Python service."""
     is_broken: bool = False
     """Whether the migration fails, or Mosquitto has an invalid configuration."""
 
@@ -110,7 +108,7 @@ health = {{ http = "http://:80/healthz", {health} }}
 
 [workload.{name}]
 image = "{registry}/soak/api:{version}"
-replicas = {replicas}
+replicas = 2
 env = {{ {reporting} }}
 secrets = {{ password = "$PASSWORD" }}
 serves = [8000]
@@ -180,7 +178,6 @@ def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Se
         name=settings.name,
         build=settings.build,
         version=settings.version,
-        replicas=settings.replicas,
     )
     folder = fleet.folder / "soak" / deployment
     folder.mkdir(parents=True, exist_ok=True)

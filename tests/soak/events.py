@@ -56,7 +56,10 @@ def rollback(session: Session, deployment: str) -> None:
 
 
 def scale(session: Session, replicas: str) -> None:
-    session.change("scale", f"shop/{session.settings['shop'].name}", replicas)
+    """Scale the Python service; to two replicas if it already has that many."""
+    workload = f"shop/{session.settings['shop'].name}"
+    slots = [slot for _, slot in checks.running_servers(session.seen) if slot.startswith(workload)]
+    session.change("scale", workload, "2" if len(slots) == int(replicas) else replicas)
 
 
 def stop_and_start(session: Session, deployment: str) -> None:
@@ -203,7 +206,7 @@ KINDS = {
     "update": Kind(update, ("api", *DEPLOYMENTS), weight=4),
     "bad-update": Kind(bad_update, ("api", "db")),
     "rollback": Kind(rollback, ("shop", "db", "broker")),
-    "scale": Kind(scale, ("3", "1", "2")),
+    "scale": Kind(scale, ("3", "1")),
     "stop-start": Kind(stop_and_start, DEPLOYMENTS),
     "rename": Kind(rename, tuple(NAMES)),
     "rotate-secret": Kind(rotate_secret),
