@@ -1,0 +1,10 @@
+"""A few fixed events of the soak test; `./dev soak` runs a long random sequence."""
+
+from tests.soak import lab_fleet, runner
+
+EVENTS = ("update:db", "daemon-restart:db", "link-break:db", "rename:broker", "power-cut:db")
+
+
+def test_a_real_application_keeps_working_through_ordinary_events(tmp_path):
+    with lab_fleet.start(tmp_path) as fleet:
+        assert runner.run(fleet, EVENTS) == len(EVENTS)
