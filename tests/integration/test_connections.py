@@ -17,6 +17,7 @@ from dataclasses import dataclass
 import pytest
 
 from edge.services.addresses import service_address
+from node.network import inherited, nft_table
 from tests.support import (
     container_network,
     labs,
@@ -275,8 +276,16 @@ def test_device_whose_clock_went_back_reaches_its_neighbour(site):
 
 def test_failover_resets_a_reading_caller(site):
     server, caller = deploy(site.lab, "moving", "available", PORT + 1)
-    with site.connect(caller, "moving") as sock:
+    device = f"/run/netns/{site.lab.name}-{caller}"
+    with site.connect(caller, "moving") as sock, namespaces.open_socket(device) as subscription:
+        # The daemon connects straight to a replica for a function, with a packet mark.
+        table = inherited.parse_backend_maps(site.lab.run(caller, "nft list table inet tutti"))
+        key = f"{service_address('moving', 'srv')} . tcp . 81 . {nft_table.LB_BUCKET_PACKET_MARK}"
+        subscription.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, nft_table.TEST_CONNECTION_MARK)
+        subscription.connect((table["replicas"][key].split()[0], 81))
+        assert is_echoed(subscription)
         site.lab.lab("kill", server)
-        with pytest.raises(ConnectionResetError):
-            sock.recv(1)
+        for each in (sock, subscription):
+            with pytest.raises(ConnectionResetError):
+                each.recv(1)
     site.connect(caller, "moving").close()

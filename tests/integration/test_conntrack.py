@@ -166,7 +166,11 @@ def test_connection_survives_a_new_table_and_an_unhealthy_replica(device):
 @pytest.mark.parametrize("has_table", [True, False], ids=["deploy", "power-cut"])
 @pytest.mark.parametrize(
     ("machine", "address"),
-    [("lan", (DEVICE, 5514)), ("lan", (DEVICE_6, 5514)), ("device", (SERVICE.address, 514))],
+    [
+        ("lan", (DEVICE, 5514)),
+        pytest.param("lan", (DEVICE_6, 5514), marks=pytest.mark.long),  # waits for IPv6 DAD
+        ("device", (SERVICE.address, 514)),
+    ],
     ids=["published", "published-ipv6", "service"],
 )
 def test_udp_sender_that_started_first_is_heard(device, machine, address, has_table):
