@@ -16,16 +16,16 @@ STARTUP_RULES: tuple[Rule, ...] = (
     *HUB_RULES,
     workload_rules.check_workloads,
     workload_rules.check_unmatched,
+    device_rules.check_data_left_behind,
 )
 """The rules that do not mistake a device that has yet to reconnect for a failure."""
 HUB_KINDS = frozenset({"hub-write-failed", "hub-disk-filling", "alert-config-invalid"})
 STARTUP_KINDS = HUB_KINDS | {"workload-down", "job-failed", "job-missed"}
-"""The alert kinds that `STARTUP_RULES` detect."""
+"""The alert kinds that `STARTUP_RULES` can resolve. A missing report may hide a left volume."""
 RULES: tuple[Rule, ...] = (
     *STARTUP_RULES,
     device_rules.check_devices_down,
     device_rules.check_unschedulable,
-    device_rules.check_data_left_behind,
     device_rules.check_disk_space,
     device_rules.check_flapping,
     device_rules.check_clock_skew,

@@ -7,6 +7,7 @@ import pytest
 
 from edge.api.alerts import AlertRow
 from edge.errors import StoreError
+from edge.placement.left_behind import LeftBehindVolume
 from edge.telemetry.keys import METRICS_BY_NAME
 from hub.alerts import loop
 from hub.alerts.loop import (
@@ -75,6 +76,18 @@ async def test_waits_for_the_startup_grace_period(tmp_path: Path) -> None:
             writer.state.subscribed_since = since
             assert not loop.is_ready_to_evaluate(writer.state, clock.now + STARTUP_GRACE - 1)
         assert loop.is_ready_to_evaluate(writer.state, clock.now + STARTUP_GRACE)
+
+
+async def test_data_left_behind_is_reported_during_the_startup_grace_period(tmp_path: Path) -> None:
+    clock = Clock()
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await prepare(writer)
+        writer.state.subscribed_since = clock.now
+        volume = LeftBehindVolume(volume="data", node="n2", slot="web/web.1", runs_on="n1")
+        writer.state.left_behind = (volume,)
+        await evaluate_for(AlertEvaluator(writer=writer), clock, EVALUATION_INTERVAL)
+        assert "data-left-behind" in {row.kind for row in writer.alerts.alerts}
 
 
 async def test_corrupt_stored_alerts_are_reset_and_reported(tmp_path: Path) -> None:
