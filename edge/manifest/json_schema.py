@@ -205,7 +205,7 @@ def _health() -> Schema:
 
 
 def _job() -> Schema:
-    keys = {
+    keys: dict[str, tuple[Schema, str]] = {
         "at": (TEXT, 'A cron schedule, such as "0 2 * * mon-fri" or "@daily".'),
         "zone": (TEXT, 'The time zone of the schedule. Default: "UTC".'),
         "spread": (DURATION, "The maximum delay that each device adds to the scheduled time."),
