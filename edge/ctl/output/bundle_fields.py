@@ -25,7 +25,7 @@ IMAGE_FIELDS = _fields("reference digest tag", platforms=_fields("architecture m
 WORKLOAD_FIELDS = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry
-    aliases calls accepts reload values publish reach needs""",
+    aliases calls accepts reload values publish reach needs load_balancing""",
     image=IMAGE_FIELDS,
     disk=IMAGE_FIELDS,
     require=PLAIN_MAPPING,
@@ -88,7 +88,7 @@ NODE_FIELDS = _fields(
 )
 REPLICA_FIELDS = _fields(
     """deployment workload replica revision node site state healthy address since slot
-    term restarts device wanted scale data_left_on rotation""",
+    term restarts device wanted scale data_left_on rotation old_running ended""",
     reason=FREE_TEXT,
     job=JOB_FIELDS,
 )
