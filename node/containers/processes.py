@@ -55,9 +55,12 @@ def hard_ulimits(podman_url: str) -> tuple[tuple[str, int], ...]:
     """Return the highest values that Podman can give the two ulimits that it always sets.
 
     They are the hard limits of the process that opened Podman's socket, which is systemd on a
-    device. The daemon's own limits are only a fallback, because its unit lowers them.
+    device. The daemon's own limits are only a fallback, because its unit lowers them. Nothing is
+    returned if Podman may raise its limits, because its own defaults are then higher.
     """
     pid = _socket_owner_pid(podman_url.removeprefix("unix://"))
+    if pid == 1 and _init_can_raise_limits():
+        return ()
     limits = files.read_small_file_or_empty(f"/proc/{pid}/limits")
     limits = limits or files.read_small_file_or_empty("/proc/self/limits")
     return (
@@ -71,6 +74,16 @@ DEFAULT_PID_MAX = 32_768
 DEFAULT_MAX_OPEN_FILES = 1_048_576
 """Podman's default. systemd's own limit can be 2**30, which makes some programs very slow."""
 UCRED_BYTES, PID_BYTES = 12, 4  # struct ucred of unix(7) starts with the PID
+CAP_SYS_RESOURCE = 24  # linux/capability.h
+HOST_UID_MAP = ["0", "0", "4294967295"]
+
+
+def _init_can_raise_limits() -> bool:
+    """Return whether systemd has CAP_SYS_RESOURCE, which is void in a user namespace."""
+    status = files.read_small_file_or_empty("/proc/1/status")
+    capabilities, *_ = status.partition("CapEff:")[2].split() or ["0"]
+    is_host = files.read_small_file_or_empty("/proc/self/uid_map").split() == HOST_UID_MAP
+    return is_host and bool(int(capabilities, 16) >> CAP_SYS_RESOURCE & 1)
 
 
 def _socket_owner_pid(path: str) -> int:
