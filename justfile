@@ -8,7 +8,7 @@ root := if `id -u` == "0" { "" } else {
 }
 
 # The folders of tests/ that need root or have a recipe of their own.
-not_unit := "--ignore=tests/integration --ignore=tests/bench --ignore=tests/chaos --ignore=tests/firmware --ignore=tests/interop"
+not_unit := "--ignore=tests/integration --ignore=tests/bench --ignore=tests/chaos --ignore=tests/firmware --ignore=tests/interop --ignore=tests/stock"
 
 # List the recipes
 [private]
@@ -126,18 +126,17 @@ image-smoke *ARGS:
 
 # Boot devices from an image and test power cuts, hub loss, damaged disks and idle writes
 image-test *ARGS:
-    {{ root }} pytest -p no:cacheprovider -s -x {{ ARGS }} tests/firmware \
-        --ignore=tests/firmware/test_debian.py
+    {{ root }} pytest -p no:cacheprovider -s -x {{ ARGS }} tests/firmware
 
 # Run some files of tests/firmware, for the parts of `night`.
 [private]
 _firmware +FILES:
     {{ root }} pytest -p no:cacheprovider -s {{ FILES }}
 
-# Test the device package on Debian 12 and 13 with AppArmor: `./dev debian-test -k trixie`
-debian-test *ARGS:
-    {{ root }} env TUTTI_PACKAGE="${TUTTI_PACKAGE-}" TUTTI_TEST_CACHE="${TUTTI_TEST_CACHE-}" \
-        pytest -p no:cacheprovider -s -v {{ ARGS }} tests/firmware/test_debian.py
+# Test the packages on unmodified Debian 12 and 13 in QEMU, as root: `./dev stock -k trixie`
+stock *ARGS:
+    {{ root }} env TUTTI_PACKAGES="${TUTTI_PACKAGES-}" TUTTI_TEST_CACHE="${TUTTI_TEST_CACHE-}" \
+        pytest -p no:cacheprovider -n 2 --dist loadgroup -v --durations 20 {{ ARGS }} tests/stock
 
 # Build and boot the arm64 image under emulation; about 20 minutes
 image-test-arm64 *ARGS: _emulation

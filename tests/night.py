@@ -111,8 +111,8 @@ PARTS = {
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak": Part(30, "a real application through 150 random events", ("soak",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
-    "debian-12": Part(25, "the package on Debian 12", ("debian-test -k bookworm",)),
-    "debian-13": Part(25, "the package on Debian 13", ("""debian-test -k "'not bookworm'" """,)),
+    "stock-12": Part(25, "the packages on Debian 12", ("stock -k bookworm",)),
+    "stock-13": Part(25, "the packages on Debian 13", ("""stock -k "'not bookworm'" """,)),
     "debian-install": Part(
         30, "docs/start/install.md on bare Debian machines", integration("bare_debian")
     ),

@@ -113,7 +113,8 @@ def test_every_long_test_belongs_to_a_part_of_the_night():
         for path in SOURCES
         if path.name.startswith("test_")
         and (
-            path.parent.name in {"chaos", "firmware", "interop"} or "mark.long" in path.read_text()
+            path.parent.name in {"chaos", "firmware", "interop", "stock"}
+            or "mark.long" in path.read_text()
         )
     ]
     assert len(files) > 1

@@ -151,7 +151,7 @@ def test_containers_call_each_other_by_name(shop: Shop) -> None:
 
 def test_device_restarts_its_containers_after_a_power_cut(shop: Shop) -> None:
     device = shop.devices[1]
-    device.guest.kill()
+    device.cut_power()
     device.start()
     wait_for_answer(f"http://{device.address}:{PORT}/")
 

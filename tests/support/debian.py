@@ -9,6 +9,7 @@ import hashlib
 import os
 import shlex
 import shutil
+import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -26,13 +27,19 @@ from tests.support.labs import Lab, wait
 SUITES = {"bookworm": "Debian 12", "trixie": "Debian 13"}
 SYSTEM = "systemd-sysv,linux-image-cloud-amd64,openssh-server,iproute2,udev,dbus"
 NETWORK = "[Match]\nName=e*\n[Network]\nDHCP=yes\n"
-KERNEL = "root=/dev/vda rw console=ttyS0 quiet"
+KERNEL = "root=/dev/vda rw console=ttyS0 quiet mitigations=off tsc=reliable"
+"""Both options only save time: an emulated processor has none of the flaws, and on a busy host
+the kernel would distrust the TSC and switch to a slower clock."""
 SIZE = "4G"
-PROCESSOR = ("-cpu", "max,cx16=off")
-"""An emulated Debian 13 kernel panicked with corrupt flags right after a cmpxchg16b
+PROCESSOR = ("-cpu", "qemu64,cx16=off")
+"""Vector and string instructions are slow to emulate, so the processor does not offer them.
+
+An emulated Debian 13 kernel panicked with corrupt flags right after a cmpxchg16b
 (QEMU 7.2). Debian does not need that instruction."""
 KEEPALIVE = ("-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=6")
 """A command fails after three minutes if its guest has crashed."""
+MULTIPLEX = ("-o", "ControlMaster=auto", "-o", "ControlPersist=600")
+"""Commands share one SSH connection, because an emulated login takes seconds."""
 MEMORY = 1024  # MiB: apt alone takes 200
 CACHE = Path(os.environ.get("TUTTI_TEST_CACHE") or "/var/cache/tutti-tests")
 """Base disks that outlive a test run. Delete the folder to get Debian's updates."""
@@ -82,6 +89,7 @@ class Machine:
     guest: QemuGuest
     address: str
     key: Path
+    control_socket: Path
 
     def type(self, line: str, given: bytes = b"", code: int = 0) -> str:
         """Run a shell command as root; return its stdout and stderr."""
@@ -98,8 +106,22 @@ class Machine:
         """Switch it on."""
         self.guest.start()
 
+    def cut_power(self) -> None:
+        """Switch it off without a shutdown."""
+        self.guest.kill()
+        self._ssh("", b"", "-O", "exit")
+
+    def copy_disk(self, name: str) -> None:
+        """Give a copy of its disk to the machine with this name, which has not booted yet."""
+        self.type("sync")
+        os.kill(self.guest.pid, signal.SIGSTOP)
+        try:
+            shutil.copytree(self.guest.folder, self.guest.folder.with_name(f"guest-{name}"))
+        finally:
+            os.kill(self.guest.pid, signal.SIGCONT)
+
     def wait(self) -> None:
-        """Wait until it has booted, then write /etc/hosts as Debian's installer does."""
+        """Wait until it has booted."""
 
         def is_up() -> bool:
             return self._ssh("systemctl is-system-running --wait", b"").returncode in {0, 1}
@@ -108,13 +130,12 @@ class Machine:
             wait(is_up, f"{self.name} is up", within=JOINS_WITHIN)
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.guest.console()[-3000:]}") from error
-        hosts = f"127.0.0.1 localhost\\n127.0.1.1 {self.name}\\n"
-        self.type(f"printf '{hosts}' >/etc/hosts; : >/etc/resolv.conf")
 
-    def _ssh(self, line: str, given: bytes) -> subprocess.CompletedProcess[bytes]:
-        words = ("ssh", "-q", *SSH, "-o", "ConnectTimeout=10", "-i", str(self.key))
+    def _ssh(self, line: str, given: bytes, *options: str) -> subprocess.CompletedProcess[bytes]:
+        words = ("ssh", "-q", *SSH, "-o", "ConnectTimeout=30", "-i", str(self.key), *KEEPALIVE)
+        shared = (*MULTIPLEX, "-S", str(self.control_socket))
         return subprocess.run(
-            [*words, *KEEPALIVE, f"root@{self.address}", line],
+            [*words, *shared, *options, f"root@{self.address}", *filter(None, [line])],
             input=given,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -134,13 +155,15 @@ def install(folder: Path, suite: str, packages: Path, *more: str) -> Disk:
     return _bootstrap(folder, suite, SYSTEM, download)
 
 
-def cached(suite: str, *installed: str) -> Disk:
+def cached(suite: str, *installed: str, disabled: tuple[str, ...] = ()) -> Disk:
     """Return a disk with these Debian packages installed, built once in `CACHE`.
 
-    It contains nothing of Tutti, so it stays valid when the code changes.
+    The ``disabled`` units do not start at boot. The disk contains nothing of Tutti, so it stays
+    valid when the code changes.
     """
     include = ",".join((SYSTEM, *installed))
-    digest = hashlib.sha256(f"{include}{MAKE}{NETWORK}{SIZE}".encode()).hexdigest()
+    script = "".join(f'chroot "$root" systemctl disable -q {unit}\n' for unit in disabled)
+    digest = hashlib.sha256(f"{include}{MAKE}{script}{NETWORK}{SIZE}".encode()).hexdigest()
     folder = CACHE / f"{suite}-{digest[:12]}"
     CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
     with folder.with_suffix(".lock").open("w") as lock:
@@ -149,7 +172,7 @@ def cached(suite: str, *installed: str) -> Disk:
             # An interrupted mmdebstrap may have left /dev or /proc mounted in there.
             subprocess.run(("rm", "-rf", "--one-file-system", folder), check=True)
             folder.mkdir()
-            _bootstrap(folder, suite, include)
+            _bootstrap(folder, suite, include, script)
             for path in (folder / "root").iterdir():
                 if path.name != "boot" and path.is_dir() and not path.is_symlink():
                     shutil.rmtree(path)
@@ -179,11 +202,14 @@ def _bootstrap(folder: Path, suite: str, include: str, more_script: str = "") ->
 
 
 @contextmanager
-def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]:
-    """Boot machines from the disk; power them off and delete their data afterwards."""
+def machines(lab: Lab, disk: Disk, *names: str, first: int = 1) -> Iterator[tuple[Machine, ...]]:
+    """Boot machines from the disk; power them off and delete their data afterwards.
+
+    ``first`` is the number of the first machine's port on the lab's switch.
+    """
     layout = state.layout_of_crashed_lab(lab.name, lab.folder / "labs")
     booted = []
-    for number, name in enumerate(names, 1):
+    for number, name in enumerate(names, first):
         port = guests.attach_vm_to_switch(layout, number)
         hardware = VmHardware(
             architecture="amd64",
@@ -196,15 +222,21 @@ def machines(lab: Lab, disk: Disk, *names: str) -> Iterator[tuple[Machine, ...]]
         )
         folder = lab.folder / f"guest-{name}"
         guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.nsenter_prefix)
-        booted.append(Machine(name, guest, port.address, disk.key))
+        # A socket's path has at most 107 bytes, so it cannot be in the test's folder.
+        control_socket = layout.run / f"ssh-{number}"
+        booted.append(Machine(name, guest, port.address, disk.key, control_socket))
     try:
         for machine in booted:
             machine.start()
         for machine in booted:
             machine.wait()
+            # Debian's installer writes /etc/hosts, and mmdebstrap copies the host's.
+            hosts = f"127.0.0.1 localhost\\n127.0.1.1 {machine.name}\\n"
+            machine.type(f"printf '{hosts}' >/etc/hosts; : >/etc/resolv.conf")
         yield tuple(booted)
     finally:
         for machine in booted:
+            machine.cut_power()
             machine.guest.factory_reset()
 
 

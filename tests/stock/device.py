@@ -1,0 +1,177 @@
+"""An unmodified Debian in QEMU that joins a lab's hub as docs/start/install.md describes."""
+
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from edge.install import apparmor, packages
+from node.network.wireguard import INTERFACE_PREFIX, OVERLAY_NETWORK
+from tests.support import debian
+from tests.support.debian import Disk, Machine
+from tests.support.firmware import SITE, members
+from tests.support.labs import Lab, wait
+
+PREINSTALLED = (
+    *("apparmor", "crun", "python3", "python3-venv"),
+    *packages.DEVICE_PACKAGES,
+    *packages.HUB_PACKAGES,
+    *("ufw", "firewalld", "wireguard-go"),
+)
+DISABLED = ("firewalld", "mosquitto")
+"""Units that Debian enables when it installs their package. It leaves ufw inactive."""
+TIMEOUT = 600.0  # seconds; the guest is emulated
+POLL_INTERVAL = 2.0  # seconds; each poll takes processor time from the guest
+STILL_STARTING = 5
+"""The exit code of an installer that has waited a minute, which an emulated guest may need."""
+
+
+@dataclass(frozen=True, slots=True)
+class Device:
+    """A guest, and the lab whose hub it joins."""
+
+    machine: Machine
+    lab: Lab
+    suite: str
+
+    @property
+    def name(self) -> str:
+        return self.machine.name
+
+    @property
+    def address(self) -> str:
+        return self.machine.address
+
+    @property
+    def has_stacked_profiles(self) -> bool:
+        """Whether crun adds its own AppArmor profile to a container's."""
+        return self.suite != "bookworm"
+
+    def run(self, line: str, code: int = 0) -> str:
+        """Run a shell command as root, and return its output."""
+        return self.machine.type(line, code=code).strip()
+
+    def write(self, path: str, text: str) -> None:
+        self.machine.type(f"cat >{path}", text.encode())
+
+    def succeeds(self, line: str) -> bool:
+        """Return whether a shell command exits with 0."""
+        return self.run(f"({line}) >/dev/null 2>&1 && echo yes || :") == "yes"
+
+    def wait(self, ask: Callable[[], Any], what: str, within: float = TIMEOUT) -> Any:
+        """Poll until ``ask`` returns a true value; on timeout, show the daemon's log."""
+        try:
+            return wait(ask, what, within=within, every=POLL_INTERVAL)
+        except AssertionError as error:
+            raise AssertionError(f"{error}\n{self.run('journalctl -n 40 -o short')}") from None
+
+    def join(self, dist: Path | None = None) -> None:
+        """Run the join command and wait until the device is ready.
+
+        With ``dist``, the command first installs the package from the hub.
+        """
+        token = ("token", "create", "--site", SITE, "--label", f"host={self.name}")
+        options = ("--print-join-command", *(("--packages", str(dist)) if dist else ()))
+        command = self.lab.edgectl(*token, *options).stdout.strip()
+        print(self.run(f"{command} || [ $? = {STILL_STARTING} ]"))
+        self.wait_until_ready()
+
+    def wait_until_ready(self) -> None:
+        def is_ready() -> bool:
+            return any(row["name"] == self.name for row in members(self.lab))
+
+        self.wait(is_ready, f"{self.name} is ready")
+
+    def power_cycle(self, clock: str = "utc") -> None:
+        """Cut the power, and boot with the hardware clock at an ISO 8601 time."""
+        self.machine.cut_power()
+        self.machine.guest.hardware = replace(self.machine.guest.hardware, clock=clock)
+        self.machine.start()
+        self.machine.wait()
+
+    def set_secret(self, name: str, value: str) -> None:
+        self.lab.edgectl("secret", "set", name, "--from-file", "-", "--yes", given=value)
+
+    def deploy(self, text: str) -> None:
+        """Deploy a manifest, and wait until it runs."""
+        manifest = self.lab.manifest("manifest", text)
+        self.lab.edgectl("deploy", manifest, "--yes", "--timeout", "10m")
+
+    def delete(self, deployment: str) -> None:
+        """Delete a deployment, and wait until its containers have stopped."""
+        self.lab.edgectl("delete", deployment, "--yes")
+        self.wait(lambda: not self.containers(deployment), f"{deployment} is gone")
+
+    def containers(self, deployment: str, workload: str = "") -> list[str]:
+        """Return the IDs of the running containers of a deployment, or of one workload."""
+        filters = f"--filter label=tutti.deployment={deployment}"
+        if workload:
+            filters += f" --filter label=tutti.workload={workload}"
+        return self.run(f"podman ps -q --no-trunc {filters}").split()
+
+    def container(self, deployment: str, workload: str = "") -> str:
+        """Return the ID of the only running container of a deployment, or of one workload."""
+        (container,) = self.containers(deployment, workload)
+        return container
+
+    def pid(self, container: str) -> str:
+        """Return the ID of a container's first process."""
+        return self.run(f"podman inspect -f '{{{{.State.Pid}}}}' {container}")
+
+    def shell(self, container: str, script: str, code: int = 0) -> str:
+        """Run a shell script in a container."""
+        return self.run(f"podman exec {container} sh -c {shlex.quote(script)}", code)
+
+    def can_fetch(self, deployment: str, workload: str, url: str) -> bool:
+        """Return whether a workload runs, and gets a response from the URL."""
+        fetch = f"timeout 15 wget -q -O /dev/null {url}"
+        containers = self.containers(deployment, workload)
+        return any(self.succeeds(f"podman exec {each} {fetch}") for each in containers)
+
+    def assert_has_no_overlay_network(self) -> None:
+        """Check that the kernel has no table, interface or route of Tutti."""
+        assert "tutti" not in self.run("nft list tables")
+        assert not re.search(rf": ({INTERFACE_PREFIX}|tt\d)", self.run("ip link"))
+        assert not self.run(f"ip route show table all root {OVERLAY_NETWORK}")
+
+    def assert_confined(self, container: str) -> None:
+        """Check that AppArmor enforces Podman's profile on a container's first process."""
+        pid = self.pid(container)
+        label = self.run(f"cat /proc/{pid}/attr/apparmor/current")
+        assert label.startswith(apparmor.PODMAN_PROFILE_PREFIX)
+        assert ("//&crun" in label) == self.has_stacked_profiles
+        profile = label.split("//")[0].split()[0]
+        assert f"{profile} (enforce)" in self.run(f"cat {apparmor.LOADED_PROFILES_FILE}")
+        assert re.search(r"NoNewPrivs:\s+1", self.run(f"cat /proc/{pid}/status"))
+
+
+def base_disk(suite: str) -> Disk:
+    """Return the cached disk with Debian and the dependencies of Tutti's packages."""
+    return debian.cached(suite, *PREINSTALLED, disabled=DISABLED)
+
+
+@contextmanager
+def boot(lab: Lab, suite: str, number: int) -> Iterator[Device]:
+    """Boot a guest without Tutti, named ``guest1`` for number 1."""
+    with debian.machines(lab, base_disk(suite), f"guest{number}", first=number) as (machine,):
+        device = Device(machine, lab, suite)
+        registry = f'[[registry]]\nlocation = "{lab.registry}"\ninsecure = true\n'
+        device.write("/etc/containers/registries.conf.d/lab.conf", registry)
+        # No mirror is in reach, and none is needed.
+        device.run(": >/etc/apt/sources.list; rm -rf /var/lib/apt/lists/*")
+        yield device
+
+
+@contextmanager
+def clone(original: Device) -> Iterator[Device]:
+    """Join ``guest2``, a copy of a device without its identity. That saves an installation."""
+    original.run("systemctl disable -q edge-node")
+    original.machine.copy_disk("guest2")
+    original.run("systemctl enable -q edge-node")
+    with boot(original.lab, original.suite, 2) as device:
+        device.run("rm -r /var/lib/tutti-node")
+        device.join()
+        yield device
