@@ -143,7 +143,7 @@ class PodmanRuntime:
             case Stop():
                 await self.stop(action.container, is_immediate=action.is_immediate)
             case Remove():
-                await self.remove(action.container)
+                await self._remove_gracefully(action.container)
             case _:
                 assert_never(action)
         return ()
@@ -216,6 +216,18 @@ class PodmanRuntime:
     async def remove(self, container: str) -> None:
         """Remove a container in any state, but keep its persistent volumes."""
         await run_in_thread(self._remove, container)
+
+    async def _remove_gracefully(self, container: str) -> None:
+        """Remove a container, and stop it first if it turns out to be running.
+
+        Stopping a container that has just crashed does not cancel Podman's restart of it.
+        """
+        try:
+            await run_in_thread(self._remove_stopped, container)
+        except RuntimeFailure:
+            with suppress(RuntimeFailure):
+                await self.stop(container, is_immediate=False)
+            await self.remove(container)
 
     async def volumes(self) -> tuple[StoredVolume, ...]:
         """Return all deployments' named volumes and volumes for `VOLUME` paths, without sizes."""
@@ -389,6 +401,10 @@ class PodmanRuntime:
             host_name=labels.get(veth.NAME_LABEL, ""),
             files=self._files.loaded_config_digest(name),
         )
+
+    def _remove_stopped(self, container: str) -> None:
+        with self._image_volumes.guard_container_removal(container) as is_disposable:
+            self._api.delete(f"/containers/{container}", volumes=str(is_disposable).lower())
 
     def _remove(self, container: str) -> None:
         with self._image_volumes.guard_container_removal(container) as is_disposable:

@@ -12,6 +12,7 @@ import pytest
 
 from edge.model import MIB, Port, Resources, Security, Tmpfs, Ulimit, Volume
 from node.containers import log_config
+from node.containers.actions import Remove
 from node.reconcile.storage_limits import StorageLimiter
 from tests.support.podman_box import run
 from tests.support.podman_device import SLEEP, replica, until, workload_pid
@@ -116,6 +117,17 @@ async def test_an_init_reaps_zombies_and_passes_signals_on(device, web):
     await device.runtime.stop(container.id, is_immediate=False)
     code = device.box.podman("inspect", "--format={{.State.ExitCode}}", container.id)
     assert int(code) == 128 + signal.SIGTERM
+
+
+async def test_a_removal_stops_a_container_that_podman_has_restarted(device, web, tmp_path):
+    """A stop between a crash and the restart does nothing, so the removal finds it running."""
+    script = "trap 'sleep 0.3; touch /out/stopped; exit' TERM; touch /out/ready; sleep 99 & wait"
+    volumes = (Volume(source=str(tmp_path), target="/out"),)
+    container = await device.running(replica(web, command=("sh", "-c", script), volumes=volumes))
+    await until((tmp_path / "ready").exists)
+    await device.runtime.perform(Remove(slot=container.slot, container=container.id, reason=""))
+    assert (tmp_path / "stopped").exists()
+    assert not device.box.podman("ps", "-aq", f"--filter=id={container.id}").strip()
 
 
 async def test_the_host_network_is_used_only_when_asked(device, web):
