@@ -1,8 +1,20 @@
-"""The shell script that removes what `edge-node` leaves in the kernel when it stops.
+"""The shell scripts that remove what `edge-node` leaves behind when it stops.
 
-The rules and the tunnel outlive the daemon, so that a restart breaks no connection. Both
-`edge-node uninstall --purge` and the package's postrm run the script; postrm has no Python left.
+The rules, the tunnel and the DNS servers outlive the daemon, so that a restart breaks nothing.
+Both `edge-node uninstall` and the package run the scripts; its postrm has no Python left.
 """
+
+from edge.services.site_dns import PROCESS_NAME
+
+STOP_DNS_SCRIPT = f"""\
+for file in $(grep -lszx {PROCESS_NAME} /proc/[0-9]*/cmdline); do
+    process=${{file%/cmdline}}
+    if grep -qsx dnsmasq "$process/comm" && [ "$process/ns/net" -ef /proc/self/ns/net ]; then
+        kill "${{process#/proc/}}" 2>/dev/null || true
+    fi
+done
+"""
+"""Stops the DNS servers of this network namespace only, because a lab has its own."""
 
 REMOVE_NETWORK_SCRIPT = """\
 if nft list table inet tutti >/dev/null 2>&1; then nft delete table inet tutti; fi

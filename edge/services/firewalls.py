@@ -41,7 +41,6 @@ LAN_DNS_QUERY: Packet = {
     "meta l4proto": "udp",
     "ct state": "new",
     "ct status": "dnat",
-    "th dport": site_dns.SERVER_PORT,
 }
 
 FORWARD_RULES = (f"ip saddr {CONTAINER_NETWORK}", f"ip daddr {CONTAINER_NETWORK}")
@@ -98,7 +97,8 @@ def blocking_firewall(ruleset: str) -> str:
 def drops_lan_dns(ruleset: str) -> bool:
     """Return whether a firewall certainly drops the LAN's queries to Tutti's DNS server."""
     tables = nft_trace.parse_tables(ruleset)
-    return any(nft_trace.dropping_chain(each, "input", LAN_DNS_QUERY) for each in tables)
+    queries = [{**LAN_DNS_QUERY, "th dport": port} for port in site_dns.SERVER_PORTS]
+    return any(nft_trace.dropping_chain(e, "input", query) for e in tables for query in queries)
 
 
 def _chain_that_blocks_forwarding(table: Table) -> str:

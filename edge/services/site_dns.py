@@ -15,8 +15,13 @@ Status = Literal[
 """A device's status; "" while site DNS is off."""
 FEATURE_PREFIX = "site-dns/"
 DNS_PORT = 53
-SERVER_PORT = 61_053
-"""The port to which a device redirects queries from the LAN. A host firewall sees this port."""
+SERVER_PORTS = (61_053, 61_054)
+"""The ports to which a device redirects queries from the LAN. A host firewall sees these ports.
+
+When the records change, the new server starts on the port that the old one does not use.
+"""
+PROCESS_NAME = "tutti-dnsmasq"
+"""The first word of the command line of Tutti's DNS servers, by which they are found again."""
 PROBLEMS = {
     "port-in-use": (
         "another program listens on port 53",
@@ -30,7 +35,9 @@ PROBLEMS = {
     "dnsmasq-failed": ("dnsmasq has exited", "see `edgectl events`"),
     "firewall": (
         "its firewall drops the queries",
-        f"allow UDP and TCP port {SERVER_PORT}, as in `ufw allow {SERVER_PORT}`",
+        "allow UDP and TCP ports {0} and {1}, as in `ufw allow {0}; ufw allow {1}`".format(
+            *SERVER_PORTS
+        ),
     ),
 }
 """Status → the reason why a device does not answer, and the remedy."""

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from edge import files, joinfile
 from edge.errors import ConfigError, Unreachable
 from edge.install import apparmor, oci_hook, packages, runner, steps, system
-from edge.install.purge import REMOVE_NETWORK_SCRIPT
+from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT
 from edge.install.steps import FileSpec, InstallRequirements, RemoveFile, StartSystemdUnit
 from edge.services import firewalls
 from edge.settings import FILE_BYTES_MAX, update_settings_text
@@ -173,6 +173,7 @@ def uninstall(options: InstallOptions, *, purge: bool) -> int:
     if purge and not options.assume_yes and not runner.ask_for_confirmation(question):
         raise ConfigError("cancelled; nothing was changed")
     runner.perform_install_steps(pending, assume_yes=True)
+    system.run_command("sh", "-ec", STOP_DNS_SCRIPT)
     if purge:
         runner.print_progress(purge_steps[0])
         _purge(options.settings)

@@ -17,6 +17,7 @@ from msgspec import Struct, field
 from edge.errors import EdgeError, StoreError
 from edge.units import DAY
 from node.containers.actions import Pull, Remove, Stop
+from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.containers.runtime import Runtime
 from node.device import checksum
 from node.images.damage import ImageDamage
@@ -102,7 +103,11 @@ class ImageRepairer(Struct, kw_only=True):
     async def _check(self, image: str) -> ImageDamage:
         store = str(await self.runtime.image_folder())
         process = await asyncio.create_subprocess_exec(
-            *self.command, store, image.removeprefix(SHA256_PREFIX), stdout=asyncio.subprocess.PIPE
+            *EXIT_WITH_PARENT_WRAPPER,
+            *self.command,
+            store,
+            image.removeprefix(SHA256_PREFIX),
+            stdout=asyncio.subprocess.PIPE,
         )
         output, _ = await process.communicate()
         return msgspec.json.decode(output, type=ImageDamage) if output else ImageDamage()

@@ -44,7 +44,7 @@ DRAIN_DELAY = 0.2
 VETH_RECHECK_DELAY = 1.0
 """Seconds before a container with a missing veth pair is checked again."""
 GRACE_RECHECK_DELAY = 2.0
-"""Seconds between refreshes while the grace period of a silent device is running."""
+"""Seconds between refreshes during a silent device's grace period, or a change of DNS server."""
 DNS_FILES_REFRESH_INTERVAL = 60.0
 """Seconds between checks of the device's own hosts and resolv.conf files."""
 WARNING_PREFIX_CHARS = 40
@@ -251,7 +251,8 @@ class NetworkManager:
             running = (e for e in self._agent.observed.containers if e.is_running and e.address)
             state = await self._overlay.refresh(state, {e.address: e.process_key for e in running})
         lan = self._overlay.lan_dns_records() if self._overlay else None
-        state = await self.dns.sync_servers(state, lan)
+        is_starting = self._overlay is not None and self._overlay.is_starting
+        state = await self.dns.sync_servers(state, lan, is_starting=is_starting)
         await self._write_table(state)
         await self.dns.write_etc_files(state, is_fresh=is_fresh)
 
@@ -271,9 +272,10 @@ class NetworkManager:
         if not connections.is_up_to_date(desired, backends):
             await asyncio.to_thread(self._firewall.apply_table_changes, desired)
             await asyncio.to_thread(connections.close_stale_connections, desired, backends)
+        await self.dns.stop_drained_servers()
         if self._recheck is not None:
             self._recheck.cancel()
-        if backends.offline or not backends.is_complete:
+        if backends.offline or not backends.is_complete or self.dns.is_changing:
             loop = asyncio.get_running_loop()
             self._recheck = loop.call_later(GRACE_RECHECK_DELAY, self._wake.set)
 

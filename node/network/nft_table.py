@@ -95,6 +95,8 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """Port of the DNS server for the LAN, or 0 for none."""
     dns_ports: Mapping[str, int] = field(default_factory=dict)
     """Container name → port of the dnsmasq process that answers its DNS queries."""
+    draining_dns_ports: frozenset[int] = frozenset()
+    """Ports of replaced dnsmasq processes, which still answer their existing clients."""
 
 
 def build_table(state: NetworkState) -> NftTable:

@@ -41,6 +41,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """The live addresses on devices that do not respond at the moment."""
     is_complete: bool = False
     """False after the daemon starts, until the other devices have announced their replicas."""
+    draining_dns_ports: frozenset[int] = frozenset()
+    """Ports of replaced DNS servers. Their flows are deleted when they stop."""
 
 
 def parse_conntrack(listing: str) -> Iterator[Connection]:
@@ -70,7 +72,12 @@ def current_backends(state: NetworkState, before: Backends) -> Backends:
     offline = (
         each for replica in state.remotes if replica.is_offline for each in replica.addresses
     )
-    return Backends(live=live, offline=frozenset(offline), is_complete=state.has_all_remotes)
+    return Backends(
+        live=live,
+        offline=frozenset(offline),
+        is_complete=state.has_all_remotes,
+        draining_dns_ports=state.draining_dns_ports,
+    )
 
 
 def restarted_addresses(before: Backends, now: Backends) -> frozenset[str]:
@@ -114,6 +121,8 @@ def is_misdirected(
     Each datagram renews the flow's entry, so a steady sender would never reach that receiver.
     ``is_local`` returns whether an address belongs to this device.
     """
+    if flow.port == DNS_PORT and flow.backend_port in backends.draining_dns_ports:
+        return False
     is_forwarded = flow.backend != flow.destination
     is_running = flow.backend in backends.live and flow.backend not in backends.offline
     is_unknown = not backends.is_complete and not flow.backend.startswith(veth.SUBNET)

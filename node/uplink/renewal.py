@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from edge import tls
 from edge.errors import EdgeError
+from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
 from node.desired.agent import Agent
 from node.settings import Settings
 from node.uplink.hub_connection import HubConnection
@@ -82,7 +83,7 @@ class CertificateRenewer(Struct, kw_only=True):
     async def _renew(self) -> None:
         """Renew in a subprocess, so that its imports do not stay in memory."""
         before = self._certificate()
-        command = [sys.executable, "-Pm", "node.cli", "renew"]
+        command = [*EXIT_WITH_PARENT_WRAPPER, sys.executable, "-Pm", "node.cli", "renew"]
         hub = self.link.proxy_url or self.settings.hub
         command += ["--state", str(self.settings.state), "--hub", hub]
         command += ["--run", str(self.settings.run)]

@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -20,6 +20,7 @@ from edge.services.addresses import service_address
 from node.network import inherited, nft_table
 from tests.support import (
     container_network,
+    dns,
     labs,
     manual_node,
     namespaces,
@@ -143,12 +144,50 @@ class Request:
             return sock.recv(4) == b"HTTP"
 
 
+def dns_clients(site: Site) -> list[Callable[[], bool]]:
+    """Return clients that use only DNS, in the containers and on the LAN, once they get answers."""
+    site.lab.edgectl("site", "dns", "lab", "--on")
+    clients = []
+    for node in (site.server, site.caller):
+        cli, lan = site.namespace(node, "cli"), ("/proc/self/ns/net", "srv.net.internal")
+        address = site.lab.address(node)
+        clients.append(lambda cli=cli: dns.resolve(cli, "srv") == SERVICE)
+        clients.append(lambda lan=lan, address=address: bool(dns.resolve(*lan, address)))
+
+    def are_answered() -> bool:
+        with suppress(OSError):
+            return all(each() for each in clients)
+        return False
+
+    wait(are_answered, "DNS answers")
+    return clients
+
+
+def test_change_of_names_loses_no_dns_query(site):
+    lab, cli = site.lab, site.namespace(site.caller, "cli")
+    clients, daemon = dns_clients(site), manual_node.daemon(lab, site.caller)
+    before = dns.server_pids(daemon)
+    text = MANIFEST.format(name="net", failover="none", port=PORT)
+    extra = '[workload.new]\nimage = "REGISTRY/web:1"\nserves = [80]\nports = ["8099:80"]\n'
+    with repeating(*clients) as results, dns.connect(cli) as steady:
+        assert dns.query(steady, "srv") == SERVICE
+        lab.edgectl("deploy", lab.manifest("net", f'{text}{extra}publish = "site"\n'))
+        wait(lambda: not dns.server_pids(daemon) & before, "the old servers to stop")
+        assert dns.query(steady, "new") == service_address("net", "new")
+        lab.edgectl("deploy", "--yes", lab.manifest("net", text))
+        wait(lambda: not dns.resolve(cli, "new.net.internal"), "the name to be removed")
+        wait(lambda: len(dns.server_pids(daemon)) == len(before), "the old servers to stop")
+    assert results.keys() == {True}, results
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stop", "crash"])
 @pytest.mark.parametrize("role", ["server", "caller"])
 def test_daemon_restart_fails_no_request(site, role, number):
     lab, node, nodes = site.lab, getattr(site, role), (site.server, site.caller)
     requests = [Request(site.namespace(each, "cli"), (SERVICE, 80)) for each in nodes]
     requests += [Request("/proc/self/ns/net", (lab.address(each), PORT)) for each in nodes]
+    requests += dns_clients(site)
+    servers = dns.server_pids(manual_node.daemon(lab, node))
     with site.connect() as remote, site.connect(site.server) as local:
         with repeating(*requests) as results:
             os.kill(manual_node.daemon(lab, node), number)
@@ -159,6 +198,7 @@ def test_daemon_restart_fails_no_request(site, role, number):
         assert results.keys() == {True}, results
         assert is_echoed(remote)
         assert is_echoed(local)
+    assert len(dns.server_pids(manual_node.daemon(lab, node))) == len(servers)
 
 
 @pytest.mark.parametrize(("role", "seconds"), [("server", 3), ("caller", 3), ("server", 30)])

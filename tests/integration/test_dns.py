@@ -1,11 +1,14 @@
 """The DNS servers for containers and for the LAN, with the real dnsmasq and nftables."""
 
 import sys
+import time
+from contextlib import ExitStack
 
 import pytest
 
-from node.network.dns.dnsmasq import EXIT_WITH_PARENT_WRAPPER
-from tests.support import small_network
+from edge.install.purge import STOP_DNS_SCRIPT
+from node.containers.processes import EXIT_WITH_PARENT_WRAPPER
+from tests.support import dns, small_network
 from tests.support.labs import wait
 from tests.support.small_network import DEVICE_ADDRESS
 
@@ -18,30 +21,39 @@ RESOLVER = (
 )
 """The device's own resolver, on loopback only. It has an answer for every name."""
 SERVE = f"""
-import signal, subprocess
+import asyncio, sys
 from edge.model import Serve
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network.veth import ContainerEndpoint
 from node.network import nft_table
-from node.network.dns import records
-from node.network.dns.dnsmasq import DnsmasqPool
+from node.network.dns import dnsmasq, records
+from node.network.firewall import Firewall
 
 address = "{SERVICE_ADDRESS}"
 app = Service(deployment="shop", workload="app", address=address, serves=(Serve(port=80),))
 names = [ServiceRecord(name=e, address=address, service=app) for e in ("app", "app.shop.internal")]
-own = records.container_dns_args(tuple(names), {{"till.example": "192.0.2.9", "a,b/": "x"}})
-lan = records.lan_dns_args({{"web.shop.internal": (("{DEVICE_ADDRESS}",), ("_80._tcp",))}})
-pool = DnsmasqPool()
-ports = pool.sync_processes([own, lan])
 web = ContainerEndpoint(name="web", address="240.0.0.2", slot="", deployment="", workload="")
-state = nft_table.NetworkState(
-    endpoints=[web], dns_ports={{"web": ports[own]}}, lan_dns_port=ports[lan]
-)
-script = nft_table.render_nft_update_script(nft_table.build_table(state), {{}})
-subprocess.run(["nft", "-f", "-"], input=script, text=True, check=True)
-print("ready", flush=True)
-signal.pause()
+dnsmasq.DRAIN_PERIOD = 0.2
+pool = dnsmasq.DnsmasqPool()
+
+async def serve(extra):
+    hosts = {{"till.example": "192.0.2.9", "a,b/": "x", extra: address}}
+    own = records.container_dns_args(tuple(names), hosts)
+    record = (("{DEVICE_ADDRESS}",), ("_80._tcp",))
+    lan = records.lan_dns_args({{f"{{e}}.shop.internal": record for e in ("web", extra)}})
+    ports = await pool.sync_processes([own, lan])
+    state = nft_table.NetworkState(
+        endpoints=[web], dns_ports={{"web": ports[own]}}, lan_dns_port=ports[lan]
+    )
+    Firewall().replace_table(nft_table.build_table(state))
+    while pool.draining_ports:
+        await pool.stop_drained_servers()
+        await asyncio.sleep(0.05)
+
+for extra in sys.argv[1:]:
+    asyncio.run(serve(extra))
 """
+"""A daemon that adds each of its arguments as a name in turn, and then exits."""
 AS_DAEMON = ("setpriv", "--bounding-set=-all,+chown,+dac_read_search,+net_admin", sys.executable)
 QUERY_OVER_TCP = """
 import socket
@@ -57,18 +69,23 @@ def lookup(client, name, kind="a", server="240.0.0.1"):
     return output.partition("Name:")[2].partition("Address:")[2].strip()
 
 
+def run_daemon(device, *names):
+    return device.start(*AS_DAEMON, "-c", SERVE, *names)
+
+
 @pytest.fixture(scope="module")
 def network(tmp_path_factory):
     resolv_conf = tmp_path_factory.mktemp("dns") / "resolv.conf"
     resolv_conf.write_text("nameserver 127.0.0.53\n")
-    with small_network.create() as (device, container, neighbour):
+    with small_network.create() as (device, container, neighbour), ExitStack() as stack:
+        stack.callback(device.run, STOP_DNS_SCRIPT)
         for each in (device, container, neighbour):
             each.run(f"mount --bind {resolv_conf} /etc/resolv.conf")
         device.start(*RESOLVER)
-        assert device.start(*AS_DAEMON, "-c", SERVE).stdout.readline()
+        assert run_daemon(device, "first").wait() == 0
         wait(lambda: lookup(container, "printer.lan"), "the containers' server")
         wait(lambda: lookup(neighbour, "printer.lan", server=DEVICE_ADDRESS), "the LAN's server")
-        yield container, neighbour
+        yield container, neighbour, device
 
 
 @pytest.mark.parametrize(
@@ -100,3 +117,33 @@ def test_lan_gets_only_deployment_domains_from_tutti(network):
 
 def test_tcp_query_is_answered_while_another_client_is_idle(network):
     assert network[0].run(f"{sys.executable} -", QUERY_OVER_TCP) == SERVICE_ADDRESS
+
+
+def test_restarts_and_new_names_lose_no_query_and_leak_no_process(network):
+    container, neighbour = (f"/proc/{each.pid}/ns/net" for each in network[:2])
+    device = network[2]
+    servers = dns.server_pids(device.pid)
+    assert run_daemon(device, "first").wait() == 0
+    assert dns.server_pids(device.pid) == servers
+    with dns.connect(container) as steady, dns.connect(neighbour, DEVICE_ADDRESS) as steady_lan:
+        assert dns.query(steady, "first") == SERVICE_ADDRESS
+        assert dns.query(steady_lan, "first.shop.internal") == DEVICE_ADDRESS
+        daemon = run_daemon(device, "second", "third", "last")
+        while daemon.poll() is None:
+            assert dns.resolve(container, "app") == SERVICE_ADDRESS
+            assert dns.resolve(container, "printer.lan") == OFFICE_ADDRESS
+            assert dns.resolve(neighbour, "web.shop.internal", DEVICE_ADDRESS) == DEVICE_ADDRESS
+            time.sleep(0.005)
+        assert dns.query(steady, "last") == SERVICE_ADDRESS
+        assert dns.query(steady_lan, "last.shop.internal") == DEVICE_ADDRESS
+    assert len(dns.server_pids(device.pid)) == len(servers) == 2
+
+
+def test_uninstall_stops_only_the_servers_of_its_own_device(network):
+    _, neighbour, device = network
+    neighbour.run(STOP_DNS_SCRIPT)
+    assert lookup(network[0], "app") == SERVICE_ADDRESS
+    device.run(STOP_DNS_SCRIPT)
+    wait(lambda: not dns.server_pids(device.pid), "the servers to exit")
+    assert lookup(device, "printer.lan", server="127.0.0.53") == OFFICE_ADDRESS
+    assert run_daemon(device, "first").wait() == 0

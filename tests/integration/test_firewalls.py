@@ -106,7 +106,12 @@ def test_reports_a_firewall_only_if_it_certainly_blocks(script, expected):
 
 @pytest.mark.parametrize(
     ("rule", "expected"),
-    [(FROM_VETHS, True), ("udp dport 61053 accept", False), ('iifname "eth0" accept', False)],
+    [
+        (FROM_VETHS, True),
+        ("udp dport 61053 accept", True),
+        ("udp dport { 61053, 61054 } accept", False),
+        ('iifname "eth0" accept', False),
+    ],
 )
 def test_detects_a_firewall_that_drops_dns_queries_from_the_lan(rule, expected):
     """Opening port 53 is not enough, because the queries are redirected first."""

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from edge.install.purge import STOP_DNS_SCRIPT
 from tests.support.labs import ROOT
 
 PODMAN = """\
@@ -118,7 +119,10 @@ def bare_root(folder: Path, install: Callable[[Root], None]) -> Iterator[Root]:
         root = Root(holder.pid, folder / "root")
         root.write("/etc/containers/containers.conf.d/10-test.conf", PODMAN)
         install(root)
-        yield root
+        try:
+            yield root
+        finally:
+            root.run("sh", "-ec", STOP_DNS_SCRIPT)  # they outlive edge-node
         # Closing its stdin ends the holder process, and with it the namespace.
 
 

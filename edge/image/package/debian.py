@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from edge.install import packages
-from edge.install.purge import REMOVE_NETWORK_SCRIPT
+from edge.install.purge import REMOVE_NETWORK_SCRIPT, STOP_DNS_SCRIPT
 
 LIB_DIR = "/usr/lib"
 PYTHON_VERSIONS = ("3.11", "3.12", "3.13", "3.14")
@@ -28,9 +28,9 @@ class DebianPackage:
 
     ``program`` and ``extra`` are names in pyproject.toml, and ``source`` is the
     program's top-level Python package. ``depends`` lists Debian packages besides
-    Python. ``units`` are restarted after an upgrade. A purge runs ``purge_command`` and
-    removes ``purge_paths``. ``after_upgrade`` is a module that runs after each
-    installation on a booted system.
+    Python. ``units`` are restarted after an upgrade. A removal stops them and then runs
+    ``remove_script``. A purge runs ``purge_command`` and removes ``purge_paths``.
+    ``after_upgrade`` is a module that runs after each installation on a booted system.
     """
 
     name: str
@@ -40,6 +40,7 @@ class DebianPackage:
     description: str
     depends: tuple[str, ...] = ()
     units: tuple[str, ...] = ()
+    remove_script: str = ""
     purge_paths: tuple[str, ...] = ()
     purge_command: str = ""
     after_upgrade: str = ""
@@ -58,6 +59,7 @@ NODE_PACKAGE = DebianPackage(
     description="device daemon that runs signed container deployments",
     depends=tuple(packages.DEVICE_PACKAGES),
     units=("edge-guard.service", "edge-node.service"),
+    remove_script=STOP_DNS_SCRIPT,
     purge_paths=(
         *("/var/lib/tutti-node", "/run/tutti-node"),
         *("/etc/tutti/join.toml", "/etc/tutti/node.toml"),
@@ -142,7 +144,8 @@ def _prerm(package: DebianPackage) -> str:
     units = " ".join(reversed(package.units))
     return (
         f'{clean}[ "$1" = remove ] || exit 0\n'
-        f"if [ -d /run/systemd/system ]; then deb-systemd-invoke stop {units}; fi\n"
+        f"if [ -d /run/systemd/system ]; then deb-systemd-invoke stop {units}\n"
+        f"{package.remove_script}fi\n"
         f"systemctl -q disable {units} || true\n"
     )
 

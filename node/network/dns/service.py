@@ -39,30 +39,49 @@ class DnsService:
         self._written: object = None
         """The inputs from which the containers' files were last written."""
         self._problem = ""
+        self._is_lan_outdated = False
         self.lan_status: site_dns.Status = ""
         self.on_lan_status: Callable[[], None] = lambda: None
         """Called when `lan_status` changes."""
         self.is_lan_blocked = False
         """Whether a host firewall drops the LAN's queries."""
 
-    async def sync_servers(self, state: NetworkState, lan: LanDnsRecords | None) -> NetworkState:
+    async def sync_servers(
+        self, state: NetworkState, lan: LanDnsRecords | None, *, is_starting: bool
+    ) -> NetworkState:
         """Run the DNS servers, and add their ports to ``state``.
 
-        ``lan`` is None if DNS for the LAN is off.
+        ``lan`` is None if DNS for the LAN is off. It may be incomplete while the daemon
+        ``is_starting``. Call `stop_drained_servers` once the ports are in nftables.
         """
         self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
         clients = (e.name for e in state.published if e.address and e.name in self._names)
         configs = {name: records.container_dns_args(*self._names[name]) for name in clients}
         conflict = "" if lan is None else await self._port_conflict(state)
         lan_args = () if lan is None or conflict else records.lan_dns_args(lan)
-        ports = self._pool.sync_processes({*configs.values(), lan_args} - {()})
+        selected = lan_args and self._pool.select_lan_args(lan_args, is_starting=is_starting)
+        self._is_lan_outdated, lan_args = selected != lan_args, selected
+        ports = await self._pool.sync_processes({*configs.values(), lan_args} - {()})
         status = self._server_status(lan_args) if lan_args else conflict
         if status != self.lan_status:
             self.lan_status = status
             self.on_lan_status()
         self._warn_about_servers(has_clients=bool(configs))
         dns_ports = {name: ports[args] for name, args in configs.items() if args in ports}
-        return replace(state, dns_ports=dns_ports, lan_dns_port=ports.get(lan_args, 0))
+        return replace(
+            state,
+            dns_ports=dns_ports,
+            lan_dns_port=ports.get(lan_args, 0),
+            draining_dns_ports=self._pool.draining_ports,
+        )
+
+    async def stop_drained_servers(self) -> None:
+        await self._pool.stop_drained_servers()
+
+    @property
+    def is_changing(self) -> bool:
+        """Return whether a server has yet to be replaced or stopped by a later sync."""
+        return self._is_lan_outdated or bool(self._pool.draining_ports)
 
     def _host_names(self, endpoint: ContainerEndpoint, state: NetworkState) -> HostNames:
         key = (endpoint.deployment, endpoint.workload)
