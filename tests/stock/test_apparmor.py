@@ -27,8 +27,6 @@ def test_the_package_fixes_containers_that_already_run(
     device.shell("early", f"{SIGNAL_CHILD} && cat /proc/1/environ")  # needs the ptrace rule
     assert device.pid("early") == started
     device.assert_confined("early")
-    # Every profile of the system includes the rules, so each must still compile.
-    device.run("systemctl reload apparmor")
 
 
 def test_install_fails_while_signals_are_denied(device: Device) -> None:
@@ -50,3 +48,8 @@ def test_install_applies_the_rules_without_the_package(device: Device) -> None:
     device.shell("early", SIGNAL_CHILD)
     device.assert_confined("early")
     device.run("podman rm -f -t 0 early")
+
+
+def test_the_profiles_of_the_system_compile_with_the_rules(device: Device) -> None:
+    """Each of them includes the rules. This also fills AppArmor's cache for later boots."""
+    device.run("systemctl reload apparmor")

@@ -36,14 +36,14 @@ def test_the_hub_serves_the_dashboard_on_port_443(hub: Device, tmp_path: Path) -
     hub.run(f"edge-hub certificate {chain.name} {key.name} && systemctl restart edge-hub")
     options = ("--noproxy", "*", "--cacert", chain, "--resolve", f"{NAME}:443:{hub.address}")
     fetch = ("curl", "-sS", "-m", "30", *options, f"https://{NAME}/")
-    hub.wait(lambda: subprocess.run(fetch, capture_output=True, check=False).stdout, "a page")
+    hub.wait(lambda: not subprocess.run(fetch, capture_output=True, check=False).returncode, NAME)
     assert hub.run("systemctl show -p NRestarts --value edge-hub") == "0"
 
 
 def test_the_hub_can_read_an_alerts_file_that_root_wrote_and_tested(hub: Device) -> None:
     path = DEFAULT_STATE_FOLDER / "alerts.toml"
     with receivers.receiving(host=hub.lab.layout.host_address) as receiver:
-        text = f'[webhook.ops]\nurl = "{receiver.url}"\n'
+        text = f'[webhook.ops]\nurl = "{receiver.url}"\nprivate = true\n'
         hub.machine.type(f"umask 077; cat >{path}", text.encode())
         hub.run("edge-hub test-alert")
         assert receiver.posted

@@ -40,6 +40,7 @@ KEEPALIVE = ("-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=6")
 """A command fails after three minutes if its guest has crashed."""
 MULTIPLEX = ("-o", "ControlMaster=auto", "-o", "ControlPersist=600")
 """Commands share one SSH connection, because an emulated login takes seconds."""
+KEY_EXCHANGE = ("-o", "KexAlgorithms=curve25519-sha256")  # the default is slow to emulate
 MEMORY = 1024  # MiB: apt alone takes 200
 CACHE = Path(os.environ.get("TUTTI_TEST_CACHE") or "/var/cache/tutti-tests")
 """Base disks that outlive a test run. Delete the folder to get Debian's updates."""
@@ -133,7 +134,7 @@ class Machine:
 
     def _ssh(self, line: str, given: bytes, *options: str) -> subprocess.CompletedProcess[bytes]:
         words = ("ssh", "-q", *SSH, "-o", "ConnectTimeout=30", "-i", str(self.key), *KEEPALIVE)
-        shared = (*MULTIPLEX, "-S", str(self.control_socket))
+        shared = (*KEY_EXCHANGE, *MULTIPLEX, "-S", str(self.control_socket))
         return subprocess.run(
             [*words, *shared, *options, f"root@{self.address}", *filter(None, [line])],
             input=given,
