@@ -11,7 +11,9 @@ TIMEOUT = 30.0  # seconds; enough for a slow, busy board
 MAX_ERROR_CHARS = 300
 
 
-def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess[bytes]:
+def run(
+    program: str, *args: str, text: str = "", timeout: float = TIMEOUT
+) -> subprocess.CompletedProcess[bytes]:
     """Run a command; raise `RuntimeFailure` if it cannot start or times out."""
     path = shutil.which(program, path=SEARCH_PATH)
     if path is None:
@@ -22,7 +24,7 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
             debug(program, "| %s", line.strip())
     try:
         result = subprocess.run(
-            [path, *args], input=text.encode(), capture_output=True, check=False, timeout=TIMEOUT
+            [path, *args], input=text.encode(), capture_output=True, check=False, timeout=timeout
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RuntimeFailure(f"cannot run {program}: {error}") from error
@@ -30,9 +32,9 @@ def run(program: str, *args: str, text: str = "") -> subprocess.CompletedProcess
     return result
 
 
-def run_checked(program: str, *args: str, text: str = "") -> None:
+def run_checked(program: str, *args: str, text: str = "", timeout: float = TIMEOUT) -> None:
     """Run a command; raise `RuntimeFailure` with its error output if it fails."""
-    result = run(program, *args, text=text)
+    result = run(program, *args, text=text, timeout=timeout)
     if result.returncode:
         stderr = result.stderr.decode(errors="replace").strip()[:MAX_ERROR_CHARS]
         raise RuntimeFailure(f"{program} {args[0]} failed: {stderr}")

@@ -14,6 +14,8 @@ from node.network import commands, conntrack, nft_table
 from node.network.nft_table import NftTable
 
 RULES_FILE = Path(__file__).with_name("table.nft")
+FIRST_LOAD_TIMEOUT = 120.0
+"""Seconds. The kernel loads a dozen modules for the table, and a slow device is still booting."""
 NETLINK_NETFILTER = 12
 NFTABLES_NETLINK_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
 NFT_MSG_NEWTABLE = 10 << 8  # the high byte is NFNL_SUBSYS_NFTABLES
@@ -46,7 +48,7 @@ class Firewall:
         listing = commands.run("nft", "list", "table", *nft_table.TABLE_NAME.split())
         if listing.returncode:
             self._was_missing = True
-            commands.run_checked("nft", "-f", "-", text=self._rules)
+            commands.run_checked("nft", "-f", "-", text=self._rules, timeout=FIRST_LOAD_TIMEOUT)
         with suppress(OSError):  # without the monitor, a flush is not repaired
             self.monitor = open_netlink(NETLINK_NETFILTER, NFTABLES_NETLINK_GROUP)
         return listing.stdout.decode(errors="replace")
