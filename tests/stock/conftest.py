@@ -10,8 +10,10 @@ import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
+from xdist.scheduler import LoadScopeScheduling
 
 from edge.image.content import wheels
 from edge.image.package import build
@@ -21,8 +23,19 @@ from tests.stock.device import Device, boot
 from tests.support import debian
 from tests.support.labs import ROOT, lab
 
-SUITES = [pytest.param(suite, marks=pytest.mark.xdist_group(suite)) for suite in debian.SUITES]
 TEST_TIMEOUT = 1800  # seconds; the first test also builds the base disk and installs Tutti
+
+
+class SuiteScheduling(LoadScopeScheduling):
+    """Gives all tests of one Debian release to one worker, in order."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        return next(suite for suite in debian.SUITES if suite in nodeid)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> SuiteScheduling | None:
+    """`--dist loadgroup` alone ignores its marks with pytest 9.2 and pytest-xdist 3.8."""
+    return SuiteScheduling(config, log) if config.getoption("dist") == "loadgroup" else None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -54,7 +67,7 @@ def build_packages(folder: Path) -> None:
     (folder / build.CHECKSUMS_FILE).write_text(build.render_checksums(folder))
 
 
-@pytest.fixture(scope="session", params=SUITES)
+@pytest.fixture(scope="session", params=debian.SUITES)
 def guest(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory, dist: Path
 ) -> Iterator[Device]:
