@@ -114,4 +114,4 @@ def test_every_kind_has_a_group_summary() -> None:
         text, advice = lifecycle.summarise_alert(kind, ["n1", "n2", "n3", "n4", "n5"], [])
         assert text.startswith("5 ")
         assert text.endswith(": n1, n2, n3 and 2 more")
-        assert "edgectl" in advice
+        assert advice.startswith(("edgectl ", "edge-hub ")) or "`edgectl " in advice
