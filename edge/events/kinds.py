@@ -133,6 +133,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "run": EventKind("device", "A job run ended, was missed or is retried."),
     "scaled": EventKind("hub", "Autoscaling added or removed a replica."),
     "served": EventKind("device", "A replica is serving again after a failover."),
+    "session lost": EventKind(
+        "device", "A function's MQTT broker lost its session, so messages may have been missed."
+    ),
     "silent": EventKind("hub", "A device stopped reporting."),
     "started": EventKind("device", "edge-node started."),
     "takeover": EventKind("both", "A replica failed over to another device."),

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from random import Random
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.errors import EdgeError, StoreError
 from edge.mqtt.client import Disconnected, MqttClient, MqttMessage, MqttSettings, PublishResult
@@ -49,6 +50,8 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
     """Called when there is a new message."""
     on_problem: Callable[[str], None]
     """Called with an error message, or with "" once it is resolved."""
+    on_session_lost: Callable[[], None]
+    """Called when the broker no longer has the session, and so has dropped its messages."""
 
     async def run(self) -> None:
         """Receive the function's MQTT messages, reconnecting as needed, until cancelled."""
@@ -75,7 +78,7 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
             # Only a replica of a service that the function may call has a mark.
             through=DialTarget(*address, route=None if address.mark else self.route),
             client_id=self.client_id,
-            clean_start=self.inbox.is_new,
+            clean_start=False,
             session_for=SESSION_EXPIRY,
             receives_retained=False,
             keepalive=SITE_KEEPALIVE if address.mark else EXTERNAL_KEEPALIVE,
@@ -83,16 +86,18 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
             tls=await self.access.tls_context(),
             check_certificate=self.access.check_expiry,
         )
+        if self.inbox.is_new and (failure := await _discard_session(settings)):
+            return _explain_disconnect(failure)
         async with MqttClient(settings, rng=Random()) as broker:  # noqa: S311 - no secret
             while True:
                 match event := await anext(broker):
                     case MqttMessage():
                         await self._store(event)
                     case Disconnected():
-                        verb = "use" if event.is_refusal else "reach"
-                        reason = f"cannot {verb} the MQTT broker: {event.reason}"
-                        return Disconnected(reason=reason, is_refusal=event.is_refusal)
+                        return _explain_disconnect(event)
                     case _:
+                        if not event.session_present and self.inbox.subscribed_topic():
+                            self.on_session_lost()
                         if await self._subscribe(broker) is PublishResult.REFUSED:
                             topic = self.access.source.topic
                             reason = f"the MQTT broker refused the subscription to {topic}"
@@ -117,3 +122,21 @@ class MqttTrigger(Struct, frozen=True, kw_only=True):
                 await asyncio.sleep(RETRY_INTERVAL)
         self.on_problem("")
         self.on_message()
+
+
+async def _discard_session(settings: MqttSettings) -> Disconnected | None:
+    """Make the broker drop the session of a removed deployment; return why that failed.
+
+    This needs a connection of its own, because Mosquitto 2.0 does not save a session that began
+    with clean start. Its next restart would lose the subscription and the queued messages.
+    """
+    temporary = replace(settings, clean_start=True, session_for=0)
+    async with MqttClient(temporary, rng=Random()) as broker:  # noqa: S311 - no secret
+        event = await anext(broker)
+    return event if isinstance(event, Disconnected) else None
+
+
+def _explain_disconnect(event: Disconnected) -> Disconnected:
+    verb = "use" if event.is_refusal else "reach"
+    reason = f"cannot {verb} the MQTT broker: {event.reason}"
+    return Disconnected(reason=reason, is_refusal=event.is_refusal)

@@ -30,6 +30,10 @@ RESULT_POLL_INTERVAL = 0.05
 """Seconds between checks while an HTTP caller waits for its run to finish."""
 BIND_RETRY_INTERVAL = 5.0
 """Seconds between attempts to bind a port that is in use."""
+SESSION_LOST_MESSAGE = (
+    "the MQTT broker lost the function's session, so messages may have been missed; "
+    "enable persistence on the broker and keep its data in a volume"
+)
 
 TriggerConfig = tuple[Run | None, tuple[Port, ...], tuple[bool, ...], tuple[str, ...]]
 """The settings of a function's trigger. The trigger is restarted only when they change."""
@@ -129,6 +133,9 @@ class FunctionTriggers(Struct, kw_only=True):
             route=lambda address, port: egress().permitted_endpoint(address, port),
             on_message=self.runs.wake_reconciler,
             on_problem=lambda trouble: self._set_problem(function.slot, trouble),
+            on_session_lost=lambda: self.agent.emit_event(
+                "session lost", function.slot, SESSION_LOST_MESSAGE
+            ),
         ).run()
 
     async def _serve_http(self, function: Replica) -> None:

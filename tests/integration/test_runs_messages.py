@@ -23,18 +23,20 @@ from tests.support import site_broker
 from tests.support.broker_site import HOST, eventually, free_port
 from tests.support.labs import wait
 
+SESSION_LOST = "session lost"
+
 
 @contextmanager
-def mosquitto(folder: Path, config: str) -> Iterator[int]:
-    """Run a loopback-only broker, and yield its port."""
-    port, path = free_port(), folder / "broker.conf"
+def mosquitto(folder: Path, config: str, port: int = 0) -> Iterator[int]:
+    """Run a loopback-only broker, yield its port, and stop it gracefully."""
+    port, path = port or free_port(), folder / "broker.conf"
     path.write_text(f"user root\nlistener {port} {HOST}\n{config}\n")
     program = shutil.which("mosquitto") or "/usr/sbin/mosquitto"
     with subprocess.Popen([program, "-c", path]) as broker:
         try:
             yield port
         finally:
-            broker.kill()
+            broker.terminate()
 
 
 def is_listening(port: int) -> bool:
@@ -77,6 +79,7 @@ async def listening(
         route=EgressPolicy(has_host_access=True).permitted_endpoint,
         on_message=lambda: None,
         on_problem=problems.append,
+        on_session_lost=lambda: problems.append(SESSION_LOST),
     )
     async with asyncio.TaskGroup() as group:
         task = group.create_task(trigger.run())
@@ -112,6 +115,28 @@ async def test_broker_session_is_not_reused_after_deletion(port, tmp_path):
         await publish(port, b"new")
         await eventually(lambda: inbox.first == 1)
     assert inbox.read(1).payload == b"new"
+
+
+async def test_new_subscription_survives_a_broker_restart(tmp_path):
+    config = f"allow_anonymous true\npersistence true\npersistence_location {tmp_path}/"
+    with mosquitto(tmp_path, config) as port:
+        async with listening(port, FunctionInbox(tmp_path / "inbox")) as problems:
+            assert problems == [""]
+    with mosquitto(tmp_path, config, port):
+        await asyncio.to_thread(wait, lambda: is_listening(port), "the broker to start")
+        await publish(port, b"queued")
+        async with listening(port, inbox := FunctionInbox(tmp_path / "inbox")) as problems:
+            await publish(port, b"next")
+            await eventually(lambda: b"next" in payloads(inbox))
+    assert payloads(inbox) == [b"queued", b"next"]
+    assert SESSION_LOST not in problems
+
+
+async def test_lost_session_is_reported(tmp_path):
+    for is_lost in (False, True):
+        with mosquitto(tmp_path, "allow_anonymous true") as port:
+            async with listening(port, FunctionInbox(tmp_path / "inbox")) as problems:
+                assert (SESSION_LOST in problems) == is_lost
 
 
 async def test_retained_message_is_queued_once(port, tmp_path):
