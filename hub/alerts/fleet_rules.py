@@ -21,6 +21,8 @@ Devices start renewing when a third is left.
 PROMOTION_ALERT_DELAY = DAY  # the operator may be asleep
 """Seconds that a rollout may wait for an operator to promote it before an alert is raised."""
 DEFAULT_ALERT_DELAY = 60.0
+RECEIVER_ALERT_DELAY = 300.0
+"""Seconds without a successful delivery before an alert; a receiver's restart takes less."""
 
 
 def check_hub_storage(snapshot: AlertInput) -> Iterator[DetectedProblem]:
@@ -47,6 +49,29 @@ def check_notification_config(snapshot: AlertInput) -> Iterator[DetectedProblem]
             subject="alerts.toml",
             text=snapshot.config_problem,
             advice="on the hub, as root: edge-hub test-alert",
+        )
+
+
+def check_receivers(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield the receivers whose last delivery failed."""
+    for name, error in sorted(snapshot.failing_receivers.items()):
+        yield DetectedProblem(
+            kind="notifications-failing",
+            subject=name,
+            text=f"{name} does not get notifications: {error}",
+            advice="on the hub, as root: edge-hub test-alert",
+            delay=RECEIVER_ALERT_DELAY,
+        )
+
+
+def check_dashboard(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield a problem if the shared dashboard's port cannot be opened."""
+    if snapshot.dashboard_problem:
+        yield DetectedProblem(
+            kind="dashboard-down",
+            subject="hub",
+            text=f"the shared dashboard is off: {snapshot.dashboard_problem}",
+            advice="on the hub: ss -ltnp",
         )
 
 

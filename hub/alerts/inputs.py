@@ -33,6 +33,10 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     storage: HubStorage = HubStorage()
     config_problem: str = ""
     """Why the hub cannot use ``alerts.toml``."""
+    failing_receivers: Mapping[str, str] = field(default_factory=dict)
+    """Receiver name → the error of its last delivery."""
+    dashboard_problem: str = ""
+    """Why the hub cannot open the shared dashboard's port."""
     clock_skews: Mapping[str, float] = field(default_factory=dict)
     """Device name → seconds that its clock is ahead."""
     maintenance_sites: frozenset[str] = frozenset()

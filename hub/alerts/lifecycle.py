@@ -2,11 +2,10 @@
 
 - A problem (a `DetectedProblem`) must persist for its rule's delay before it starts an alert, and
   be absent for `RESOLVE_DELAY` before it resolves. A flapping condition is therefore one alert.
-- Problems of one kind that start within `ALERT_GROUPING_WINDOW` of each other share an alert,
-  however many devices they affect. Later ones start a new alert, because the person who handled the
-  first has not seen them.
+- Problems of one kind that start within `ALERT_GROUPING_WINDOW` of the first share an alert,
+  however many devices they affect. Later ones start a new alert.
 - Notifications go out shortly after an alert starts, when its extent is known. An alert that ends
-  before then notifies nobody.
+  before then notifies nobody. Subjects that join later are announced together in an update.
 
 Each step takes the problems at ``now``, reads no clock and returns the next state. Only the alert
 list survives a hub restart; the timers start again.
@@ -29,6 +28,8 @@ after 1.5 times that device's keepalive interval.
 """
 NOTIFY_DELAY = 30.0
 """Seconds from the start of an alert until its notification."""
+UPDATE_INTERVAL = 120.0
+"""The least time in seconds from one notification of an alert to its next update."""
 ENDED_ALERTS_MAX = 100
 
 ProblemKey = tuple[AlertKind, str]
@@ -54,6 +55,8 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
     "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
     "alert-config-invalid": ("the hub cannot use alerts.toml", "edge-hub test-alert"),
+    "notifications-failing": ("receivers do not get notifications", "edgectl events"),
+    "dashboard-down": ("the hub cannot open the dashboard's port", "edgectl doctor"),
 }
 """Alert kind → summary and advice for an alert that affects several objects."""
 
@@ -106,10 +109,22 @@ def _update(
     if not subjects:
         return structs.replace(alert, ended_at=now)
     active = [current[k] for s in subjects if (k := (alert.kind, s)) in current]
-    is_due = bool(active) and now - alert.began_at >= NOTIFY_DELAY
-    updated = structs.replace(alert, subjects=subjects, is_told=alert.is_told or is_due)
+    unannounced = tuple(each for each in alert.unannounced if (alert.kind, each) not in resolved)
+    updated = structs.replace(alert, subjects=subjects, unannounced=unannounced)
+    if _is_notification_due(updated, {each.subject for each in active}, now):
+        updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
     has_text = len(subjects) > 1 or any(each.text for each in active)
     return _with_summary(updated, active) if has_text else updated
+
+
+def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
+    if not alert.is_told:
+        return bool(active) and now - alert.began_at >= NOTIFY_DELAY
+    return (
+        not active.isdisjoint(alert.unannounced)
+        and abs(now - alert.unannounced_since) >= NOTIFY_DELAY  # the clock may be set back
+        and abs(now - alert.notified_at) >= UPDATE_INTERVAL
+    )
 
 
 def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float) -> list[Alert]:
@@ -127,7 +142,7 @@ def _start_or_extend(alerts: list[Alert], due: list[DetectedProblem], now: float
 
 
 def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
-    is_near = abs(now - alert.joined_at) <= ALERT_GROUPING_WINDOW
+    is_near = abs(now - alert.began_at) <= ALERT_GROUPING_WINDOW
     return alert.kind == kind and not alert.ended_at and is_near
 
 
@@ -135,6 +150,12 @@ def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> 
     names = sorted({*alert.subjects, *(each.subject for each in problems)})
     sites = sorted({*alert.sites, *(each.site for each in problems if each.site)})
     extended = structs.replace(alert, subjects=tuple(names), sites=tuple(sites), joined_at=now)
+    if alert.is_told:
+        extended = structs.replace(
+            extended,
+            unannounced=(*alert.unannounced, *(each.subject for each in problems)),
+            unannounced_since=alert.unannounced_since if alert.unannounced else now,
+        )
     return _with_summary(extended, problems)
 
 

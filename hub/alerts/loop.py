@@ -6,12 +6,12 @@ Alerts are published and queued before they are stored, so a full disk does not 
 """
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from edge.api.alerts import AlertRow, Alerts
 from edge.errors import StoreError
@@ -46,6 +46,9 @@ class AlertEvaluator(Struct, kw_only=True):
     writer: StateWriter
     enqueue: Callable[[tuple[AlertRow, ...]], Mapping[str, str]] = lambda _: {}
     """Queues alert notifications, and returns the database entries to save with the alerts."""
+    enqueue_updates: Callable[[tuple[AlertRow, ...]], None] = lambda _: None
+    """Queues notifications for alerts that have gained subjects."""
+    failing_receivers: Callable[[], Mapping[str, str]] = dict
     config_problem: Callable[[], str] = str
     """Returns why ``alerts.toml`` cannot be used, or ""."""
     state: AlertState = field(default_factory=AlertState)
@@ -99,12 +102,14 @@ class AlertEvaluator(Struct, kw_only=True):
     def _notify(self) -> None:
         """Emit an event for each changed alert, and queue its notifications."""
         changed = alerts_to_notify(self.published, self.state.alerts)
-        for alert in changed:
-            change = "ended" if alert.ended_at else "began"
+        updated = tuple(alerts_to_update(self.published, self.state.alerts))
+        for alert in (*changed, *updated):
+            change = "ended" if alert.ended_at else "updated" if alert in updated else "began"
             text = f"{alert.kind} {change}: {alert.text}"
             parts = _event_fields(alert, self.writer.state)
             self.writer.emit_event("alert", join_truncated(alert.subjects), text, **parts)
         self.enqueue(tuple(alert.row for alert in changed))
+        self.enqueue_updates(tuple(alert.row for alert in updated))
         self.has_unsaved_changes = True
         self._publish()
 
@@ -136,6 +141,8 @@ class AlertEvaluator(Struct, kw_only=True):
                 self.writer.identity.folder, self.writer.database.write_error
             ),
             config_problem=self.config_problem(),
+            failing_receivers=self.failing_receivers(),
+            dashboard_problem=self.writer.dashboard_problem,
             clock_skews={name: self._clock_skew(name) for name in names},
             maintenance_sites=frozenset(state.ledger.quiet(now)),
         )
@@ -151,7 +158,11 @@ async def run_alert_evaluation(writer: StateWriter, folder: Path, log: LogFuncti
     delivery = AlertNotifier(writer=writer, folder=folder, log=log)
     delivery.load_outbox()
     evaluator = AlertEvaluator(
-        writer=writer, enqueue=delivery.enqueue, config_problem=lambda: delivery.problem
+        writer=writer,
+        enqueue=delivery.enqueue,
+        enqueue_updates=delivery.enqueue_updates,
+        failing_receivers=lambda: delivery.queue.errors,
+        config_problem=lambda: delivery.problem,
     )
     delivery.firing = lambda: (each.row for each in evaluator.published.open if each.is_told)
     evaluator.load_stored_alerts()
@@ -178,6 +189,19 @@ def alerts_to_notify(before: AlertList, after: AlertList) -> tuple[Alert, ...]:
     started = (each for each in after.open if each.is_told and each.id not in notified)
     ended = (each for each in after.ended if each.id not in already_ended)
     return (*started, *ended)
+
+
+def alerts_to_update(before: AlertList, after: AlertList) -> Iterator[Alert]:
+    """Yield the alerts whose update is due, with the new subjects first: long lists are cut."""
+    earlier = {each.id: each for each in before.open if each.is_told}
+    for alert in after.open:
+        if alert.id in earlier and earlier[alert.id].notified_at != alert.notified_at:
+            new = sorted(set(earlier[alert.id].unannounced).intersection(alert.subjects))
+            yield structs.replace(
+                alert,
+                text=f"{alert.text} (new: {join_truncated(new)})",
+                subjects=tuple(dict.fromkeys((*new, *alert.subjects))),
+            )
 
 
 def _event_fields(alert: Alert, state: HubState) -> EventFields:

@@ -25,6 +25,8 @@ AlertKind = Literal[
     "hub-write-failed",
     "hub-disk-filling",
     "alert-config-invalid",
+    "notifications-failing",
+    "dashboard-down",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 
@@ -65,6 +67,11 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     sites: tuple[str, ...] = ()
     is_told: bool = False
     """Whether a notification was issued for the start of this alert."""
+    notified_at: float = 0.0
+    """When the latest notification was issued."""
+    unannounced: tuple[str, ...] = ()
+    """The subjects that were added after the latest notification."""
+    unannounced_since: float = 0.0
 
     @property
     def row(self) -> AlertRow:

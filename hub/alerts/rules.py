@@ -10,7 +10,12 @@ from hub.alerts.models import DetectedProblem
 
 Rule = Callable[[AlertInput], Iterator[DetectedProblem]]
 
-HUB_RULES: tuple[Rule, ...] = (fleet_rules.check_hub_storage, fleet_rules.check_notification_config)
+HUB_RULES: tuple[Rule, ...] = (
+    fleet_rules.check_hub_storage,
+    fleet_rules.check_notification_config,
+    fleet_rules.check_receivers,
+    fleet_rules.check_dashboard,
+)
 """The rules that need no information from devices."""
 STARTUP_RULES: tuple[Rule, ...] = (
     *HUB_RULES,
@@ -19,7 +24,15 @@ STARTUP_RULES: tuple[Rule, ...] = (
     device_rules.check_data_left_behind,
 )
 """The rules that do not mistake a device that has yet to reconnect for a failure."""
-HUB_KINDS = frozenset({"hub-write-failed", "hub-disk-filling", "alert-config-invalid"})
+HUB_KINDS = frozenset(
+    {
+        "hub-write-failed",
+        "hub-disk-filling",
+        "alert-config-invalid",
+        "notifications-failing",
+        "dashboard-down",
+    }
+)
 STARTUP_KINDS = HUB_KINDS | {"workload-down", "job-failed", "job-missed"}
 """The alert kinds that `STARTUP_RULES` can resolve. A missing report may hide a left volume."""
 RULES: tuple[Rule, ...] = (

@@ -46,9 +46,16 @@ def install_certificate(folder: Path, certificate: Path, key: Path, now: float) 
 
 
 async def serve_with_tls(
-    application: AsgiApplication, settings: Settings, counters: Counter[str], log: LogFunction
+    application: AsgiApplication,
+    settings: Settings,
+    counters: Counter[str],
+    log: LogFunction,
+    report: LogFunction = lambda _: None,
 ) -> None:
-    """Serve the dashboard until cancelled, once a certificate is available."""
+    """Serve the dashboard until cancelled, once a certificate is available.
+
+    ``report`` receives the reason why the port cannot be opened, and "" once it is open.
+    """
     context, logged = _context(), ""
     while problem := _try_load(context, settings.state):
         if problem != logged:
@@ -56,13 +63,14 @@ async def serve_with_tls(
         logged = problem
         await asyncio.sleep(RELOAD_INTERVAL)
     port = urlsplit(settings.dashboard).port or DEFAULT_HTTPS_PORT
-    listening = await _listen(settings.api_address.host, port, log)
+    listening = await _listen(settings.api_address.host, port, log, report)
+    report("")
     async with server.serve_https(application, listening, context, counters):
         log(f"serving the dashboard at {settings.dashboard}")
         await _reload_on_change(context, settings.state, log)
 
 
-async def _listen(host: str, port: int, log: LogFunction) -> socket.socket:
+async def _listen(host: str, port: int, log: LogFunction, report: LogFunction) -> socket.socket:
     """Open the dashboard's port, retrying until it is available; the hub works without it."""
     logged = ""
     while True:
@@ -71,6 +79,7 @@ async def _listen(host: str, port: int, log: LogFunction) -> socket.socket:
         except ConfigError as error:
             if str(error) != logged:
                 logged = str(error)
+                report(logged)
                 log(f"the shared dashboard is off: {error}")
         await asyncio.sleep(RELOAD_INTERVAL)
 

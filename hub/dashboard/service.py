@@ -36,7 +36,10 @@ class DashboardService:
         rate_limits, clock = (RateLimiter(rate=RATE_LIMIT), asyncio.get_running_loop().time)
         guests = SharedDashboardApp(self._writer, self._dashboard, rate_limits, clock)
         counters = self._writer.backlog.counters
-        await certificate.serve_with_tls(guests.app, settings, counters, log)
+        await certificate.serve_with_tls(guests.app, settings, counters, log, self._set_problem)
+
+    def _set_problem(self, problem: str) -> None:
+        self._writer.dashboard_problem = problem
 
     async def _take_snapshot(self) -> DashboardSnapshot:
         now = self._writer.clock()

@@ -74,6 +74,8 @@ class StateWriter:
         self.changes = ChangeNotifier()
         self.alerts = Alerts()
         """The current alerts, as last evaluated by `hub.alerts`."""
+        self.dashboard_problem = ""
+        """Why the shared dashboard's port cannot be opened, or ""."""
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
         self.calls = ReplyBuffers()

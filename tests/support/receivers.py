@@ -18,6 +18,8 @@ class Receiver(ThreadingHTTPServer):
         self.status, self.where = status, where
         self.posted: list[tuple[str, bytes]] = []
         self.reply = b""
+        self.fails_on: bytes | None = None
+        """A request whose body contains this gets HTTP 500."""
 
     @property
     def url(self) -> str:
@@ -32,7 +34,8 @@ class ReceiverHandler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         size = int(self.headers["Content-Length"])
         self.server.posted.append((self.path, self.rfile.read(size)))
-        self.send_response(self.server.status)
+        fails = self.server.fails_on and self.server.fails_on in self.server.posted[-1][1]
+        self.send_response(500 if fails else self.server.status)
         if self.server.where:
             self.send_header("Location", self.server.where)
         self.end_headers()

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from edge import files
 from edge.api.alerts import AlertRow
@@ -17,7 +17,7 @@ from edge.errors import ConfigError, EdgeError, StoreError, Unreachable
 from hub.alerts.notifications import messages, outbox, receivers, transports, webhook_formats
 from hub.alerts.notifications.outbox import Notification, Outbox
 from hub.alerts.notifications.receivers import Email, Receiver, Webhook
-from hub.alerts.notifications.transports import RejectedError
+from hub.alerts.notifications.transports import RejectedError, ServerError
 from hub.intake.writer import StateWriter
 from hub.store.records import WriteBatch
 
@@ -27,6 +27,10 @@ OUTBOX_POLL_INTERVAL = 5.0
 """Seconds between checks of the outbox and of ``alerts.toml``."""
 RESEND_INTERVAL = 60.0
 """Seconds between sending the active alerts to Alertmanager, which expires and forgets them."""
+SEND_AHEAD_AFTER_FAILURES = 3
+"""After this many failures, HTTP 5xx may be the receiver's answer to one notification only."""
+SEND_AHEAD_FAILURES_MAX = 4
+"""How many later notifications may fail in one round, as the receiver may be down after all."""
 
 LogFunction = Callable[[str], None]
 
@@ -36,6 +40,12 @@ class ReceiverBackoff(Struct, frozen=True):
 
     failures: int = 0
     until: float = 0.0
+    is_server_error: bool = False
+
+    @property
+    def can_send_ahead(self) -> bool:
+        """Return whether to try the notifications behind the one that keeps failing."""
+        return self.is_server_error and self.failures >= SEND_AHEAD_AFTER_FAILURES
 
 
 class AlertNotifier(Struct, kw_only=True):
@@ -65,8 +75,19 @@ class AlertNotifier(Struct, kw_only=True):
 
     def enqueue(self, rows: tuple[AlertRow, ...]) -> dict[str, str]:
         """Queue alert notifications; return the database entries to save with the alerts."""
-        self.queue = outbox.add_notifications(self.queue, rows, self.writer.clock())
+        self._add(rows, is_update=False)
         return self._serialise()
+
+    def enqueue_updates(self, rows: tuple[AlertRow, ...]) -> None:
+        """Queue notifications for alerts that have gained subjects."""
+        self._add(rows, is_update=True)
+
+    def _add(self, rows: tuple[AlertRow, ...], *, is_update: bool) -> None:
+        now = self.writer.clock()
+        self.queue = outbox.add_notifications(self.queue, rows, now, is_update=is_update)
+        for name, backoff in self.backoffs.items():
+            if rows and backoff.can_send_ahead:  # the next retry may be an hour away
+                self.backoffs[name] = structs.replace(backoff, until=now)
 
     async def run(self) -> None:
         """Deliver notifications until cancelled."""
@@ -82,7 +103,7 @@ class AlertNotifier(Struct, kw_only=True):
 
     def reload_receivers(self) -> None:
         """Reload ``alerts.toml`` if it changed; report an invalid file and skip it."""
-        path = self.folder / receivers.ALERTS_CONFIG_FILE
+        path, before = self.folder / receivers.ALERTS_CONFIG_FILE, self.receivers
         try:
             content = files.read(path, at_most=receivers.CONFIG_MAX_BYTES) or b""
             if content == self.content and not self.problem:
@@ -98,6 +119,9 @@ class AlertNotifier(Struct, kw_only=True):
         self.problem = ""
         self.backoffs = {}
         self.queue = outbox.set_receivers(self.queue, self.receivers)
+        for name, receiver in self.receivers.items():
+            if before.get(name, receiver) != receiver:
+                self.queue = outbox.set_error(self.queue, name, "")
         self.log(f"alerts go to: {', '.join(sorted(self.receivers)) or 'none'}")
 
     async def deliver(self) -> bool:
@@ -121,20 +145,59 @@ class AlertNotifier(Struct, kw_only=True):
             is_due = abs(now - self.resent_at.get(name, 0.0)) >= RESEND_INTERVAL
             if not is_due or not _is_alertmanager(receiver):
                 continue
-            if outbox.next_notification(self.queue, name, now):
+            is_queued = outbox.next_notification(self.queue, name, now) is not None
+            if is_queued and not self.backoffs.get(name, ReceiverBackoff()).can_send_ahead:
                 continue
             self.resent_at[name] = now
             for row in tuple(self.firing()):
-                if not await self._send(name, Notification(number=0, at=now, row=row)):
+                resend = Notification(number=0, at=now, row=row)
+                if is_queued:  # the backoff belongs to the queued notification
+                    await self._attempt(name, resend)
+                elif not await self._send(name, resend):
                     break
 
     async def _notify(self, name: str, notification: Notification) -> bool:
-        if is_finished := await self._send(name, notification):
+        if await self._send(name, notification):
             self.queue = outbox.mark_delivered(self.queue, name, notification)
-        return is_finished
+            return True
+        return self.backoffs[name].can_send_ahead and await self._send_ahead(name)
+
+    async def _send_ahead(self, name: str) -> bool:
+        """Send the notifications behind one that keeps failing; return whether any is finished."""
+        failures, has_advanced = 0, False
+        for later in outbox.notifications_to_send_ahead(self.queue, name, self.writer.clock()):
+            error = await self._attempt(name, later)
+            if not isinstance(error, Unreachable):
+                self.queue = outbox.mark_sent_ahead(self.queue, name, later)
+                has_advanced = True
+                continue
+            failures += 1
+            if failures >= SEND_AHEAD_FAILURES_MAX or not isinstance(error, ServerError):
+                break
+        if has_advanced and not outbox.next_notification(self.queue, name, self.writer.clock()):
+            del self.backoffs[name]  # a later notification has replaced the failing one
+            self.queue = outbox.set_error(self.queue, name, "")
+        return has_advanced
 
     async def _send(self, name: str, notification: Notification) -> bool:
-        """Send a notification; return False if it should be retried."""
+        """Send a notification and record the result; return False if it should be retried."""
+        error = await self._attempt(name, notification)
+        # Otherwise a receiver that refuses resolved alerts would restart this alert for ever.
+        is_recovery = notification.row.kind == "notifications-failing" and notification.row.ended_at
+        if not (is_recovery and isinstance(error, RejectedError)):
+            self.queue = outbox.set_error(self.queue, name, str(error or ""))
+        if not isinstance(error, Unreachable):
+            self.backoffs.pop(name, None)
+            return True
+        failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
+        until = self.writer.clock() + outbox.retry_delay(failures)
+        self.backoffs[name] = ReceiverBackoff(failures, until, isinstance(error, ServerError))
+        if failures == 1:  # once per outage, not per attempt
+            self.writer.emit_event("untold", name, f"{error}; will retry")
+        return False
+
+    async def _attempt(self, name: str, notification: Notification) -> EdgeError | None:
+        """Send a notification once, and return the error."""
         try:
             fleet, now = self.writer.state.ledger.fleet, self.writer.clock()
             await asyncio.to_thread(send_alert, self.receivers[name], notification, fleet, now)
@@ -143,15 +206,10 @@ class AlertNotifier(Struct, kw_only=True):
                 problem = f"{error}; not retrying {notification.idempotency_key}"
                 self.writer.emit_event("untold", name, problem)
                 self.log(f"{name}: {problem}")
+            return error
         except Unreachable as error:
-            failures = self.backoffs.get(name, ReceiverBackoff()).failures + 1
-            until = self.writer.clock() + outbox.retry_delay(failures)
-            self.backoffs[name] = ReceiverBackoff(failures, until)
-            if failures == 1:  # once per outage, not per attempt
-                self.writer.emit_event("untold", name, f"{error}; will retry")
-            return False
-        self.backoffs.pop(name, None)
-        return True
+            return error
+        return None
 
     def _serialise(self) -> dict[str, str]:
         return {OUTBOX_DB_KEY: msgspec.json.encode(self.queue).decode()}

@@ -51,7 +51,7 @@ def webhook_headers(
 
 
 def build_email(notification: Notification, fleet: str, receiver: Email) -> EmailMessage:
-    """Build an alert's email; a resolved alert's email is a reply to the one that announced it."""
+    """Build an alert's email; later emails about an alert are replies to the first."""
     row, message = notification.row, EmailMessage()
     first = f"<{row.id}.{fleet}.began@tutti>"
     is_over = notification.began_or_ended == "ended"
@@ -59,9 +59,9 @@ def build_email(notification: Notification, fleet: str, receiver: Email) -> Emai
     message["Subject"] = to_single_line(subject, EMAIL_SUBJECT_MAX_CHARS)
     message["From"], message["To"] = receiver.sender, ", ".join(receiver.to)
     message["Date"] = format_datetime(_utc(notification.at))
-    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.began_or_ended}@tutti>"
+    message["Message-ID"] = f"<{row.id}.{fleet}.{notification.name}@tutti>"
     message["Auto-Submitted"] = "auto-generated"
-    if is_over:
+    if is_over or notification.is_update:
         message["In-Reply-To"] = message["References"] = first
     lines: Mapping[str, str] = {
         "Summary": row.text if not is_over else f"Resolved: {row.text}",

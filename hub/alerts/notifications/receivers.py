@@ -21,11 +21,12 @@ import binascii
 import re
 import tomllib
 from collections.abc import Iterator
+from pathlib import PurePath
 from typing import Annotated, Literal
 from urllib.parse import SplitResult, urlsplit
 
 import msgspec
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from edge.errors import ConfigError
 from edge.names import Name
@@ -53,6 +54,8 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The format of the request; by default the one that the URL implies."""
     headers: dict[str, str] = {}
     """Additional HTTP headers, such as ``Authorization``."""
+    ca_file: str = ""
+    """A PEM file with the CAs to trust instead of the system's."""
 
     @property
     def signing_key(self) -> bytes:
@@ -71,20 +74,24 @@ class Email(
     to: Annotated[tuple[str, ...], Meta(min_length=1, max_length=50)]
     user: str = ""
     password: str = ""
+    ca_file: str = ""
+    """A PEM file with the CAs to trust instead of the system's."""
+    tls: bool = True
+    """False sends the email unencrypted, to a relay that needs no login."""
 
 
 Receiver = Webhook | Email
 
 
 class _File(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    webhook: dict[Name, Webhook] = {}
-    email: dict[Name, Email] = {}
+    webhook: dict[Name, object] = {}
+    email: dict[Name, object] = {}
 
 
 def parse_receivers(content: bytes, source: str) -> dict[str, Receiver]:
     """Return the receivers by name (``webhook.ops``); raise `ConfigError` if invalid.
 
-    ``source`` names the file in errors. An empty file has no receivers.
+    ``source`` is the file's path, for errors and a relative ``ca_file``.
     """
     text = ""
     try:
@@ -98,12 +105,26 @@ def parse_receivers(content: bytes, source: str) -> dict[str, Receiver]:
         file = msgspec.convert(table, _File)
     except msgspec.ValidationError as error:
         raise ConfigError(f"cannot use {source}: {error}") from error
-    receivers: dict[str, Receiver] = {f"webhook.{key}": e for key, e in file.webhook.items()}
-    receivers |= {f"email.{key}": each for key, each in file.email.items()}
-    for name, receiver in receivers.items():
-        for problem in _problems(receiver):
-            raise ConfigError(f"cannot use {name} in {source}: {problem}")
-    return receivers
+    tables = {f"webhook.{key}": each for key, each in file.webhook.items()}
+    tables |= {f"email.{key}": each for key, each in file.email.items()}
+    return {name: _parse_receiver(name, each, source) for name, each in tables.items()}
+
+
+def _parse_receiver(name: str, table: object, source: str) -> Receiver:
+    receiver: Receiver
+    try:
+        if name.startswith("email."):
+            receiver = msgspec.convert(table, Email)
+        else:
+            receiver = msgspec.convert(table, Webhook)
+    except msgspec.ValidationError as error:
+        problem = str(error).replace("`$.", "`")
+        raise ConfigError(f"cannot use {name} in {source}: {problem}") from error
+    for problem in _problems(receiver):
+        raise ConfigError(f"cannot use {name} in {source}: {problem}")
+    if receiver.ca_file:
+        return structs.replace(receiver, ca_file=str(PurePath(source).parent / receiver.ca_file))
+    return receiver
 
 
 def split_url(url: str) -> tuple[SplitResult, int]:
@@ -127,10 +148,18 @@ def _problems(receiver: Receiver) -> Iterator[str]:
             if receiver.secret and not _is_secret(receiver.secret):
                 yield f"invalid secret; use {WEBHOOK_SECRET_PREFIX} and 24 bytes as base64"
             yield from _header_problems(receiver.headers)
+            if receiver.ca_file and urlsplit(receiver.url).scheme != "https":
+                yield "`ca_file` needs an https:// URL"
         case Email():
             yield from _url_problems("server", receiver.server, ("smtps", "smtp"))
             if receiver.password and not receiver.user:
                 yield "`password` is set but `user` is not"
+            if not receiver.tls and receiver.user:
+                yield "a login is never sent without TLS; remove `user` or `tls = false`"
+            if not receiver.tls and (
+                receiver.ca_file or urlsplit(receiver.server).scheme != "smtp"
+            ):
+                yield "`tls = false` needs an smtp:// server and no `ca_file`"
             for mailbox in (receiver.sender, *receiver.to):
                 if not _is_mailbox(mailbox):
                     yield f"{mailbox!r} is not an email address; use name@example.org"

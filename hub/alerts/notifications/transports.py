@@ -8,6 +8,7 @@ import base64
 import http.client
 import smtplib
 import socket
+import ssl
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from email.message import EmailMessage
@@ -42,6 +43,10 @@ class RejectedError(EdgeError):
     """The notification must not be sent again: it was refused for good, or partly delivered."""
 
 
+class ServerError(Unreachable):
+    """The receiver returned HTTP 5xx: it is down, or fails on this notification."""
+
+
 def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEND_TIMEOUT) -> None:
     """Post to a webhook; raise `RejectedError` or `Unreachable` unless it returns a 2xx status."""
     parts, port = receivers.split_url(webhook.url)
@@ -56,7 +61,7 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
         sock.settimeout(timeout)
         connection.sock = sock
         if parts.scheme == "https":
-            connection.sock = tls.third_party_context().wrap_socket(sock, server_hostname=host)
+            connection.sock = _tls_context(webhook.ca_file).wrap_socket(sock, server_hostname=host)
         connection.request("POST", request.target, request.body, dict(request.headers))
         with connection.getresponse() as response:
             status = response.status
@@ -64,7 +69,23 @@ def post_webhook(webhook: Webhook, request: WebhookRequest, timeout: float = SEN
     debug("alerts", "POST to %s: %s", host, status)  # the path is often the credential
     if status not in SUCCESS_STATUSES:
         problem = f"cannot notify {host}: it returned HTTP {status}{reason}"
+        if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
+            raise ServerError(problem)
         raise RejectedError(problem) if status in PERMANENT_STATUSES else Unreachable(problem)
+
+
+def _tls_context(ca_file: str) -> ssl.SSLContext:
+    """Return a context that trusts the CAs in ``ca_file``, or else the system's."""
+    if not ca_file:
+        return tls.third_party_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # an intermediate CA is enough
+    try:
+        context.load_verify_locations(ca_file)
+    except (OSError, ValueError) as error:
+        advice = "it must be a file of PEM certificates that the hub's account can read"
+        raise Unreachable(f"cannot use ca_file {ca_file}: {advice}") from error
+    return context
 
 
 def _read_error_text(response: http.client.HTTPResponse, webhook: Webhook) -> str:
@@ -82,18 +103,18 @@ def _read_error_text(response: http.client.HTTPResponse, webhook: Webhook) -> st
 def send_email(receiver: Email, message: EmailMessage) -> None:
     """Send an email; raise `RejectedError` or `Unreachable` unless every recipient is accepted.
 
-    TLS is required: a server without it receives neither credentials nor the message.
+    Unless TLS is turned off, a server without it receives neither credentials nor the message.
     """
     parts, port = receivers.split_url(receiver.server)
-    host, context = parts.hostname or "", tls.third_party_context()
+    host, context = parts.hostname or "", _tls_context(receiver.ca_file)
     is_secure = parts.scheme == "smtps"
     with _errors(host):
         connect = partial(smtplib.SMTP_SSL, context=context) if is_secure else smtplib.SMTP
         server = connect(host, port, timeout=SEND_TIMEOUT)
         assert server.sock is not None  # noqa: S101 - it has just been opened
         with closing(server), client.connection_deadline(server.sock, SEND_TIMEOUT):
-            if not is_secure:
-                server.starttls(context=context)
+            if receiver.tls and not is_secure:
+                _start_tls(server, host, context)
             server.ehlo_or_helo_if_needed()
             if receiver.user:
                 _log_in(server, receiver.user, receiver.password)
@@ -106,6 +127,14 @@ def send_email(receiver: Email, message: EmailMessage) -> None:
         can_retry = any(code < SMTP_PERMANENT_MIN for code, _ in refused.values())
         is_unsent = refused.keys() >= set(receiver.to)
         raise Unreachable(problem) if can_retry and is_unsent else RejectedError(problem)
+
+
+def _start_tls(server: smtplib.SMTP, host: str, context: ssl.SSLContext) -> None:
+    try:
+        server.starttls(context=context)
+    except smtplib.SMTPNotSupportedError as error:
+        advice = "for a trusted relay that needs no login, set `tls = false`"
+        raise Unreachable(f"cannot notify {host}: it does not offer STARTTLS; {advice}") from error
 
 
 def _log_in(server: smtplib.SMTP, user: str, password: str) -> None:

@@ -34,7 +34,15 @@ DEPLOYMENT_ALERT_KINDS = frozenset(
     {"rollout-stuck", "secret-unsealed", "workload-down", "job-failed", "job-missed"}
 )
 """Alert kinds whose subject is a deployment or a part of one, not a device."""
-HUB_ALERT_KINDS = frozenset({"hub-write-failed", "hub-disk-filling"})
+HUB_ALERT_KINDS = frozenset(
+    {
+        "hub-write-failed",
+        "hub-disk-filling",
+        "alert-config-invalid",
+        "notifications-failing",
+        "dashboard-down",
+    }
+)
 OUTAGE_ALERT_KINDS = frozenset({"workload-down", "job-failed"})
 """Alert kinds that are omitted while the list shows the same replicas as down."""
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-from hub.alerts import lifecycle
+from hub.alerts import lifecycle, loop
 from hub.alerts.lifecycle import ALERT_GROUPING_WINDOW, NOTIFY_DELAY, RESOLVE_DELAY, AlertState
 from hub.alerts.models import Alert, AlertKind, DetectedProblem
 
@@ -115,3 +115,21 @@ def test_every_kind_has_a_group_summary() -> None:
         assert text.startswith("5 ")
         assert text.endswith(": n1, n2, n3 and 2 more")
         assert advice.startswith(("edgectl ", "edge-hub ")) or "`edgectl " in advice
+
+
+def test_flood_of_devices_is_announced_completely_in_few_notifications() -> None:
+    state, lost, sent = AlertState(), [], []
+    for now in range(0, 1500, 10):
+        lost += [gone(f"n{now}")] if now < 1200 else []
+        before, state = state.alerts, lifecycle.update_alerts(state, lost, now)
+        sent += loop.alerts_to_notify(before, state.alerts)
+        sent += loop.alerts_to_update(before, state.alerts)
+    assert {name for each in sent for name in each.subjects} == {each.subject for each in lost}
+    assert len(sent) <= 12
+    assert len(open_alerts(state)) == 2  # the grouping window does not slide
+
+
+def test_subject_that_joins_briefly_causes_no_update() -> None:
+    one, both = [gone("n1")], [gone("n1"), gone("n2")]
+    state = run([(0, one), (30, one), (200, both), (210, both), (220, one), (300, one), (400, one)])
+    assert open_alerts(state)[0].notified_at == 30

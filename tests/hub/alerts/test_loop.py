@@ -176,3 +176,11 @@ async def test_failing_writes_are_notified_and_resolve_without_other_writes(tmp_
         assert notified == [("hub-write-failed", False)]
         await evaluate_for(evaluator, clock, 160)
         assert notified[1:] == [("hub-write-failed", True)]
+
+
+async def test_dashboard_port_in_use_raises_an_alert(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path) as writer:
+        writer.dashboard_problem = "cannot listen on port 443"
+        await AlertEvaluator(writer=writer).evaluate()
+        assert [each.kind for each in writer.alerts.alerts] == ["dashboard-down"]

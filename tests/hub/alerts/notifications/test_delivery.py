@@ -5,6 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
 from edge.errors import StoreError
@@ -14,6 +15,7 @@ from hub.alerts.notifications.delivery import RESEND_INTERVAL, AlertNotifier
 from hub.intake.writer import StateWriter
 from hub.store.database import Database
 from hub.store.records import WriteBatch
+from tests.hub.alerts.test_loop import evaluate_for
 from tests.support import offline_hub
 from tests.support.offline_hub import Clock
 from tests.support.receivers import HERE, Receiver, receiving
@@ -202,3 +204,97 @@ async def test_unusable_config_raises_an_alert_until_it_is_restored(tmp_path: Pa
         path.rmdir()
         delivery.reload_receivers()
         assert delivery.problem == ""
+
+
+@pytest.mark.parametrize("fails_on", [b"n1 flaps", b"alert."])
+async def test_server_error_holds_up_no_other_notification_and_loses_none(
+    fails_on: bytes, tmp_path: Path
+) -> None:
+    offline_hub.init_hub(tmp_path)
+    clock = Clock()
+    with receiving() as server:
+        server.fails_on = fails_on
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            delivery.enqueue((ROW,))
+            for _ in range(12):
+                clock.now += 3600
+                await deliver_all(delivery)
+            delivery.enqueue((OTHER,))
+            await deliver_all(delivery)
+            assert received_ids(server)[-1] == "2"
+            server.fails_on, server.posted = None, []
+            clock.now += 3600
+            await deliver_all(delivery)
+        assert received_ids(server) == (["1"] if fails_on == b"n1 flaps" else ["1", "2"])
+
+
+async def test_start_of_an_alert_is_not_sent_after_its_end(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    clock = Clock()
+    with receiving() as server:
+        server.fails_on = b"alert.began"
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            delivery.enqueue((ROW, replace(ROW, ended_at=2.0)))
+            for _ in range(6):
+                clock.now += 3600
+                await deliver_all(delivery)
+        assert json.loads(server.posted[-1][1])["type"] == "alert.ended"
+
+
+@pytest.mark.parametrize("status", [403, 503])
+async def test_failing_receiver_raises_an_alert_until_a_delivery_succeeds(
+    status: int, tmp_path: Path
+) -> None:
+    offline_hub.init_hub(tmp_path)
+    clock = Clock()
+    with receiving(status=status) as server:
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            evaluator = AlertEvaluator(
+                writer=writer, failing_receivers=lambda: delivery.queue.errors
+            )
+            delivery.enqueue((ROW,))
+            await deliver_all(delivery)
+            await evaluate_for(evaluator, clock, 240)
+            assert writer.alerts.alerts == ()
+            await evaluate_for(evaluator, clock, 120)
+            (alert,) = writer.alerts.alerts
+            assert (alert.kind, alert.subjects) == ("notifications-failing", ("webhook.w0",))
+            server.status = 200
+            delivery.enqueue((OTHER,))
+            await deliver_all(delivery)
+            await evaluate_for(evaluator, clock, 140)
+            assert writer.alerts.alerts == ()
+
+
+async def test_subject_that_joins_an_alert_is_sent_as_a_distinct_message(tmp_path: Path) -> None:
+    offline_hub.init_hub(tmp_path)
+    clock, failing = Clock(), {f"email.{each}": "refused" for each in "abcdef"}
+    with receiving() as server:
+        write_config(tmp_path, server.url)
+        async with offline_hub.open_writer(tmp_path, clock) as writer:
+            delivery = load_notifier(writer, tmp_path)
+            delivery.reload_receivers()
+            evaluator = AlertEvaluator(
+                writer=writer,
+                enqueue=delivery.enqueue,
+                enqueue_updates=delivery.enqueue_updates,
+                failing_receivers=lambda: failing,
+            )
+            await evaluate_for(evaluator, clock, 360)
+            failing["email.z"] = "refused"
+            await evaluate_for(evaluator, clock, 900)
+            await deliver_all(delivery)
+        first, update = (json.loads(body) for _, body in server.posted)
+    assert (update["type"], update["data"]["id"]) == ("alert.began", first["data"]["id"])
+    assert update["data"].keys() == first["data"].keys()
+    assert "email.z" in update["data"]["text"]
+    assert len({each.idempotency_key for each in delivery.queue.notices}) == 2

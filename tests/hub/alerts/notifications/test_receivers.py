@@ -39,6 +39,9 @@ def test_parses_receivers_named_after_their_tables() -> None:
         ("url =", 'headers = { A = "hunter2\\nB: c" }\nurl =', "one line of ASCII"),
         ("url =", 'headers = { "A: hunter2" = "" }\nurl =', "name in `headers`"),
         ("url =", 'headers = { content-length = "1" }\nurl =', "sets the header"),
+        ("server =", "port = 25\nserver =", "email.duty in"),
+        ("server =", "tls = false\nserver =", "needs an smtp://"),
+        ('server = "smtps', 'tls = false\nuser = "me"\nserver = "smtp', "without TLS"),
         ("smtps:", "http:", "server is not a valid URL"),
         ('["duty@example.org"]', "[]", "length >= 1"),
         ("duty@example.org", "a@b\\nBcc: c@d", "is not an email address"),
@@ -52,3 +55,8 @@ def test_errors_name_the_file_and_leak_no_secrets(before: str, after: str, probl
     assert problem in str(caught.value)
     assert "hunter2" not in str(caught.value)
     assert "alerts.toml" in str(caught.value)
+
+
+def test_relative_ca_file_is_next_to_the_config() -> None:
+    parsed = receivers.parse_receivers(f'{GOOD}ca_file = "mail.pem"'.encode(), "/hub/alerts.toml")
+    assert parsed["email.duty"].ca_file == "/hub/mail.pem"

@@ -192,7 +192,7 @@ def secure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ssl.SSLContext:
 
 @asynccontextmanager
 async def mail_server(
-    box: Mailbox, secure: ssl.SSLContext, **options: object
+    box: Mailbox, secure: ssl.SSLContext | None, **options: object
 ) -> AsyncIterator[Email]:
     """Run a mail server, and yield the settings that reach it."""
     server = await asyncio.get_running_loop().create_server(
@@ -239,3 +239,22 @@ async def test_password_is_sent_as_utf8(excluded: str, secure: ssl.SSLContext) -
     async with mail_server(box, secure, auth_exclude_mechanism=[excluded]) as receiver:
         await send(replace(receiver, user="tutti", password="grün"))
     assert (box.logins, len(box.mails)) == ([LoginPassword(b"tutti", "grün".encode())], 1)
+
+
+async def test_email_trusts_its_ca_file(tmp_path: Path) -> None:
+    hub, box, ca_file = offline_hub.init_hub(tmp_path), Mailbox(), tmp_path / "mail.pem"
+    async with mail_server(box, identity.server_tls_context(hub)) as receiver:
+        with pytest.raises(Unreachable, match=ca_file.name):
+            await send(replace(receiver, ca_file=str(ca_file)))
+        ca_file.write_bytes(hub.ca_pem)
+        await send(replace(receiver, ca_file=str(ca_file)))
+    assert len(box.mails) == 1
+
+
+async def test_relay_without_tls_gets_email_only_by_choice() -> None:
+    box = Mailbox()
+    async with mail_server(box, None) as receiver:
+        with pytest.raises(Unreachable, match="tls = false"):
+            await send(receiver)
+        await send(replace(receiver, tls=False))
+    assert len(box.mails) == 1
