@@ -74,6 +74,17 @@ class DeviceEvent(EventDetails, frozen=True, kw_only=True, omit_defaults=True):
     ago: Annotated[Seconds, Meta(description="seconds between the event and this message")] = 0.0
 
 
+def rate_limit_group(kind: str, run: str) -> str:
+    """Return the group of events that share a rate limit.
+
+    Routine actions and the runs of functions are frequent. They have limits of their own, so that
+    they cannot displace a failure or the result of a job.
+    """
+    if kind == "run":
+        return "function" if "@m" in run else "job"
+    return "action" if kind == "action" else ""
+
+
 def parse_event_subject(subject: str) -> EventFields:
     """Derive the replica ID and deployment name from an event's subject."""
     if SLOT.fullmatch(subject):

@@ -21,11 +21,12 @@ from edge import text_utils, topics
 from edge.api.hub import Event
 from edge.documents import Report, schemas
 from edge.errors import WireError
-from edge.events.details import EVENT_BYTES_MAX, DeviceEvent
+from edge.events.details import EVENT_BYTES_MAX, DeviceEvent, rate_limit_group
 from edge.mqtt.events import MqttMessage
 from edge.mqtt.messages import NodeStatus
 from edge.names import FleetName, NodeName
 from edge.rate_limit import RateLimit
+from edge.runs.history import RUN_EVENT_KIND
 from edge.telemetry import messages as telemetry
 from edge.telemetry.messages import MetricsMessage
 from edge.trust import Accepted, Known, Refused, judge
@@ -43,10 +44,10 @@ from hub.telemetry.history import MetricsHistory
 
 MAX_STATUS_MESSAGE_BYTES = 256  # bytes
 EVENT_RATE_LIMIT = RateLimit(burst=200.0, per_second=0.2)
-"""The rate limit on the events from each device.
+"""The rate limit on the events from each device, for each `rate_limit_group`.
 
 The burst lets a device that was offline send its backlog. At the sustained rate, a faulty device
-fills 7 % of the hub's event log per hour.
+fills 7 % of the hub's event log per hour and group.
 """
 FLEET_RATE_LIMIT_KEY = ""
 """The rate limit key that all devices share, so that a fleet-wide outage cannot flood the log."""
@@ -91,8 +92,8 @@ class MessageHandler(Struct, kw_only=True):
     traffic: MqttTraffic = field(default_factory=lambda: MqttTraffic(since=0.0))
     event_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(EVENT_RATE_LIMIT))
     sample_limiter: RateLimiter = field(default_factory=lambda: RateLimiter(TELEMETRY_RATE_LIMIT))
-    dropped_events: Counter[str] = field(default_factory=Counter)
-    """How many events the rate limit dropped since a device's last accepted event, by name."""
+    dropped_events: dict[str, Counter[bool]] = field(default_factory=dict)
+    """The events dropped since each device's last accepted one, by whether they were job runs."""
     missing_streams: dict[str, tuple[str, ...]] = field(default_factory=dict)
     """The names of the signed documents that a device has but the hub lacks, by device ID."""
     stale_reports: Counter[str] = field(default_factory=Counter)
@@ -337,25 +338,28 @@ class MessageHandler(Struct, kw_only=True):
     def _event(
         self, state: HubState, node: NodeName, message: MqttMessage, now: float
     ) -> MessageEffects:
-        if not self.event_limiter.take(node, now):
-            self.dropped_events[node] += 1
-            return self._refuse("event", "too-many")
         try:
             device_event = _decode(message.payload, EVENT_BYTES_MAX, DeviceEvent)
         except WireError:
             return self._refuse("event", "malformed")
+        group = rate_limit_group(device_event.kind, device_event.run)
+        if not self.event_limiter.take(f"{node} {group}".rstrip(), now):
+            is_run = device_event.kind == RUN_EVENT_KIND
+            self.dropped_events.setdefault(node, Counter())[is_run] += 1
+            return self._refuse("event", "too-many")
         site = state.ledger.site_of(state.ledger.names[node])
         event = device_events.to_event_log_entry(device_event, node, site, now)
         return MessageEffects(events=(*self._dropped_event(node, now), event))
 
     def _dropped_event(self, node: NodeName, now: float) -> tuple[Event, ...]:
         """Return an event with the number of a device's events that the rate limit dropped."""
-        missing = self.dropped_events.pop(node, 0)
+        missing = self.dropped_events.pop(node, None)
         if not missing:
             return ()
-        count = text_utils.pluralise(missing, "event")
+        count = text_utils.pluralise(missing.total(), "event")
         text = f"{count} dropped by the rate limit; run `edge-node events` on the device"
-        return (Event(at=now, kind="cut", subject=node, text=text),)
+        cause = RUN_EVENT_KIND if missing[True] else ""
+        return (Event(at=now, kind="cut", subject=node, text=text, cause=cause),)
 
     def _lost_document_events(
         self, state: HubState, report: Report, now: float

@@ -17,7 +17,7 @@ import msgspec
 
 from edge import files
 from edge.errors import StoreError
-from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails
+from edge.events.details import DeviceEvent, DeviceEventFields, EventDetails, rate_limit_group
 from edge.units import MIB
 
 MAX_EVENTS = 1_000
@@ -67,7 +67,9 @@ class Journal:
     ) -> Event | None:
         """Append an event, unless it is a recent duplicate or over the rate limit."""
         text = text[:MAX_EVENT_TEXT_LENGTH]
-        if self._is_repeat(kind, subject, text, at) or self._is_flood(kind, at):
+        if self._is_repeat(kind, subject, text, at) or self._is_flood(
+            kind, parts.get("run", ""), at
+        ):
             return None
         event = Event(seq=self.last_seq + 1, at=at, kind=kind, subject=subject, text=text, **parts)
         self.events.append(event)
@@ -100,9 +102,11 @@ class Journal:
         recent = (event for event in list(self.events)[-20:] if 0 <= at - event.at < DEDUP_WINDOW)
         return any((each.kind, each.subject, each.text) == (kind, subject, text) for each in recent)
 
-    def _is_flood(self, kind: str, at: float) -> bool:
+    def _is_flood(self, kind: str, run: str, at: float) -> bool:
         recent = takewhile(lambda event: 0 <= at - event.at < DEDUP_WINDOW, reversed(self.events))
-        return sum(event.kind == kind for event in recent) >= MAX_EVENTS_PER_KIND
+        group = rate_limit_group(kind, run)
+        alike = (e for e in recent if e.kind == kind and rate_limit_group(kind, e.run) == group)
+        return sum(1 for _ in alike) >= MAX_EVENTS_PER_KIND
 
     def _append(self, event: Event) -> None:
         self.lines += 1

@@ -20,6 +20,7 @@ from edge.model import MESSAGE_MAX
 from edge.remote.bodies import RunJobRequest
 from edge.runs import history
 from edge.runs.history import JobRunRow
+from edge.text_utils import join_truncated
 
 
 @click.command()
@@ -86,6 +87,10 @@ def runs(opts: GlobalOptions, name: str, *, is_failed: bool) -> None:
     """
     with open_fleet(opts.context) as fleet:
         rows = list(history.job_runs_from_events(_events(fleet, name)))
+        gaps = fleet.hub.events("0", about={"kind": "cut"}).events
+    if nodes := sorted({each.subject for each in gaps if each.cause == history.RUN_EVENT_KIND}):
+        problem = f"the hub's rate limit dropped some runs of {join_truncated(nodes)}"
+        terminal.print_message(f"warning: {problem}; `edge-node events` on the device lists them")
     rows = [row for row in rows if (row.has_failed or not is_failed) and _matches(row, name)]
     if not rows and not opts.is_json:
         terminal.print_message("no runs found; `edgectl ps` shows when jobs are due")

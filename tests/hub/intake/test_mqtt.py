@@ -271,6 +271,16 @@ def test_dropped_events_are_reported_when_events_resume(hub: FakeHub) -> None:
     gap, _ = hub.receive("n1/event", event()).events
     assert (gap.kind, gap.subject) == ("cut", "n1")
     assert gap.text.startswith("3 events dropped")
+    assert not gap.cause
+
+
+@pytest.mark.parametrize("flood", [{"kind": "action"}, {"kind": "run", "run": "web/fn@m1"}])
+def test_routine_events_do_not_displace_failures_or_job_results(hub: FakeHub, flood) -> None:
+    for _ in range(int(mqtt.EVENT_RATE_LIMIT.burst) + 3):
+        hub.receive("n1/event", event(**flood))
+    gap, result = hub.receive("n1/event", event(kind="run", run="web/migrate@r2")).events
+    assert (gap.cause == "run", result.run) == (flood["kind"] == "run", "web/migrate@r2")
+    assert hub.receive("n1/event", event()).events
 
 
 @pytest.mark.parametrize("leaf", ["n9/report", "n1/telemetry/x", "N!/report", "n1"])

@@ -108,3 +108,10 @@ def test_reads_lines_of_older_and_newer_releases(tmp_path):
     path = tmp_path / "events.jsonl"
     path.write_bytes(line % b"" + line % b',"colour":"green"')
     assert [each.text for each in journal.load(path).events] == ["t", "t"]
+
+
+def test_a_busy_function_does_not_hide_the_result_of_a_job(tmp_path):
+    log = journal.load(tmp_path / "events.jsonl")
+    for number in range(2 * journal.MAX_EVENTS_PER_KIND):
+        log.add("run", "a/fn.1", f"run {number}", 1.0, run=f"a/fn@m{number}")
+    assert log.add("run", "a/backup.1", "failed", 2.0, run="a/backup@r1") is not None
