@@ -95,6 +95,8 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
 
     merge: bool = False
     """Whether the volume may already contain files."""
+    has_top_folder: bool = True
+    """Whether the archive has an entry for `.`, with the top folder's owner and mode."""
 
 
 class ListVolumesRequest(Value, frozen=True):

@@ -13,13 +13,13 @@ from contextlib import aclosing
 
 import msgspec
 
-from edge.errors import RuntimeFailure
+from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyFromContainerRequest, CopyToContainerRequest, ExecRequest
 from node.containers import podman_api
 from node.remote import folder_tar
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
-from node.remote.podman.archives import ContainerFiles
+from node.remote.podman.archives import ContainerFiles, ContainerMount
 from node.remote.stream import CallStream
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
@@ -33,11 +33,29 @@ CLEANUP_SCRIPT = 'rm -rf "$1"'
 async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
     """Send a file or folder from the container to the operator."""
     files, path = _files(call), call.decode_body(CopyFromContainerRequest).path
-    volume = await files.volume_at(path)
-    if volume and folder_tar.is_cut_by_podman(volume):
-        await send_archive(folder_tar.stream_folder(volume), stream)
+    mount = await files.mount_of(path)
+    if mount and mount.is_volume and folder_tar.is_cut_by_podman(mount.source, mount.steps):
+        await send_archive(folder_tar.stream_folder(mount.source, mount.steps), stream)
+        return
+    if mount and not mount.is_volume and not call.container.is_running:
+        await _require_complete_copy(files, path, mount)
+    await send_archive(files.read(path), stream)
+
+
+async def _require_complete_copy(files: ContainerFiles, path: str, mount: ContainerMount) -> None:
+    """Raise if Podman would omit files from a host path of a stopped container.
+
+    The daemon cannot read them instead: its sandbox hides or replaces some of the host's folders.
+    """
+    skipped = folder_tar.SKIPPED_BY_PODMAN
+    if mount.steps:
+        omitted = [name for name in mount.steps[:1] if name in skipped]
     else:
-        await send_archive(files.read(path), stream)
+        omitted = [name for name in sorted(skipped) if await files.exists(f"{path}/{name}")]
+    if omitted:
+        folder = mount.source / omitted[0]
+        problem = f"cannot copy {path}: Podman omits {folder} while {files.title} is not running"
+        raise ConfigError(f"{problem}; copy it while the container runs, or from the device itself")
 
 
 async def send_archive(archive: AsyncGenerator[bytes, None], stream: CallStream) -> None:

@@ -18,7 +18,7 @@ from edge.units import KIB
 from node.containers import podman_api
 
 SKIPPED_BY_PODMAN = frozenset({"dev", "proc", "sys"})
-"""Names that Podman omits at the top of a container, and by mistake also of a volume."""
+"""Names that Podman omits at the top of a container, and also of a stopped container's mounts."""
 CHUNK_BYTES = 256 * KIB
 OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 MAX_DEPTH = 256
@@ -50,6 +50,11 @@ async def stream_folder(
     pieces = _archive(islice(_walk_from(folder, steps), 0 if with_top else 1, None))
     while chunk := await podman_api.run_in_thread(_next_chunk, pieces):
         yield chunk
+
+
+async def stream_top_folder(status: os.stat_result) -> AsyncGenerator[bytes, None]:
+    """Yield an archive that only sets the owner, mode and time of the folder it is extracted to."""
+    yield _header(".", status).tobuf(tarfile.PAX_FORMAT) + bytes(2 * tarfile.BLOCKSIZE)
 
 
 def check_folder(folder: Path) -> None:

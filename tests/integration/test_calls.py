@@ -32,6 +32,7 @@ from tests.integration.test_runs_rights import as_daemon
 from tests.support.labs import wait
 
 SLOT = "web/web.1"
+IMAGE = "localhost/calls:1"
 BIG = bytes(range(256)) * 2000
 NAME = "odd 'name' ü; $(id)"
 
@@ -59,8 +60,8 @@ class Stream:
 @pytest.fixture(scope="module")
 def container(box):
     """A container that waits."""
-    box.make_image("localhost/calls:1")
-    words = ("run", "-d", "--name=calls", "--network=host", "localhost/calls:1")
+    box.make_image(IMAGE)
+    words = ("run", "-d", "--name=calls", "--network=host", IMAGE)
     yield box.podman(*words, "sleep", "1000").strip()
     box.podman("rm", "-f", "-t", "0", "calls")
 
@@ -69,7 +70,7 @@ def container(box):
 def ask(box, container):
     """A function that runs a call handler against the container."""
 
-    async def asked(serve, body, *pieces):
+    async def asked(serve, body, *pieces, container=container, is_running=True):
         stream = Stream(*pieces)
         call = RemoteCall(
             name="test",
@@ -84,7 +85,7 @@ def ask(box, container):
                 ),
             ),
             target_container=SimpleNamespace(
-                id=container, slot=SLOT, deployment="web", version=1, is_running=True
+                id=container, slot=SLOT, deployment="web", version=1, is_running=is_running
             ),
         )
         await serve(call, stream)
@@ -182,7 +183,7 @@ asyncio.run(main())
 def test_daemon_ends_another_users_command_and_its_children(box, tmp_path, kill):
     """Only a command whose operator lost access cannot survive by ignoring SIGHUP."""
     script = f"{'trap : HUP; nohup' if kill else ''} sleep 777 & sleep 0.2; echo up; wait; wait"
-    words = ("run", "-d", "--name=guest", "--user=1000", "--network=host", "localhost/calls:1")
+    words = ("run", "-d", "--name=guest", "--user=1000", "--network=host", IMAGE)
     box.podman(*words, "sleep", "1000")
     try:
         assert not as_daemon(tmp_path, HANG_UP.format(script=script, url=box.url, kill=kill))
@@ -302,7 +303,70 @@ async def test_archive_restores_a_volume_exactly(ask, database):
     assert (copy / "same").read_text() == "newer"
     merge = RestoreVolumeRequest(deployment="db", volume="copy", merge=True)
     await ask(volume_copy.restore_volume, merge, *saved.received)
+    os.utime(copy, (0, database.stat().st_mtime))
     assert describe_tree(copy) == describe_tree(database)
+
+
+def owner_and_mode(folder):
+    status = folder.stat()
+    return status.st_uid, status.st_gid, status.st_mode
+
+
+async def test_restored_top_folder_survives_the_first_mount(ask, box, database):
+    """The image's folder has another owner and mode, which Podman gives to a new volume."""
+    saved = await ask(volume_copy.save_volume, VolumeRequest(deployment="db", volume="data"))
+    request = RestoreVolumeRequest(deployment="db", volume="first")
+    await ask(volume_copy.restore_volume, request, *saved.received)
+    box.podman("run", "--rm", "--network=host", "-v", "tutti-db_first:/www", IMAGE, "true")
+    assert describe_tree(database.parents[1] / "tutti-db_first/_data") == describe_tree(database)
+
+
+async def test_archive_without_a_top_folder_leaves_the_volume_to_its_first_user(ask, box, database):
+    request = RestoreVolumeRequest(deployment="db", volume="bare", has_top_folder=False)
+    await ask(volume_copy.restore_volume, request, *tar_chunks("a", b"a"))
+    mount = ("-v", "tutti-db_bare:/data")
+    box.podman("run", "--rm", "--network=host", "--user=70", *mount, IMAGE, "true")
+    assert (database.parents[1] / "tutti-db_bare/_data").stat().st_uid == 70
+
+
+async def test_merge_needs_an_unused_volume_and_keeps_its_top_folder(ask, box, volume):
+    (volume / "table").write_text("live")
+    request = RestoreVolumeRequest(deployment="old", volume="data", merge=True)
+    archive = tar_chunks("table", b"saved")
+    words = ("--name=user", "--network=host", "-v", "tutti-old_data:/v", IMAGE, "sleep", "1000")
+    box.podman("run", "-d", *words)
+    try:
+        with pytest.raises(EdgeError, match="in use by user"):
+            await ask(volume_copy.restore_volume, request, *archive)
+    finally:
+        box.podman("rm", "-f", "-t", "0", "user")
+    assert (volume / "table").read_text() == "live"
+    os.chown(volume, 70, 71)
+    volume.chmod(0o700)
+    before = owner_and_mode(volume)
+    await ask(volume_copy.restore_volume, request, *archive)
+    assert ((volume / "table").read_text(), owner_and_mode(volume)) == ("saved", before)
+
+
+async def test_copy_from_a_stopped_container_never_omits_sys(ask, box, database, tmp_path):
+    (tmp_path / "host/sys").mkdir(parents=True)
+    (tmp_path / "host/other").write_text("other")
+    mounts = ("-v", f"{tmp_path}/host:/host", "-v", "tutti-db_data:/data")
+    stopped = box.podman("create", "--network=none", *mounts, IMAGE, "true").strip()
+
+    async def copy(path):
+        request = CopyFromContainerRequest(slot=SLOT, path=path)
+        serve = copy_handler.copy_from_container
+        return b"".join((await ask(serve, request, container=stopped, is_running=False)).received)
+
+    try:
+        for path in ("/host", "/host/sys"):
+            with pytest.raises(EdgeError, match="host/sys"):
+                await copy(path)
+        assert b"other" in await copy("/host/other")
+        assert (database / "sys" / NAME).read_bytes() in await copy("/data/sys")
+    finally:
+        box.podman("rm", stopped)
 
 
 @pytest.mark.usefixtures("database")
@@ -342,7 +406,7 @@ async def test_stalled_copy_does_not_block_podman_or_change_the_volume(ask, box,
 
 async def test_volume_removal_deletes_only_leftover_helper_containers(ask, box, volume):
     """A foreign container blocks the removal, and a copy does not recreate the volume."""
-    rest = ("--network=none", "-v", "tutti-old_data:/v", "localhost/calls:1", "true")
+    rest = ("--network=none", "-v", "tutti-old_data:/v", IMAGE, "true")
     box.podman("create", f"--label={helper_containers.HELPER_CONTAINER_LABEL}=f", *rest)
     box.podman("create", "--name=theirs", *rest)
     meant = VolumeRequest(deployment="old", volume="data")

@@ -38,7 +38,11 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
     is_flag=True,
     help="Save a whole volume to a tar file, or restore it, with owners, modes and links.",
 )
-@click.option("--merge", is_flag=True, help="With --archive, restore into a volume that has files.")
+@click.option(
+    "--merge",
+    is_flag=True,
+    help="With --archive, restore into a volume that has files and is not in use.",
+)
 @global_options
 def cp(opts: GlobalOptions, source: str, target: str, *, is_archive: bool, merge: bool) -> None:
     """Copy files between this machine and a container or volume.
@@ -112,9 +116,14 @@ def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
 
 
 def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> None:
-    archive.require_complete_tar(source)
+    names = archive.require_complete_tar(source)
     volume, node = _locate_volume(fleet, name)
-    request = RestoreVolumeRequest(deployment=volume.deployment, volume=volume.volume, merge=merge)
+    request = RestoreVolumeRequest(
+        deployment=volume.deployment,
+        volume=volume.volume,
+        merge=merge,
+        has_top_folder=any(posixpath.normpath(name) == "." for name in names),
+    )
     with call_client.open_call(fleet, node, "volume-restore", request) as stream:
         archive.send_file(source, stream)
         stream.send_eof()

@@ -101,14 +101,14 @@ def save(stream: ByteStream, target: Path) -> None:
         raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
 
 
-def require_complete_tar(source: Path) -> None:
-    """Raise unless a file is an uncompressed tar archive with its end marker.
+def require_complete_tar(source: Path) -> list[str]:
+    """Return the names in an uncompressed tar archive; raise if it lacks its end marker.
 
     Without this check, an archive that was cut between two entries would be restored in part.
     """
     try:
         with source.open("rb") as file, tarfile.open(fileobj=file, mode="r:") as archive:
-            archive.getmembers()
+            names = archive.getnames()
             file.seek(archive.offset)
             is_complete = file.read(len(END_MARKER)) == END_MARKER
     except tarfile.TarError:
@@ -118,6 +118,7 @@ def require_complete_tar(source: Path) -> None:
     if not is_complete:
         problem = f"cannot restore {source}: it is not a complete, uncompressed tar archive"
         raise ConfigError(f"{problem}; use a file that `edgectl cp --archive` saved")
+    return names
 
 
 def send_file(source: Path, stream: ByteStream) -> None:

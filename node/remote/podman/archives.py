@@ -5,7 +5,7 @@ import binascii
 import posixpath
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import closing, suppress
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 import msgspec
 
@@ -22,6 +22,16 @@ PATH_STAT_HTTP_HEADER = "x-docker-container-path-stat"
 
 class _Stat(msgspec.Struct):
     mode: int = 0
+
+
+class ContainerMount(msgspec.Struct, frozen=True, kw_only=True):
+    """The volume or host path in which a path of a container lies."""
+
+    is_volume: bool
+    source: Path
+    """The mounted folder on the device."""
+    steps: tuple[str, ...]
+    """The names that lead from that folder to the path."""
 
 
 class ContainerFiles(msgspec.Struct, frozen=True):
@@ -66,13 +76,25 @@ class ContainerFiles(msgspec.Struct, frozen=True):
             raise self._missing(folder)
         return CopyDestinationInfo(), folder
 
-    async def volume_at(self, path: str) -> Path | None:
-        """Return the device's folder of the volume that is mounted at a path, or None."""
+    async def mount_of(self, path: str) -> ContainerMount | None:
+        """Return the innermost mount that contains a path, or None."""
         request = PodmanRequest("GET", f"/containers/{self.container}/json")
         reply = await podman_api.run_in_thread(PodmanApi(self.podman).send_request, request)
-        wanted = ("volume", posixpath.normpath(path))
-        mounts = (e for e in reply.json()["Mounts"] if (e["Type"], e["Destination"]) == wanted)
-        return next((Path(each["Source"]) for each in mounts), None)
+        wanted = PurePosixPath(posixpath.normpath(path))
+        mounts = (
+            ContainerMount(
+                is_volume=each["Type"] == "volume",
+                source=Path(each["Source"]),
+                steps=wanted.relative_to(each["Destination"]).parts,
+            )
+            for each in reply.json()["Mounts"]
+            if wanted.is_relative_to(each["Destination"])
+        )
+        return min(mounts, key=lambda each: len(each.steps), default=None)
+
+    async def exists(self, path: str) -> bool:
+        with closing(await self._request("HEAD", path)) as response:
+            return await response.read_status(f"look at {path}") != HTTP_NOT_FOUND
 
     async def _is_folder(self, path: str) -> bool:
         with closing(await self._request("HEAD", path)) as response:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge.errors import ConfigError, EdgeError
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.remote.bodies import VolumeRequest
 from node.containers import container_spec, podman_api
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanReply, PodmanRequest
@@ -91,6 +91,27 @@ async def mount_volume(
     finally:
         context.helper_containers.discard(helper.name)
         await _remove(context, helper.name)
+
+
+async def trigger_first_mount_chown(
+    context: HandlerContext, volume: VolumeRequest, helper: HelperContainer
+) -> None:
+    """Make Podman reset the owner and mode of a new volume's top folder now, and not later.
+
+    Podman does that once for each volume, when it first initialises a container that mounts it.
+    Initialising the helper then fails, as intended, because its command does not exist.
+    """
+    inspect = PodmanRequest("GET", f"/volumes/{await podman_volume_name(context, volume)}/json")
+    if not (await call_podman(context, inspect)).json().get("NeedsChown"):
+        return
+    cause = "no error"
+    try:
+        await call_podman(context, PodmanRequest("POST", f"/containers/{helper.name}/init"))
+    except RuntimeFailure as error:
+        cause = str(error)
+    if (await call_podman(context, inspect)).json().get("NeedsChown"):
+        problem = f"cannot restore the owner and mode of the top folder of {volume.title}"
+        raise RuntimeFailure(f"{problem}: Podman did not initialise the volume ({cause})")
 
 
 async def remove_stale_helper_containers(context: HandlerContext) -> None:

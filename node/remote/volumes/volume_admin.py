@@ -56,6 +56,18 @@ async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     await podman_api.run_in_thread(store.remove, request.deployment, request.volume)
 
 
+async def volume_users(context: HandlerContext, volume: VolumeRequest) -> tuple[str, ...]:
+    """Return the replicas that use a volume, or else the containers that still run with it."""
+    inventory = await helper_containers.list_podman_volumes(context)
+    if slots := _slots(context, volume, inventory):
+        return slots
+    name = inventory.podman_volume_name(volume.deployment, volume.volume)
+    filters = msgspec.json.encode({"volume": [name]}).decode()
+    request = PodmanRequest("GET", "/containers/json", {"filters": filters})
+    running = (await helper_containers.call_podman(context, request)).json() or ()
+    return tuple(each["Names"][0] for each in running)
+
+
 def _slots(
     context: HandlerContext, volume: VolumeRequest, inventory: stored_volumes.VolumeListing
 ) -> tuple[str, ...]:

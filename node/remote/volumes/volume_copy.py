@@ -15,12 +15,13 @@ import msgspec
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.remote.bodies import CopyVolumeRequest, RestoreVolumeRequest, VolumeRequest
+from edge.text_utils import join_truncated
 from node.containers import podman_api
 from node.remote import copy_handler, folder_tar
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
-from node.remote.volumes import helper_containers
+from node.remote.volumes import helper_containers, volume_admin
 from node.remote.volumes.helper_containers import STAGING_FOLDER
 
 
@@ -60,15 +61,23 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
 
 
 async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
-    """Extract an archive with its owners into a volume, which is created if it is missing."""
+    """Extract an archive with its owners into a volume, which is created if it is missing.
+
+    The top folder of a volume that already has files keeps its owner and mode.
+    """
     request, context = call.decode_body(RestoreVolumeRequest), call.context
-    await _require_empty(context, request)
+    await _require_restorable(context, request)
     async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
         staged = await _stage_upload(files, stream)
-        await _require_empty(context, request)  # a replica may have started meanwhile
-        async with aclosing(folder_tar.stream_folder(staged)) as archive:
+        await _require_restorable(context, request)  # a replica may have started meanwhile
+        sets_top = request.has_top_folder and not await _has_files(context, request)
+        top = folder_tar.stream_top_folder(staged.stat())
+        async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
             await files.write(helper.folder, archive)
+        if sets_top:
+            await helper_containers.trigger_first_mount_chown(context, request, helper)
+            await files.write(helper.folder, top)
     await podman_api.run_in_thread(os.sync)
 
 
@@ -76,8 +85,9 @@ async def _stage_upload(files: ContainerFiles, stream: CallStream) -> Path:
     """Extract the upload into the helper's staging volume; return that folder on the device."""
     staging = msgspec.structs.replace(files, root="")
     size = await staging.write(STAGING_FOLDER, copy_handler.receive_archive(stream))
-    staged = await staging.volume_at(STAGING_FOLDER)
-    assert staged is not None  # noqa: S101 - every helper container has it
+    mount = await staging.mount_of(STAGING_FOLDER)
+    assert mount is not None  # noqa: S101 - every helper container has it
+    staged = mount.source
     await podman_api.run_in_thread(folder_tar.check_folder, staged)
     if shutil.disk_usage(staged).free < size:
         problem = f"cannot copy to {files.title}: the copy needs twice its size in disk space"
@@ -85,10 +95,17 @@ async def _stage_upload(files: ContainerFiles, stream: CallStream) -> Path:
     return staged
 
 
-async def _require_empty(context: HandlerContext, request: RestoreVolumeRequest) -> None:
-    """Raise if the volume has files: a mix of two states can corrupt a database."""
-    path = await helper_containers.volume_path(context, request)
-    if path and not request.merge and any(path.iterdir()):
-        problem = f"cannot restore {request.title}: it is not empty"
-        advice = "stop the workload and use `edgectl volumes remove` first, or pass --merge"
-        raise ConfigError(f"{problem}; {advice}")
+async def _require_restorable(context: HandlerContext, request: RestoreVolumeRequest) -> None:
+    """Raise if a restore would mix two states of the data, which can corrupt a database."""
+    problem = f"cannot restore {request.title}"
+    if request.merge and (users := await volume_admin.volume_users(context, request)):
+        advice = "stop the workload first with `edgectl stop`"
+        raise ConfigError(f"{problem}: it is in use by {join_truncated(users)}; {advice}")
+    if not request.merge and await _has_files(context, request):
+        advice = "stop the workload, then use `edgectl volumes remove` or pass --merge"
+        raise ConfigError(f"{problem}: it is not empty; {advice}")
+
+
+async def _has_files(context: HandlerContext, volume: VolumeRequest) -> bool:
+    path = await helper_containers.volume_path(context, volume)
+    return path is not None and any(path.iterdir())
