@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from netmesh.neighbour import BROKER_ROUTE, Neighbour, Route
 from netmesh.transport import MeshTransport, SendInstruction
-from netmesh.wire import Hello
+from netmesh.wire import Hello, Ping
 
 RETRY_INTERVAL_MAX = 2.0  # seconds between handshakes with a missing member
 RETRY_INTERVAL_PER_PEER = 0.3  # seconds per missing member, if that is longer
@@ -49,4 +49,6 @@ class HandshakeSender(Struct, kw_only=True):
             routes.append(BROKER_ROUTE)
         if forwarders := [n for n in self.neighbours.values() if n.state == "alive"]:
             routes.append(Route(via="peer", device=self.rng.choice(forwarders).device))
-        return [sent for route in routes for sent in self.transport.send(target, Hello(), route, 0)]
+        # A member that still has this session does not reply to a `Hello`, but does to a `Ping`.
+        body = Ping(0, self.transport.gossip.digest) if target.state == "dead" else Hello()
+        return [sent for route in routes for sent in self.transport.send(target, body, route, 0)]

@@ -31,9 +31,16 @@ from netmesh.neighbour import (
     Neighbour,
     Route,
 )
-from netmesh.probing import PROBE_INTERVAL, Prober
+from netmesh.probing import ISOLATED_AFTER, PROBE_INTERVAL, Prober
 from netmesh.transport import MeshTransport, ReceivedDatagram, SendInstruction
-from netmesh.view import Address, MeshView, SiteMemberEntry, SiteMemberList
+from netmesh.view import (
+    NEVER_TIMESTAMP,
+    Address,
+    MeshView,
+    SiteMemberEntry,
+    SiteMemberList,
+    compare_with_half,
+)
 from netmesh.wire import GossipEntry, GossipOnly, Suspicion
 
 LOCAL_PAUSE_THRESHOLD = 0.15  # seconds of tick delay that count as a local pause
@@ -94,6 +101,9 @@ class Membership:
     prober: Prober = field(init=False)
     handshakes: HandshakeSender = field(init=False)
     _heartbeat_at: float = float("inf")
+    _heard_at: float = NEVER_TIMESTAMP
+    """When the newest datagram from any member arrived."""
+    _reconnected_at: float = NEVER_TIMESTAMP
 
     def __post_init__(self) -> None:
         """Create the gossip, transport and probing components, with no peers yet."""
@@ -158,9 +168,8 @@ class Membership:
     def tick(self, now: float) -> list[MeshIoAction]:
         """Run the probes, failure detection, handshakes and heartbeats that are due."""
         late = now - self.deadline
-        if late > LOCAL_PAUSE_THRESHOLD:
-            self._discount_pause(late, now)
-        effects: list[MeshIoAction] = [*self.prober.process_probe_timeouts(now)]
+        effects = self._discount_pause(late, now) if late > LOCAL_PAUSE_THRESHOLD else []
+        effects += self.prober.process_probe_timeouts(now)
         effects += self._detect_failures(now)
         effects += self.prober.probe_next_peers(now)
         if self.settings.sends_handshakes:
@@ -219,7 +228,32 @@ class Membership:
             beat = self.gossip.current_entry(device, HEARTBEAT_KEY)
             peers[device] = neighbour.snapshot(wire.encode_gossip_entry(beat) if beat else b"")
             values[device] = MappingProxyType(self.gossip.values_of_device(device))
-        return MeshView(at=now, peers=MappingProxyType(peers), gossip=MappingProxyType(values))
+        return MeshView(
+            at=now,
+            peers=MappingProxyType(peers),
+            gossip=MappingProxyType(values),
+            is_isolated=self._is_isolated(now),
+            reconnected_at=self._reconnected_at,
+        )
+
+    def _is_isolated(self, now: float) -> bool:
+        """Return whether no member is heard, and more than one has failed to answer probes."""
+        if now - self._heard_at < ISOLATED_AFTER:
+            return False
+        failing = sum(
+            each.failure_check is not None or (each.state == "dead" and each.since > self._heard_at)
+            for each in self.neighbours.values()
+        )
+        return failing > 1
+
+    def _reconnect(self, now: float) -> list[MeshIoAction]:
+        """Contact all missing members again: the fault may have been on this device's side."""
+        self._reconnected_at = now
+        self.handshakes.retry_now(now)
+        return [VIEW_CHANGED]
+
+    def _compare_with_half(self) -> int:
+        return compare_with_half(each.state for each in self.neighbours.values())
 
     def _add_member(self, entry: SiteMemberEntry, now: float) -> None:
         known = self.neighbours.get(entry.device)
@@ -231,13 +265,16 @@ class Membership:
             if address not in known.known_addresses:
                 known.add_known_address(address)
 
-    def _discount_pause(self, late: float, now: float) -> None:
+    def _discount_pause(self, late: float, now: float) -> list[MeshIoAction]:
         """Ensure that peers are not declared dead because this process itself was stalled."""
         self.prober.extend_deadlines_after_pause(late)
         if late > LONG_PAUSE_THRESHOLD:
             for neighbour in self.neighbours.values():
                 if neighbour.is_reachable:
                     neighbour.lost_at = now
+            if not all(each.is_reachable for each in self.neighbours.values()):
+                return self._reconnect(now)
+        return []
 
     def _open(self, datagram: bytes, route: Route, now: float) -> list[MeshIoAction]:
         opened = self.transport.decrypt_datagram(datagram, route, now)
@@ -253,6 +290,9 @@ class Membership:
         """Record that a member is alive, whatever its datagram contains."""
         sender, payload = received.sender, received.payload
         before = (sender.state, sender.flags)
+        was_isolated = self._is_isolated(now)
+        share_before = None if sender.state == "alive" else self._compare_with_half()
+        self._heard_at = now
         sender.heard_at, sender.path = now, received.route.via
         sender.flags, sender.incarnation = payload.flags, payload.incarnation
         if received.route.via == "direct" and received.route.address:
@@ -261,7 +301,10 @@ class Membership:
             sender.failure_check.reset(now)
         self._update_state(sender, received, now)
         effects = self._sync_new_session(sender, received.route, now) if received.is_first else []
-        if before != (sender.state, sender.flags):
+        has_grown = share_before is not None and self._compare_with_half() > share_before
+        if was_isolated or (has_grown and sender.state == "alive"):
+            effects += self._reconnect(now)
+        elif before != (sender.state, sender.flags):
             effects.append(VIEW_CHANGED)
         return effects
 
@@ -396,12 +439,19 @@ class Membership:
         return effects
 
     def _spread_suspicion(self, suspect: Neighbour, now: float) -> list[SendInstruction]:
-        """Gossip a suspicion, and send it to a few members at once."""
+        """Gossip a suspicion, and send it to a few members at once.
+
+        The first suspicion also probes those members, to detect a network split before a takeover.
+        """
         suspicion = Suspicion(suspect.id_hash, suspect.incarnation)
         self.gossip.queue_for_piggybacking(suspicion)
         others = [n for n in self.neighbours.values() if n.state == "alive"]
         chosen = self.rng.sample(others, min(SUSPICION_FANOUT, len(others)))
-        return self._send_gossip(chosen, (suspicion,), now)
+        sent = self._send_gossip(chosen, (suspicion,), now)
+        if sum(each.state == "suspect" for each in self.neighbours.values()) == 1:
+            for member in chosen:
+                sent += self.prober.probe(member, member.route(now), now)
+        return sent
 
     def _check_digest(self, sender: Neighbour, digest: int, now: float) -> list[SendInstruction]:
         """Start a gossip sync with a peer whose gossip checksum has differed for too long."""

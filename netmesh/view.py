@@ -4,7 +4,7 @@ Times are in seconds of CLOCK_BOOTTIME, which never jumps and includes sleep. So
 happened yet has the time `NEVER_TIMESTAMP`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Literal
 
@@ -71,8 +71,22 @@ class MeshView(Struct, frozen=True, kw_only=True):
     peers: Mapping[str, Peer] = field(default_factory=lambda: MappingProxyType({}))
     gossip: Mapping[str, Mapping[str, bytes]] = field(default_factory=lambda: MappingProxyType({}))
     """Device id → key → body: each peer's newest signed gossip entries."""
+    is_isolated: bool = False
+    """Whether all peers have fallen silent, including those that are still listed as alive."""
+    reconnected_at: float = NEVER_TIMESTAMP
+    """When this device last regained contact with its site; peers then listed as down may be up."""
 
     @property
     def reachable_count(self) -> int:
-        """Return how many peers are alive, or suspected to be down but not yet declared dead."""
-        return sum(each.state in {"alive", "suspect"} for each in self.peers.values())
+        """Return how many peers are alive and not suspected to be down."""
+        return 0 if self.is_isolated else sum(e.state == "alive" for e in self.peers.values())
+
+
+def compare_with_half(states: Iterable[PeerState]) -> int:
+    """Return -1, 0 or 1 if a device and its live peers are under, at or over half of the site.
+
+    Suspected peers do not count as live: when a link breaks, they are declared dead one by one.
+    """
+    staying = [each for each in states if each != "leaving"]
+    margin = 2 * (staying.count("alive") + 1) - (len(staying) + 1)
+    return (margin > 0) - (margin < 0)

@@ -250,21 +250,23 @@ class FailoverStateMachine:
         isolation = takeover_order.network_partition_state(inputs.view)
         events = self._isolation_events(inputs, isolation, bool(rankings))
         self._unschedulable = {}
+        rechecked_at = inputs.view.reconnected_at + takeover_order.RECONNECT_TAKEOVER_DELAY
         for slot, ranking in sorted(rankings.items()):
+            since = max(self._orphans[slot], rechecked_at)
             if not ranking.order:
                 self._unschedulable[slot] = _unschedulable_reason(ranking)
                 events += self._unschedulable_events(inputs, slot, now)
-            elif isolation != "held" and now >= self._turn_at(slot, ranking, isolation):
+            elif isolation != "held" and now >= since + self._takeover_delay(ranking, isolation):
                 events.append(self._take(inputs, slot, now))
         return events
 
-    def _turn_at(self, slot: Slot, ranking: TakeoverRanking, isolation: PartitionState) -> float:
-        """Return when this device may take a replica; infinite if it is not eligible."""
+    def _takeover_delay(self, ranking: TakeoverRanking, isolation: PartitionState) -> float:
+        """Return how long this device waits to take a replica; infinite if it is not eligible."""
         if self.me not in ranking.order:
             return float("inf")
         delay = takeover_order.EVEN_PARTITION_TAKEOVER_DELAY if isolation == "half" else 0.0
         rank = ranking.order.index(self.me)
-        return self._orphans[slot] + delay + rank * takeover_order.TAKEOVER_DELAY_PER_RANK
+        return delay + rank * takeover_order.TAKEOVER_DELAY_PER_RANK
 
     def _take(self, inputs: FailoverInput, slot: Slot, now: float) -> FailoverEvent:
         before = self.ownership.owner_device_id(slot)

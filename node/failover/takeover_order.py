@@ -3,7 +3,8 @@
 There is no election: every device computes the same order (`edge.placement.takeover_order`). The
 first device acts at once. Each later one waits a little longer, and acts only if no earlier one has
 claimed the replica by then.
-|| To limit split brain, a device that reaches less than half of its site, including itself, takes
+
+To limit split brain, a device that reaches less than half of its site, including itself, takes
 over nothing: it is probably the isolated one. With exactly half it waits an extra delay, so that a
 better connected device can go first.
 """
@@ -17,7 +18,7 @@ from edge import placement
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation
 from edge.placement.takeover_order import sort_failover_candidates
-from netmesh.view import MeshView
+from netmesh.view import MeshView, compare_with_half
 from node.desired.site_config import MovableReplica
 
 TAKEOVER_DELAY_PER_RANK = 0.6
@@ -27,6 +28,11 @@ A takeover announcement crosses a LAN in milliseconds; this leaves time for one 
 """
 EVEN_PARTITION_TAKEOVER_DELAY = 2.0
 """Extra seconds before exactly half of a site takes over from the other half."""
+RECONNECT_TAKEOVER_DELAY = 2.0
+"""Seconds without takeovers after a device regains contact with its site.
+
+The peers that it could not reach meanwhile get four handshakes in this time.
+"""
 STANDBY_DEVICE_COUNT = 2
 """How many standby devices pull a replica's images in advance, to be ready for a failover."""
 PartitionState = Literal["free", "half", "held"]
@@ -44,12 +50,13 @@ def network_partition_state(view: MeshView) -> PartitionState:
 
     The result is "free" for a majority, "half" for exactly half, and "held" for a minority.
     """
-    staying = [each for each in view.peers.values() if each.state != "leaving"]
-    site_size = len(staying) + 1
-    reached = sum(each.state in {"alive", "suspect"} for each in staying) + 1
-    if 2 * reached == site_size:
+    states = [each.state for each in view.peers.values()]
+    if view.is_isolated:
+        states = ["suspect" if each == "alive" else each for each in states]
+    share = compare_with_half(states)
+    if share == 0:
         return "half"
-    return "free" if 2 * reached > site_size else "held"
+    return "free" if share > 0 else "held"
 
 
 def is_any_peer_suspected_down(holders: Iterable[str], view: MeshView) -> bool:

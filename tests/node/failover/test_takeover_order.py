@@ -41,7 +41,8 @@ def order(candidates, owners=None, **node):
     [
         ((), "free"),
         (("dead",), "half"),
-        (("suspect",), "free"),
+        (("suspect",), "half"),
+        (("dead", "suspect"), "held"),
         (("dead", "alive"), "free"),
         (("dead", "dead"), "held"),
         (("dead", "dead", "alive"), "half"),
