@@ -18,6 +18,10 @@ from edge.units import MINUTE
 
 DOWN_DEVICE_STATES = frozenset({"dead", "leaving"})
 """Device states in which its replicas are known not to run. In others they may still run."""
+FUNCTION_FAILURES_TOLERATED = 2
+"""Consecutive failed runs that are not yet a function's fault: any caller can send bad input."""
+START_TIME_TOLERANCE = 5.0
+"""Seconds by which a run may seem to start early, because reported times are rounded."""
 
 
 class WorkloadInput(Struct, frozen=True, kw_only=True):
@@ -58,7 +62,8 @@ def find_problems(fleet: WorkloadInput) -> Iterator[WorkloadProblem]:
         if not is_job or (run and run.is_function):
             yield from _outages(fleet, rows, workload)
         for row in (each for each in rows if is_job and each.wanted):
-            yield from _failed_run(fleet, row)
+            if not is_tolerated_failure(row, fleet.deployments):
+                yield from _failed_run(fleet, row)
             if workload and run and run.at and not workload.hours:
                 yield from _missed_run(fleet, row, run, deployment)
 
@@ -71,6 +76,14 @@ def current_replicas(rows: Sequence[ReplicaRow]) -> list[ReplicaRow]:
         for row in rows
         if row.state != "unknown" or (row.wanted and (row.deployment, row.replica) not in healthy)
     ]
+
+
+def is_tolerated_failure(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> bool:
+    """Return whether a replica is a function whose last run failed, but not yet repeatedly."""
+    deployment = deployments.get(row.deployment)
+    if not (deployment and row.job and 0 < row.job.failures <= FUNCTION_FAILURES_TOLERATED):
+        return False
+    return any(e.name == row.workload and e.run and e.run.is_function for e in deployment.workloads)
 
 
 def _outages(
@@ -137,9 +150,8 @@ def _missed_run(
     This uses the schedule instead of the device's events, because a dead device sends none.
     """
     job = row.job or JobRow()
-    if row.state == "running":  # its timeout decides the result
-        return
-    last_run_at = max(job.ended_at, row.ended) or row.since
+    started_at = _overrun_start(row, run)
+    last_run_at = started_at or max(job.ended_at, row.ended) or row.since
     missed = _next_run(run, max(last_run_at, deployment.issued_at) // MINUTE * MINUTE)
     if missed is None:
         return
@@ -153,18 +165,37 @@ def _missed_run(
         ):
             return  # the device still follows the schedule of an older revision
     due_at, deadline = missed
-    if now <= deadline + schedule.jitter(run, row.node):
+    is_skipped = bool(started_at) and (row.state == "running" or due_at < job.ended_at)
+    if now <= (due_at if is_skipped else deadline) + schedule.jitter(run, row.node):
         return
     name, due = f"{row.deployment}/{row.workload}", schedule.format_local_time(due_at, run.zone)
     place = f" on {row.node}" if row.node else ""
+    cause = ": the previous run had not finished" if is_skipped else ""
     yield WorkloadProblem(
         kind="job-missed",
         subject=f"{row.deployment}/{row.replica}",
-        summary=f"job {name}{place} missed its run of {due} {run.zone}",
+        summary=f"job {name}{place} missed its run of {due} {run.zone}{cause}",
         advice=f"edgectl ps {row.deployment}",
         replicas=(row,),
         is_confirmed=_is_confirmed(fleet, (row,)),
     )
+
+
+def _overrun_start(row: ReplicaRow, run: Run) -> float:
+    """Return the start of a run that is active or outlasted the schedule's interval, or 0.
+
+    The device skips the runs that are due meanwhile. The time excludes the device's jitter.
+    """
+    job = row.job or JobRow()
+    offset = START_TIME_TOLERANCE - schedule.jitter(run, row.node)
+    if row.state == "running":
+        return max(row.since, job.ended_at) + offset
+    if job.took <= MINUTE or row.ended > job.ended_at:  # short, or another device ran it since
+        return 0.0
+    started_at = job.ended_at - job.took + offset
+    due_at = schedule.next_scheduled_time(run, started_at)
+    following = due_at and schedule.next_scheduled_time(run, due_at)
+    return started_at if due_at and following and job.took > following - due_at else 0.0
 
 
 @lru_cache(maxsize=1024)  # a job may run on thousands of devices

@@ -127,6 +127,7 @@ class JobRow(Struct, frozen=True, kw_only=True, gc=False):
     turn: Annotated[
         str, doc("a dependent job's state in the newest run: `waiting` or `passed over` (skipped)")
     ] = ""
+    failures: Annotated[Counter, doc("consecutive failed runs, up to 20; 0 if not reported")] = 0
 
 
 class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):

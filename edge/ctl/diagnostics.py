@@ -326,7 +326,14 @@ def _workloads(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     replicas = workload_health.current_replicas(fleet.replicas)
-    unhealthy = [row for row in replicas if not row.healthy]
+    unhealthy, tolerated = [], []
+    for row in (each for each in replicas if not each.healthy):
+        is_tolerated = workload_health.is_tolerated_failure(row, fleet.deployments)
+        (tolerated if is_tolerated and row.state == "failed" else unhealthy).append(row)
+    for row in tolerated[:MAX_LISTED]:
+        name = f"{row.deployment}/{row.workload}"
+        text = f"the last run of function {name} failed on {row.node}: {row.reason}"
+        yield warning_finding("jobs", text, f"edgectl runs {name}")
     for row in unhealthy[:MAX_LISTED]:
         name = f"{row.deployment}/{row.replica}"
         place = f" on {row.node}" if row.node else ""
@@ -336,7 +343,7 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     if len(unhealthy) > MAX_LISTED:
         text = f"and {len(unhealthy) - MAX_LISTED} more replicas that are not healthy"
         yield problem_finding("replicas", text, "edgectl ps")
-    if not unhealthy:
+    if not (unhealthy or tolerated):
         count = pluralise(len(replicas), "replica")
         yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
 

@@ -1,7 +1,9 @@
 """The job status that a device reports with a replica."""
 
-from edge.model.value import Value
-from edge.names import Seconds, Short
+from typing import Annotated
+
+from edge.model.value import Since, Value
+from edge.names import Counter, Seconds, Short
 
 
 class JobStatus(Value, frozen=True):
@@ -20,3 +22,5 @@ class JobStatus(Value, frozen=True):
 
     The value is ``waiting`` or ``passed over`` (skipped).
     """
+    failures: Annotated[Counter, Since(11)] = 0
+    """How many of the latest runs failed in a row, as far as the history goes."""

@@ -56,9 +56,10 @@ def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> 
 def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
     """Return the job's machine-readable status."""
     turn = STATUS_BY_STEP_STATE.get(job.step or "", "")
-    last = next((each for each in reversed(record.runs) if not each.is_running_or_due), None)
-    if last is None:
+    finished = [each for each in reversed(record.runs) if not each.is_running_or_due]
+    if not finished:
         return JobStatus(next_at=next_at, turn=turn)
+    last = finished[0]
     return JobStatus(
         next_at=next_at,
         run=last.name,
@@ -67,6 +68,7 @@ def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
         took=last.took,
         done_at=record.done_at // 1,
         turn=turn,
+        failures=next((n for n, e in enumerate(finished) if e.state == "done"), len(finished)),
     )
 
 

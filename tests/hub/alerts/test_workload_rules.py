@@ -8,6 +8,7 @@ from msgspec import structs
 from edge.ctl import diagnostics
 from edge.model import Neighbour, Run
 from edge.model.jobs import JobStatus
+from edge.runs import schedule
 from edge.units import DAY, HOUR
 from hub.alerts import rules
 from hub.alerts.inputs import AlertInput
@@ -171,3 +172,34 @@ def test_run_on_another_device_or_not_yet_reported_is_not_missed() -> None:
     now = FIRST_RUN + 3 * HOUR
     assert alerts(at(idle_job(FIRST_RUN + DAY, ended=int(FIRST_RUN)), now), now) == []
     assert alerts(at(idle_job(FIRST_RUN), now), now) == []
+
+
+@pytest.mark.parametrize("run", [Run(http=8095), Run(topic="mqtt://192.0.2.1:1883/a"), NIGHTLY])
+@pytest.mark.parametrize("failures", [0, 1, 2, 3])
+def test_function_has_failed_only_after_three_runs_in_a_row(run: Run, failures: int) -> None:
+    """An older device reports no count, so each of its failures is reported."""
+    job = JobStatus(outcome="failed", ended_at=NOW, failures=failures)
+    state = fleet({"state": "failed", "healthy": False, "job": job}, run=run)
+    is_tolerated = run.is_function and failures in {1, 2}
+    assert alerts(state) == ([] if is_tolerated else ["job-failed"])
+    assert bool(doctor(state)) != is_tolerated
+
+
+@pytest.mark.parametrize("spread", [0.0, 1800.0])
+def test_run_is_missed_if_the_previous_one_still_runs(spread: float) -> None:
+    run = structs.replace(NIGHTLY, spread=spread)
+    started = FIRST_RUN + schedule.jitter(run, "n1")
+    for days, expected in ((0, []), (1, ["job-missed"])):
+        job = JobStatus(next_at=round(started + (days + 1) * DAY))
+        state = fleet({"state": "running", "since": started // 1, "job": job}, run=run)
+        for now in (started + days * DAY + 10, started + (days + 1) * DAY - 10):
+            assert alerts(at(state, now), now) == expected
+            assert ("jobs" in doctor(state, now)) == bool(expected)
+
+
+@pytest.mark.parametrize(("took", "expected"), [(DAY + 20, ["job-missed"]), (HOUR, [])])
+def test_skipped_run_stays_missed_after_a_run_that_outlasted_the_interval(took, expected) -> None:
+    """A manual run that merely overlaps the scheduled time has done that run's work."""
+    now = FIRST_RUN + DAY + 20
+    job = JobStatus(outcome="done", ended_at=now, took=took, next_at=FIRST_RUN + 2 * DAY)
+    assert alerts(at(fleet({"state": "ready", "job": job}, run=NIGHTLY), now), now) == expected

@@ -102,13 +102,17 @@ async def test_waits_for_a_port_that_is_in_use(
     async def unused_app(_scope: object, _receive: object, _send: object) -> None:
         raise AssertionError
 
+    problems: list[str] = []
     async with asyncio.TaskGroup() as tasks:
         with socket.create_server(("127.0.0.1", 0)) as taken:
             url = f"https://localhost:{taken.getsockname()[1]}"
             settings = Settings(state=tmp_path, listen="127.0.0.1", dashboard=url)
             serving = tasks.create_task(
-                certificate.serve_with_tls(unused_app, settings, Counter(), logged.put_nowait)
+                certificate.serve_with_tls(
+                    unused_app, settings, Counter(), logged.put_nowait, problems.append
+                )
             )
             assert "--listen" not in await logged.get()
         assert url in await logged.get()
+        assert [bool(each) for each in problems] == [True, False]
         serving.cancel()

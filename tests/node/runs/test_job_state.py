@@ -102,3 +102,12 @@ def test_status_has_the_next_and_last_run_and_is_stable():
     assert (result.run, result.outcome) == ("a/b@r1", "failed")
     assert derive_job_state(record, DAILY, replace(NOW, wall=WALL + 0.37)).status == result
     assert not derive_job_state(record, DAILY, replace(NOW, has_clock=False)).status.next_at
+
+
+@pytest.mark.parametrize(
+    ("states", "failures"),
+    [("failed done", 0), ("failed done failed interrupted running", 2), ("failed", 1)],
+)
+def test_counts_consecutive_failed_runs(states: str, failures: int) -> None:
+    record = JobRecord(runs=tuple(past_run(state=each) for each in states.split()))
+    assert derive_job_state(record, DAILY, NOW).status.failures == failures
