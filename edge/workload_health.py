@@ -132,6 +132,7 @@ def _failed_run(fleet: WorkloadInput, row: ReplicaRow) -> Iterator[WorkloadProbl
         return
     name = f"{row.deployment}/{row.workload}"
     reason = f": {row.reason}" if row.state == "failed" and row.reason else ""
+    reason = reason or (": it was interrupted" if job.outcome == "interrupted" else "")
     yield WorkloadProblem(
         kind="job-failed",
         subject=f"{row.deployment}/{row.replica}",

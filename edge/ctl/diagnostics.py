@@ -320,13 +320,14 @@ def _workloads(fleet: DoctorInput) -> Iterator[Finding]:
         subject = "workloads" if problem.kind == "workload-down" else "jobs"
         yield problem_finding(subject, problem.summary, problem.advice)
     if len(problems) > MAX_LISTED:
-        text = f"and {len(problems) - MAX_LISTED} more workloads that are down, failed or late"
+        text = f"and {pluralise(len(problems) - MAX_LISTED, 'more workload')} down, failed or late"
         yield problem_finding("workloads", text, "edgectl ps")
 
 
 def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     replicas = workload_health.current_replicas(fleet.replicas)
-    unhealthy, tolerated = [], []
+    unhealthy: list[ReplicaRow] = []
+    tolerated: list[ReplicaRow] = []
     for row in (each for each in replicas if not each.healthy):
         is_tolerated = workload_health.is_tolerated_failure(row, fleet.deployments)
         (tolerated if is_tolerated and row.state == "failed" else unhealthy).append(row)

@@ -107,10 +107,12 @@ def _update(
     """Update an open alert: notify when due, and end it once all its problems have resolved."""
     subjects = tuple(each for each in alert.subjects if (alert.kind, each) not in resolved)
     if not subjects:
-        return structs.replace(alert, ended_at=now)
+        return structs.replace(alert, ended_at=now, is_resolving=False)
     active = [current[k] for s in subjects if (k := (alert.kind, s)) in current]
     unannounced = tuple(each for each in alert.unannounced if (alert.kind, each) not in resolved)
-    updated = structs.replace(alert, subjects=subjects, unannounced=unannounced)
+    updated = structs.replace(
+        alert, subjects=subjects, unannounced=unannounced, is_resolving=not active
+    )
     if _is_notification_due(updated, {each.subject for each in active}, now):
         updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
     has_text = len(subjects) > 1 or any(each.text for each in active)
@@ -149,7 +151,9 @@ def _has_same_cause(alert: Alert, kind: AlertKind, now: float) -> bool:
 def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> Alert:
     names = sorted({*alert.subjects, *(each.subject for each in problems)})
     sites = sorted({*alert.sites, *(each.site for each in problems if each.site)})
-    extended = structs.replace(alert, subjects=tuple(names), sites=tuple(sites), joined_at=now)
+    extended = structs.replace(
+        alert, subjects=tuple(names), sites=tuple(sites), joined_at=now, is_resolving=False
+    )
     if alert.is_told:
         extended = structs.replace(
             extended,

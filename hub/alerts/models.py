@@ -72,6 +72,8 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unannounced: tuple[str, ...] = ()
     """The subjects that were added after the latest notification."""
     unannounced_since: float = 0.0
+    is_resolving: bool = False
+    """Whether none of its problems is detected any more."""
 
     @property
     def row(self) -> AlertRow:
@@ -79,7 +81,7 @@ class Alert(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return AlertRow(
             id=self.id,
             kind=self.kind,
-            text=self.text,
+            text=f"{self.text} (resolving)" if self.is_resolving else self.text,
             advice=self.advice,
             began_at=self.began_at,
             ended_at=self.ended_at,

@@ -133,3 +133,11 @@ def test_subject_that_joins_briefly_causes_no_update() -> None:
     one, both = [gone("n1")], [gone("n1"), gone("n2")]
     state = run([(0, one), (30, one), (200, both), (210, both), (220, one), (300, one), (400, one)])
     assert open_alerts(state)[0].notified_at == 30
+
+
+def test_alert_is_marked_only_while_it_waits_to_resolve() -> None:
+    one = [gone("n1")]
+    state = run([(0, one), (40, one), (50, [])])
+    assert open_alerts(state)[0].row.text != one[0].text
+    assert open_alerts(run([(60, one)], state))[0].row.text == one[0].text
+    assert run([(50 + RESOLVE_DELAY, [])], state).alerts.ended[0].row.text == one[0].text
