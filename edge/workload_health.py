@@ -20,6 +20,8 @@ DOWN_DEVICE_STATES = frozenset({"dead", "leaving"})
 """Device states in which its replicas are known not to run. In others they may still run."""
 FUNCTION_FAILURES_TOLERATED = 2
 """Consecutive failed runs that are not yet a function's fault: any caller can send bad input."""
+RUN_START_MAX = 2 * MINUTE
+"""Seconds that a run may take to start on a slow device before its job counts as unhealthy."""
 START_TIME_TOLERANCE = 5.0
 """Seconds by which a run may seem to start early, because reported times are rounded."""
 
@@ -97,7 +99,7 @@ def _outages(
     is_per_site = len(by_site) > 1 and not (workload and workload.reach == "fleet")
     for site, group in sorted(by_site.items()) if is_per_site else [("", rows)]:
         wanted = [row for row in group if row.wanted]  # none if it was stopped on purpose
-        if not wanted or any(map(_is_available, group)):
+        if not wanted or any(_is_available(row, fleet.now) for row in group):
             continue
         first, at_site = wanted[0], f" at {site}" if site else ""
         place = f" on {first.node}" if first.node else ""
@@ -113,9 +115,17 @@ def _outages(
         )
 
 
-def _is_available(row: ReplicaRow) -> bool:
+def is_starting_run(row: ReplicaRow, now: float) -> bool:
+    """Return whether a job is starting a run, as a busy function does most of the time."""
+    if row.job is None or row.state != "starting":
+        return False
+    return now - max(row.since, row.job.ended_at) <= RUN_START_MAX
+
+
+def _is_available(row: ReplicaRow, now: float) -> bool:
     """Return whether a replica accepts work. A function does so even after a failed run."""
-    return row.healthy or row.old_running or (row.job is not None and row.state == "failed")
+    has_failed_run = row.job is not None and row.state == "failed"
+    return row.healthy or row.old_running or has_failed_run or is_starting_run(row, now)
 
 
 def _is_confirmed(fleet: WorkloadInput, rows: Iterable[ReplicaRow]) -> bool:

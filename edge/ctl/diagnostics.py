@@ -329,6 +329,8 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     unhealthy: list[ReplicaRow] = []
     tolerated: list[ReplicaRow] = []
     for row in (each for each in replicas if not each.healthy):
+        if workload_health.is_starting_run(row, fleet.hub_clock or fleet.now):
+            continue
         is_tolerated = workload_health.is_tolerated_failure(row, fleet.deployments)
         (tolerated if is_tolerated and row.state == "failed" else unhealthy).append(row)
     for row in tolerated[:MAX_LISTED]:

@@ -203,3 +203,13 @@ def test_skipped_run_stays_missed_after_a_run_that_outlasted_the_interval(took, 
     now = FIRST_RUN + DAY + 20
     job = JobStatus(outcome="done", ended_at=now, took=took, next_at=FIRST_RUN + 2 * DAY)
     assert alerts(at(fleet({"state": "ready", "job": job}, run=NIGHTLY), now), now) == expected
+
+
+@pytest.mark.parametrize("run", [Run(http=8095), NIGHTLY])
+def test_starting_run_is_a_problem_only_if_it_is_stuck(run: Run) -> None:
+    job = JobStatus(outcome="done", ended_at=NOW + HOUR)
+    state = fleet({"state": "starting", "healthy": False, "since": NOW, "job": job}, run=run)
+    busy, stuck = NOW + HOUR + 5, NOW + 2 * HOUR
+    assert (alerts(at(state, busy), busy), doctor(state, busy)) == ([], set())
+    assert alerts(at(state, stuck), stuck) == (["workload-down"] if run.is_function else [])
+    assert "replicas" in doctor(state, stuck)
