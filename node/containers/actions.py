@@ -61,7 +61,7 @@ class Reload(Struct, frozen=True, kw_only=True):
     """The container's ID."""
     name: str
     signal: str
-    """The signal to send; "" if the container is not running."""
+    """The signal to send; "" if the container is about to be started or restarted."""
     reason: str = "its files changed"
 
     def describe(self) -> str:

@@ -47,6 +47,12 @@ TRANSIENT_STATE_POLL_INTERVAL = 0.25
 
 A restart takes about 0.15 s, and the new process is not watched until it is observed.
 """
+RELOAD_GRACE = 3.0
+"""Seconds for which a process may become healthy, and so be signalled instead of restarted.
+
+After a daemon restart, even a long-running process has yet to pass its first health check.
+"""
+RELOAD_RESTART_REASON = "its files changed while it was starting"
 
 
 Actions = tuple[Action, ...]
@@ -178,15 +184,21 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     ready = backoff.retry_at(inputs.record)
     is_ready = inputs.now >= ready
     is_behind = bool(inputs.record.failed_actions and _reload_actions(inputs))
-    is_healthy = _is_healthy(inputs, current) and not is_behind
+    has_started = _is_healthy(inputs, current)
+    is_healthy = has_started and not is_behind
     predecessor = None if is_healthy else inputs.old_serving_container
     tidy = _cleanup_actions(inputs, predecessor)
+    signal = inputs.replica.workload.reload
+    update = _update_actions(inputs, signal if has_started else "")
     if inputs.verdict == "unhealthy":
         if not is_ready:
             return wait_for_restart_backoff(inputs)
-        restart = (*tidy, *_restart_actions(current, inputs.replica.version))
+        restart = (*tidy, *update, *_restart_actions(current, inputs.replica.version))
         reason = inputs.record.problem or "unhealthy"
         return ReplicaStep(state="starting", reason=reason, actions=restart)
+    if update and signal and not has_started:
+        return _update_while_starting(inputs, current, tidy)
+    tidy += update
     is_waiting = bool(tidy) and not is_ready
     problem = "" if is_healthy else inputs.record.problem or _describe_predecessor(predecessor)
     return ReplicaStep(
@@ -196,6 +208,25 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
         reason=inputs.record.problem if is_waiting else problem,
         wake_at=ready if is_waiting else _wake_at(inputs, current),
     )
+
+
+def _update_while_starting(
+    inputs: ReplicaStepInput, current: Container, tidy: Actions
+) -> ReplicaStep:
+    """Restart a process for its new files, as it may not handle its reload signal yet.
+
+    Waiting for it to become healthy would not do: it may need the new files for that.
+    """
+    record, reason = inputs.record, RELOAD_RESTART_REASON
+    grace = 0.0 if record.consecutive_failures else RELOAD_GRACE
+    restart_at = max(record.since + grace, backoff.retry_at(record))
+    if inputs.now < restart_at:
+        wake_at = min(restart_at, _wake_at(inputs, current) or restart_at)
+        return ReplicaStep(state="starting", reason=record.problem, wake_at=wake_at)
+    version = inputs.replica.version
+    start = Start(slot=current.slot, container=current.id, version=version, reason=reason)
+    actions = (*tidy, *_stops([current], reason), *_update_actions(inputs), start)
+    return ReplicaStep(state="starting", reason=reason, actions=actions)
 
 
 def _is_healthy(inputs: ReplicaStepInput, current: Container) -> bool:
@@ -215,21 +246,24 @@ def _describe_predecessor(old: Container | None) -> str:
 
 
 def _cleanup_actions(inputs: ReplicaStepInput, predecessor: Container | None) -> Actions:
-    """Return the actions that remove old containers and update secrets or files."""
+    """Return the actions that remove old containers."""
     others = (each for each in inputs.others if each is not predecessor)
     gone = [teardown_actions(each, "replaced", inputs.secret_digests) for each in others]
-    tidied = (action for actions in gone for action in actions)
-    return (*tidied, *_secret_actions(inputs), *_reload_actions(inputs))
+    return tuple(action for actions in gone for action in actions)
 
 
-def _reload_actions(inputs: ReplicaStepInput) -> Actions:
+def _update_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
+    """Return the actions that update the container's secrets and config files, if they changed."""
+    return (*_secret_actions(inputs, signal=signal), *_reload_actions(inputs, signal))
+
+
+def _reload_actions(inputs: ReplicaStepInput, signal: str = "") -> Actions:
     """Return the action that updates the container's config files, if they changed."""
     workload, current = inputs.replica.workload, inputs.reusable_container
     if current is None or not workload.reload:
         return ()
     if current.files == config_mounts.config_files_digest(workload.files):
         return ()
-    signal = workload.reload if current.is_running else ""
     fields = {"container": current.id, "name": current.name, "signal": signal}
     return (Reload(replica=inputs.replica, **fields),)
 
@@ -319,15 +353,13 @@ def _start_reason(inputs: ReplicaStepInput) -> str:
     return "not running" if inputs.current else "assigned"
 
 
-def _secret_actions(inputs: ReplicaStepInput, *, is_new: bool = False) -> Actions:
+def _secret_actions(inputs: ReplicaStepInput, *, is_new: bool = False, signal: str = "") -> Actions:
     wanted = inputs.replica.secrets
     if not inputs.replica.workload.secrets or inputs.replica.waits_for:
         return ()
     if not is_new and inputs.secret_digests.get(inputs.name) == wanted:
         return ()
     reason = "new values" if inputs.secret_digests.get(inputs.name) else "not in memory"
-    is_running = inputs.current is not None and inputs.current.is_running
-    signal = inputs.replica.workload.reload if is_running else ""
     fields = {"container": inputs.name, "reason": reason, "signal": signal}
     return (ProvideSecrets(replica=inputs.replica, **fields),)
 

@@ -1,7 +1,10 @@
 """Updates the restart history after a replica's container actions have succeeded or failed."""
 
+from msgspec.structs import replace
+
 from node.containers.actions import Start
 from node.reconcile import backoff
+from node.reconcile.next_step import RELOAD_RESTART_REASON
 from node.reconcile.planner import ActionChain, RestartHistory
 
 
@@ -10,9 +13,11 @@ def record_actions_succeeded(
 ) -> RestartHistory:
     """Return the restart history after a sequence of container actions has succeeded."""
     record = history.get(chain.key)
-    has_started = any(isinstance(each, Start) for each in chain.actions)
-    if record is None or record.subject != chain.subject or not has_started:
+    start = next((each for each in chain.actions if isinstance(each, Start)), None)
+    if record is None or record.subject != chain.subject or start is None:
         return history
+    if start.reason == RELOAD_RESTART_REASON:  # must not count against the new files
+        record = replace(record, process_key="")
     return {**history, chain.key: backoff.record_start(record, now)}
 
 
