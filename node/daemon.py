@@ -380,7 +380,8 @@ class _Daemon:
 
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
-        statuses = self.reconciler.secrets.annotate(self.reconciler.statuses)
+        statuses = self.failover.failover_loop.permits.annotate(self.reconciler.statuses)
+        statuses = self.reconciler.secrets.annotate(statuses)
         return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:

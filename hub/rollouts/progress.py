@@ -175,5 +175,7 @@ def _describe(unit: RolloutReplica, *, is_given: bool) -> str:
     why = f" ({unit.reason})" if unit.reason else ""
     if not is_given:
         return "waits for its turn in the rollout"
+    if unit.healthy and unit.running != unit.assigned:
+        return f"still at revision {unit.running}{why}"
     state = "healthy, but not for long enough" if unit.healthy else unit.state or "silent"
     return f"{state}{why}"

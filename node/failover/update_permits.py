@@ -4,12 +4,13 @@ Neighbours count a replica as down as soon as its update is allowed, before it s
 in `node.rollout.update_permits`.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from edge.model import ReplicaPlace
+from edge.model import ReplicaPlace, ReplicaStatus
 from edge.names import Slot
 from netmesh.view import MeshView
 from node.desired.agent import Agent
@@ -68,6 +69,14 @@ class UpdatePermitExchange(Struct, kw_only=True):
             for slot, each in agent.disruptive_updates.items()
             if slot in agent.assigned and agent.assigned[slot].version != each.version
         }
+
+    def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+        """Return the statuses, with the reason why an update waits if they have no other."""
+        waits = self.wait_reasons_by_replica
+        return tuple(
+            replace(e, reason=waits[Slot(e.slot)]) if e.slot in waits and not e.reason else e
+            for e in statuses
+        )
 
     def _wait_reason(self, slot: Slot, version: int) -> str:
         if not self.agent.is_update_ready(slot, version):

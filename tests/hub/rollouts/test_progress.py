@@ -125,7 +125,8 @@ def test_no_deadline_for_offline_units_or_closed_windows() -> None:
     ("changes", "expected"),
     [
         ({}, "n1 on n1: waits for its turn in the rollout"),
-        ({"assigned": NEW}, "n1 on n1: healthy, but not for long enough"),
+        ({"assigned": NEW, "reason": "why"}, "n1 on n1: still at revision 1 (why)"),
+        ({"assigned": NEW, "running": NEW}, "n1 on n1: healthy, but not for long enough"),
         ({"assigned": NEW, "healthy": False}, "n1 on n1: silent"),
         (
             {"running": NEW, "healthy": False, "state": "pulling", "reason": "no route"},

@@ -106,6 +106,7 @@ def test_replica_stops_after_the_neighbour_replies(start: Start) -> None:
     assert intent.ticket > 0
     waits = {SLOT: "waiting for neighbours: requesting permission to update"}
     assert site.status()["switches"] == waits
+    assert [e.reason for e in site.permits.annotate(site.agent.observed.statuses)] == [waits[SLOT]]
     (to, body) = mesh(site).sent[-1]
     ask = budget_messages.decode_message(body)
     assert isinstance(ask, BudgetRequest)
