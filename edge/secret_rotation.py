@@ -25,6 +25,7 @@ REASON_PREFIXES: Mapping[RotationState, str] = {
     "failed": "secret rotation failed: ",
 }
 """The hub parses these, so they must not change."""
+FAILED_SECRETS_PREFIX = "with the new value of "
 
 
 def format_reason(state: RotationState, *details: str) -> str:
@@ -35,6 +36,12 @@ def format_reason(state: RotationState, *details: str) -> str:
 def parse_state(reason: str) -> RotationState | None:
     """Return the rotation state in a replica's status reason, or None if it is not rotating."""
     return next((state for state, text in REASON_PREFIXES.items() if reason.startswith(text)), None)
+
+
+def parse_failed_secrets(reason: str) -> list[str]:
+    """Return the full names of the secrets in the status reason of a failed rotation."""
+    names = reason.partition(FAILED_SECRETS_PREFIX)[2].partition(":")[0]
+    return [name for name in names.split(", ") if "/" in name]
 
 
 def is_staged(deployment: Deployment | None) -> bool:

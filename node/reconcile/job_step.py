@@ -54,6 +54,7 @@ def job_health_sample(status: ReplicaStatus) -> HealthSample:
         failures=0,
         consecutive_failures=CRASH_LOOP_THRESHOLD if has_failed else 0,
         reason=status.reason,
+        is_job=True,
     )
 
 

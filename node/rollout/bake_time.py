@@ -94,6 +94,7 @@ class HealthSample(Struct, frozen=True, kw_only=True):
     reason: str
     consecutive_failures: int = 0
     """The number of exits and failed starts since the replica last ran stably."""
+    is_job: bool = False
 
 
 class BakeResults(Struct, frozen=True, kw_only=True):
@@ -354,7 +355,7 @@ def _failure_reason(
         return ""
     why = f": {sample.reason}" if sample.reason else ""
     if sample.is_unhealthy:
-        return f"unhealthy{why}"
+        return f"{'its run failed' if sample.is_job else 'unhealthy'}{why}"
     if sample.failures >= MAX_CONTAINER_FAILURES:
         return f"did not stay up in {sample.failures} attempts{why}"
     begun_at = timer.begun_at

@@ -147,7 +147,9 @@ class SecretRotation(Struct, kw_only=True):
             return status
         names = _changed_names(pin.versions, pin.target) or "a secret"
         if pin.problem:
-            reason = rules.format_reason("failed", f"with the new value of {names}: {pin.problem}")
+            reason = rules.format_reason(
+                "failed", f"{rules.FAILED_SECRETS_PREFIX}{names}: {pin.problem}"
+            )
         else:
             text = f"checking health with the new value of {names}"
             reason = rules.format_reason("baking", text, status.reason)

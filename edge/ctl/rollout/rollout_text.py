@@ -235,7 +235,7 @@ def _format_replica(rollout: RolloutView, unit: RolloutReplicaView) -> str:
             return f"{_label(unit)}: {state}{why}"
         case _ if unit.healthy:
             baking = ", in bake time" if rollout.strategy else ""
-            return f"{_label(unit)}: healthy{baking}"
+            return f"{_label(unit)}: {'completed' if unit.state == 'done' else 'healthy'}{baking}"
         case _:
             return f"{_label(unit)}: {unit.state or 'starting'}{why}"
 

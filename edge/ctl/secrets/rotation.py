@@ -39,7 +39,9 @@ class RotationProgress(Struct, frozen=True, kw_only=True):
 
     @property
     def advice(self) -> str:
-        return f"edgectl secret set {self.deployment}/NAME --from-file FILE, with a working value"
+        names = {name for each in self.failed for name in rules.parse_failed_secrets(each.reason)}
+        name = names.pop() if len(names) == 1 else f"{self.deployment}/NAME"
+        return f"edgectl secret set {name} --from-file FILE, with a working value"
 
     @property
     def details(self) -> tuple[str, ...]:
@@ -80,12 +82,13 @@ def describe_effects(deployment: Deployment, users: Iterable[ReplicaRow]) -> Ite
     for name, workload in rules.services_with_secrets(deployment).items():
         if not (replicas := [label(each) for each in users if each.workload == name]):
             continue
-        listed, pace = join_truncated(replicas), " in turn" if is_staged else " now"
+        turns = " in turn" if users[1:] else ""
+        listed, pace = join_truncated(replicas), turns if is_staged else " now"
         if rules.recreates_container(workload) and not is_staged:
             advice = "; with a [rollout] table they restart in turn" if replicas[1:] else ""
             yield f"warning: restarting {listed} now{'' if deployment.rollout else advice}"
         elif rules.recreates_container(workload):
-            yield f"restarting {listed} in turn"
+            yield f"restarting {listed}{pace}"
         elif workload.reload:
             yield f"updating the file and sending {workload.reload} to {listed}{pace}"
         else:
