@@ -14,12 +14,14 @@ from msgspec import Struct, field
 from edge import health_rules, workload_health
 from edge.api.alerts import AlertRow
 from edge.api.broker import BrokerCheck
+from edge.api.deployments import RolloutRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.net import dns_status
 from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
+from edge.ctl.rollout import outcome
 from edge.ctl.secrets import rotation
 from edge.documents import Deployment, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
@@ -55,6 +57,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
+    rollouts: tuple[RolloutRow, ...] = ()
     left_behind: tuple[LeftBehindVolume, ...] = ()
     detached: tuple[str, ...] = ()
     """Volumes that were created for an image's VOLUME paths and that no replica mounts any more."""
@@ -426,6 +429,15 @@ def _rotations(fleet: DoctorInput) -> Iterator[Finding]:
             yield warning_finding("secrets", text, f"edgectl rollout status {name}")
 
 
+def _rollouts(fleet: DoctorInput) -> Iterator[Finding]:
+    for row in (each for each in fleet.rollouts if each.phase == "done"):
+        if nodes := sorted({each.node for each in row.units if each.bad}):
+            text = f"{row.name}: revision {row.version} is not running on {_list_names(nodes)}"
+            retry = outcome.retry_command(row.name, row.version)
+            advice = f"edgectl rollout status {row.name} shows why; retry with {retry}"
+            yield problem_finding("rollouts", f"{text}, where it failed", advice)
+
+
 def _logins(fleet: DoctorInput) -> Iterator[Finding]:
     for name, why in sorted(fleet.refused_logins.items()):
         yield problem_finding("registries", why, f"edgectl registry login {name}")
@@ -466,6 +478,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _sites,
     _secrets,
     _rotations,
+    _rollouts,
     _logins,
     _voters,
     _deployments,

@@ -163,3 +163,25 @@ def test_secret_file_is_reloaded_in_turn_without_a_restart(fleet):
     set_secret(fleet, "six", "--timeout", "2m")
     assert served(fleet) == {"six": 2, "": 2}
     assert [fleet.containers(node, "api") for node in ("n1", "n2")] == before
+
+
+def test_deploy_during_a_stopped_rotation_explains_its_wait(fleet):
+    text = 'name = "one"\n' + WORKLOAD.format(name="a", port=8083) + "env = { X = 'ROUND' }\n"
+    text += '[rollout]\nhealthy_for = "2s"\n'
+
+    def deploy(value: str, *options: str, code: int = 0) -> str:
+        path = fleet.manifest("one", text.replace("ROUND", value))
+        return fleet.edgectl("deploy", path, "--yes", *options, code=code).stderr
+
+    set_value = ("secret", "set", "one/pw", "--from-file", "-", "--yes")
+    fleet.edgectl(*set_value, given="good")
+    deploy("1")
+    assert "set one/pw" in fleet.edgectl(*set_value, "--wait", given="bad", code=6).stderr
+    assert "secret rotation stopped" in deploy("2", "--timeout", "1s", code=7)
+
+    def status() -> str:
+        return fleet.edgectl("rollout", "status", "one").stdout
+
+    wait(lambda: "is not ready" in status(), "the wait reason", within=90)
+    fleet.edgectl(*set_value, "--wait", given="better")
+    fleet.edgectl("rollout", "watch", "one")

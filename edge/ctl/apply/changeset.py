@@ -17,12 +17,13 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import images, manifests, planner, submission, watch
+from edge.ctl.deploy import images, manifests, planner, rotation_watch, submission, watch
 from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout import outcome
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Document, Node, Tombstone
 from edge.errors import ConfigError
@@ -178,9 +179,12 @@ def watch_deployments(
 ) -> None:
     """Watch each deployment until its rollout finishes; then raise if any of them failed."""
     failed: list[CommandExit] = []
-    for deployment in (draft.deployment for draft in drafts):
+    for draft in drafts:
+        if draft.has_failed:
+            retry = outcome.retry_command(draft.plan.name, draft.plan.version)
+            terminal.print_message(f"{draft.plan.name} is unchanged, but failed; retry: `{retry}`")
         try:
-            watch.wait_until_deployed(opened, deployment, timeout, allow_unplaced=allow_unplaced)
+            rotation_watch.wait_for_deploy(opened, draft, timeout, allow_unplaced=allow_unplaced)
         except CommandExit as error:
             if error.code == ExitCode.INTERRUPTED:
                 raise

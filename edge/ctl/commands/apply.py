@@ -70,7 +70,8 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             terminal.print_message(f"warning: {warning}")
         changeset.confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
-        changeset.watch_deployments(fleet, drafts, timeout, allow_unplaced=allow_unplaced)
+        watched = (*drafts, *(e for e in change.drafts if e.has_failed and e not in drafts))
+        changeset.watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))
 
 

@@ -74,9 +74,11 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         submission.confirm_deploy(draft, is_yes=yes)
         submission.sign_and_submit_deploy(fleet, draft)
         signed = draft.deployment
-        from edge.ctl.deploy import watch
+        from edge.ctl.deploy import rotation_watch
 
-        status = watch.wait_until_deployed(fleet, signed, timeout, allow_unplaced=allow_unplaced)
+        status = rotation_watch.wait_for_deploy(
+            fleet, draft, timeout, allow_unplaced=allow_unplaced
+        )
     if opts.is_json:
         from edge.ctl.output import tables
 

@@ -1,12 +1,15 @@
 """`edgectl doctor`: check the fleet for problems and suggest fixes."""
 
 import ssl
+from collections.abc import Iterator
+from http import HTTPStatus
 
 import click
 from msgspec.structs import replace
 
 from edge import tls
 from edge.api.alerts import AlertRow
+from edge.api.deployments import RolloutRow
 from edge.ctl import diagnostics
 from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover import voter_status
@@ -21,7 +24,7 @@ from edge.ctl.output.findings import Finding
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.documents import SiteSettings
-from edge.errors import ConfigError, EdgeError
+from edge.errors import ConfigError, EdgeError, RequestError
 from edge.placement import left_behind
 from edge.text_utils import pluralise
 from edge.trust import Ledger
@@ -99,6 +102,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         nodes=rows.nodes,
         replicas=rows.replicas,
         deployments=fleet.ledger.deployments,
+        rollouts=tuple(_rollouts(fleet)),
         left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.unused_image_volumes(
             fleet.ledger.deployments, device_rows.scheduler_views(rows.nodes, fleet.ledger)
@@ -119,6 +123,16 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
     )
+
+
+def _rollouts(fleet: Fleet) -> Iterator[RolloutRow]:
+    for deployment in fleet.hub.list_deployments_if_changed("", 0.0)[0] or ():
+        try:
+            if rollout := fleet.hub.get_rollout_with_encrypted_logs(deployment.name):
+                yield rollout
+        except RequestError as error:
+            if error.status != HTTPStatus.NOT_FOUND:  # deleted since it was listed
+                raise
 
 
 def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:

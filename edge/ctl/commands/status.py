@@ -1,11 +1,7 @@
 """`edgectl status`: the state of a fleet on one screen."""
 
-from collections.abc import Iterable, Iterator
-from http import HTTPStatus
-
 import click
 
-from edge.api.deployments import DeploymentRow, RolloutRow
 from edge.ctl import diagnostics
 from edge.ctl.commands import doctor
 from edge.ctl.fleet import overview
@@ -14,7 +10,6 @@ from edge.ctl.fleet.overview import FleetSnapshot
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode
-from edge.errors import RequestError
 
 UNLIMITED_COLUMNS = 10_000
 
@@ -43,19 +38,9 @@ def _fetch_snapshot(fleet: Fleet) -> FleetSnapshot:
         nodes=state.nodes,
         deployments=deployments,
         replicas=state.replicas,
-        rollouts=tuple(_fetch_rollouts(fleet, deployments)),
+        rollouts=state.rollouts,
         alerts=state.alerts,
         silenced_sites=tuple(state.maintenance),
         findings=diagnostics.run_checks(state),
         is_hub_recovering=bool(state.hub_asks_for),
     )
-
-
-def _fetch_rollouts(fleet: Fleet, deployments: Iterable[DeploymentRow]) -> Iterator[RolloutRow]:
-    for deployment in deployments:
-        try:
-            if rollout := fleet.hub.get_rollout_with_encrypted_logs(deployment.name):
-                yield rollout
-        except RequestError as error:
-            if error.status != HTTPStatus.NOT_FOUND:  # deleted since it was listed
-                raise

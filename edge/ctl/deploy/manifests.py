@@ -22,7 +22,7 @@ from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
-from edge.ctl.secrets import eligibility
+from edge.ctl.secrets import eligibility, rotation
 from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
@@ -174,6 +174,7 @@ def prepare_from_file(
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
         approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
     request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
+    request = replace(request, can_retry=True)
     draft = prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
@@ -186,8 +187,11 @@ def prepare_from_request(
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
-    plan = replace(draft.plan, warnings=(*replaced, *draft.plan.warnings))
     changed_secrets = _changed_secrets(opened, request, is_dry=is_dry)
+    progress = rotation.rotation_progress(request.name, rows.replicas)
+    is_stopped = progress.failed and not changed_secrets
+    stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
+    plan = replace(draft.plan, warnings=(*replaced, *stopped, *draft.plan.warnings))
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
 
 

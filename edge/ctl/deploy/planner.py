@@ -17,6 +17,7 @@ from edge.ctl.deploy import (
     impact,
     network_policy,
     port_conflicts,
+    retries,
     wave_resolution,
 )
 from edge.ctl.deploy.impact import ImpactInput
@@ -38,7 +39,6 @@ from edge.model import Workload
 from edge.names import NodeName
 from edge.placement import replica_counts
 from edge.rollout import strategies
-from edge.runs import dependencies
 from edge.services import egress
 from edge.trust import authority, host_access
 
@@ -71,6 +71,11 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
+    can_retry: bool = False
+    """Whether to sign a new revision if an identical one failed for some replicas.
+
+    It is off for `edgectl apply`, which would sign a revision each time that a timer runs it.
+    """
     port_conflict_error: Callable[[BlueGreenConflict], EdgeError] = lambda c: EdgeError(c.problem)
     """Builds the error for a host port conflict between blue and green replicas."""
 
@@ -88,6 +93,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     is_compose: bool = False
     changed_secrets: tuple[str, ...] = ()
     """The ``deployment/name`` of each secret whose value the Compose file changes."""
+    has_failed: bool = False
+    """Whether the revision is unchanged although it failed for some replicas."""
 
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
@@ -200,7 +207,8 @@ def _plan(
     placed = placement.assign([sized], views, current)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
-    deployment, is_new = _revision_to_deploy(opened, request, deployment, rows, fleet)
+    deployment, has_failed = _revision_to_deploy(opened, request, deployment, rows, fleet)
+    is_new = deployment is not before
     inputs = FailoverInput(
         deployment=deployment,
         nodes=views,
@@ -237,6 +245,7 @@ def _plan(
         impact_input=impact_input,
         voters=failover.documents,
         is_compose=request.is_compose,
+        has_failed=has_failed,
     )
 
 
@@ -247,17 +256,19 @@ def _revision_to_deploy(
     rows: FleetStatus,
     fleet: Sequence[RolloutDevice],
 ) -> tuple[Deployment, bool]:
-    """Return the revision to deploy, and whether it is new rather than the current one."""
+    """Return the revision to deploy, and whether it is the current one and has failed."""
     before = opened.ledger.deployments.get(deployment.name)
     control = opened.ledger.controls.get(deployment.name)
     fallback = wave_resolution.rollback_target(before, rows.replicas, control)
     deployment = request.apply_rollout(deployment, fleet, fallback)
-    is_forced = request.is_forced or (before is not None and _has_failed_job(before, rows))
-    if before and not is_forced and not _needs_new_revision(opened, before, deployment):
-        return before, False
+    if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
+        rollout = opened.hub.get_rollout_status(before.name)[0] if before.fallback else None
+        failure = retries.failure_extent(before, rollout, rows.replicas)
+        if not failure or (failure == "partial" and not request.can_retry):
+            return before, bool(failure)
     _check_scope(opened, deployment)
     _check_conflicts(opened, request, before, deployment)
-    return deployment, True
+    return deployment, False
 
 
 def _image_volumes(
@@ -292,19 +303,7 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
         return True
     # New devices would reject a revision whose signer was removed.
     signers = opened.ledger.signed.get(before.stream, frozenset())
-    is_orphaned = not authority.are_current_operators(opened.ledger, signers)
-    return old_revisions.was_rolled_back(opened, before) or is_orphaned
-
-
-def _has_failed_job(newest: Deployment, rows: FleetStatus) -> bool:
-    """Return whether a run-once job failed in a revision; only a new revision runs it again."""
-    workloads = {each.name: each for each in newest.workloads}
-    return any(
-        (row.deployment, row.revision, row.state) == (newest.name, newest.version, "failed")
-        and row.workload in workloads
-        and dependencies.is_run_once_job(row.workload, workloads)
-        for row in rows.replicas
-    )
+    return not authority.are_current_operators(opened.ledger, signers)
 
 
 def _check_scope(opened: Fleet, deployment: Deployment) -> None:

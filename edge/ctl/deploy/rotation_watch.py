@@ -1,15 +1,44 @@
 """Waits for a secret rotation by long polling. The rotation does not depend on the watcher."""
 
+import time
 from collections.abc import Collection
 from functools import partial
 
+from edge import secret_rotation
+from edge.api.deployments import Status
+from edge.ctl.deploy import watch
+from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.deploy.watch import LONG_POLL_SECONDS, LongPoller, timed_out
+from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.hub.api import HubClient
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import PlainTextProgressView
 from edge.ctl.secrets import rotation
 from edge.text_utils import join_truncated
+
+
+def wait_for_deploy(
+    opened: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
+) -> Status:
+    """Wait for a deploy, and for the rotation of the secrets that its Compose file supplies."""
+    deployment, began = draft.deployment, time.monotonic()
+    deploy = partial(watch.wait_until_deployed, opened, deployment, allow_unplaced=allow_unplaced)
+    if not (draft.is_compose and secret_rotation.services_with_secrets(deployment)):
+        return deploy(timeout)
+    if timeout is None and deployment.rollout is None:
+        timeout = watch.DEFAULT_WATCH_TIMEOUT
+
+    def time_left() -> float | None:
+        return timeout and max(min(1, timeout), round(timeout - time.monotonic() + began))
+
+    # An unchanged revision comes last, as its replicas may fail until they have a corrected value.
+    if draft.plan.is_new_version:
+        status = deploy(timeout)
+        wait_until_rotated(opened.hub, deployment.name, time_left())
+        return status
+    wait_until_rotated(opened.hub, deployment.name, timeout)
+    return deploy(time_left())
 
 
 def wait_until_rotated(
@@ -19,11 +48,11 @@ def wait_until_rotated(
 
     The online replicas of ``workloads`` must also be healthy.
     """
-    watch = LongPoller(partial(hub.list_replicas_if_changed, name), timeout)
+    poller = LongPoller(partial(hub.list_replicas_if_changed, name), timeout)
     log = PlainTextProgressView()
     lines: tuple[str, ...] = ()
-    while watch.seconds_left > 0:
-        rows = watch.poll(LONG_POLL_SECONDS)
+    while poller.seconds_left > 0:
+        rows = poller.poll(LONG_POLL_SECONDS)
         if rows is None:
             continue
         users = [each for each in rows if each.workload in workloads and each.node]

@@ -95,6 +95,10 @@ def wait_until_deployed(
         ask = all_at_once_rollout_poller(opened.hub, name, deployment.workloads)
         timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
+    if problem := outcome.stuck_replicas_problem(last):
+        for line in rollout_text.format_failures(last):
+            terminal.print_message(f"  {line}")
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
     if status.unplaced and not allow_unplaced:

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from edge import workload_health
 from edge.api.alerts import AlertRow
 from edge.api.deployments import DeploymentRow, RolloutRow
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -17,8 +18,8 @@ SECTION_LINES_MAX = 4
 """The most lines under one heading, so that the whole summary fits a terminal of 24 lines."""
 SECTION_LINES_MAX_WITH_PROBLEMS = 3
 """The same limit if the summary has a fifth section, for the problems that `doctor` finds."""
-IGNORED_FINDING_SUBJECTS = frozenset({"devices", "replicas", "key"})
-"""Devices and replicas have their own sections, and the key concerns only this machine."""
+IGNORED_FINDING_SUBJECTS = frozenset({"devices", "replicas", "rollouts", "key"})
+"""These have their own sections, except for the key, which concerns only this machine."""
 NORMAL_DEVICE_STATES = frozenset({"ready", "cordoned", "drained"})
 UNREACHABLE_DEVICE_STATES = frozenset({"dead", "offline"})
 FINISHED_ROLLOUT_PHASES = frozenset({"idle", "done"})
@@ -78,7 +79,10 @@ def summarise(snapshot: FleetSnapshot) -> Overview:
         _deployment(name, snapshot.verified.get(name), rows.get(name), replicas[name])
         for name in {*rows, *snapshot.verified}
     )
-    rollouts = _sort(filter(None, (_rollout(row, replicas[row.name]) for row in snapshot.rollouts)))
+    items = (
+        _rollout(e, snapshot.verified.get(e.name), replicas[e.name]) for e in snapshot.rollouts
+    )
+    rollouts = _sort(filter(None, items))
     alerts = tuple(
         Item(name=row.kind, state="active", ok=False, detail=row.text)
         for row in reversed(snapshot.alerts)
@@ -195,10 +199,19 @@ def _has_failed_run(replica: ReplicaRow) -> bool:
     return replica.job is not None and replica.job.outcome == "failed"
 
 
-def _rollout(row: RolloutRow, replicas: Sequence[ReplicaRow]) -> Item | None:
+def _rollout(
+    row: RolloutRow, signed: Deployment | None, replicas: Sequence[ReplicaRow]
+) -> Item | None:
     """Return a rollout's status, or None if it has succeeded."""
     detail = f"revision {row.version}"
     if row.phase in FINISHED_ROLLOUT_PHASES:  # also the phase while all replicas update at once
+        failed = join_truncated(sorted({each.node for each in row.units if each.bad}))
+        if failed and row.phase == "done":
+            detail += f" failed on {failed}"
+            return Item(name=row.name, state="incomplete", ok=False, detail=detail)
+        if signed and (jobs := workload_health.failed_run_once_jobs(signed, replicas)):
+            detail += f"; {jobs[0].replica}: {jobs[0].reason}"
+            return Item(name=row.name, state="failed", ok=False, detail=detail)
         outdated = sum(1 for each in replicas if each.wanted and each.revision != each.wanted)
         detail += f", {pluralise(outdated, 'replica')} to update"
         return Item(name=row.name, state="rolling", ok=True, detail=detail) if outdated else None

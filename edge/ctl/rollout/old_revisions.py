@@ -14,11 +14,8 @@ from edge import trust
 from edge.api.deployments import Revision
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.rollout import all_at_once
-from edge.ctl.rollout.outcome import ROLLED_BACK_PHASES
 from edge.documents import Deployment, Tombstone
 from edge.errors import RequestError, TrustError
-from edge.names import workload_of
 from edge.trust import Head, Ledger, Refused
 
 ZERO_DIGEST = "sha256:" + "0" * 64
@@ -69,22 +66,6 @@ def fetch_running_fallback(
         return (fetch_revision(opened, newest, old, opened.hub.revisions(newest.name)),)
     except (RequestError, TrustError):
         return ()
-
-
-def was_rolled_back(opened: Fleet, newest: Deployment) -> bool:
-    """Return whether the newest revision was rolled back, everywhere or for a run-once job.
-
-    Deploying the same content then needs a new revision number, because devices never retry a
-    revision that failed.
-    """
-    if not newest.fallback:
-        return False
-    rollout, _ = opened.hub.get_rollout_status(newest.name)
-    if rollout is None or rollout.version != newest.version:
-        return False
-    jobs = all_at_once.awaited_jobs(newest.workloads)
-    has_failed_job = any(each.bad and workload_of(each.slot) in jobs for each in rollout.units)
-    return has_failed_job or rollout.phase in ROLLED_BACK_PHASES
 
 
 def verify_ancestor(

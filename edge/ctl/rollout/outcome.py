@@ -13,6 +13,7 @@ import msgspec
 
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.names import Slot, replica_of
+from edge.text_utils import join_truncated
 
 ROLLED_BACK_PHASES = frozenset({"failed", "aborted"})
 DEFAULT_FAILURE_REASON = "a replica failed"
@@ -87,10 +88,34 @@ def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     subject, after = f"{rollout.name}: revision {rollout.version}", took and f" ({took})"
     if rollout.phase != "promotable":
         up = sum(each.proved for each in rollout.units)
-        return f"{subject} deployed, {up}/{len(rollout.units)} replicas healthy{after}"
+        healthy = f"{up}/{len(rollout.units)} replicas healthy{after}"
+        if failed_replicas(rollout):
+            retry = retry_command(rollout.name, rollout.version)
+            return f"warning: {subject} is only partly deployed, {healthy}; retry with `{retry}`"
+        return f"{subject} deployed, {healthy}"
     promote = f"`edgectl rollout promote {rollout.name}` switches to it"
     abort = f"`edgectl rollout abort {rollout.name}` removes it"
     return f"{subject} runs beside revision {rollout.fallback}{after}: {promote}, {abort}"
+
+
+def retry_command(name: str, version: int) -> str:
+    """Return the command that deploys a revision's content again, without its manifest."""
+    return f"edgectl rollout undo {name} --to {version}"
+
+
+def stuck_replicas_problem(rollout: RolloutView) -> str:
+    """Return an error if replicas rejected a finished revision but work with an older one, or "".
+
+    A replica that fails with both revisions proves nothing about the new one.
+    """
+    failed = failed_replicas(rollout) if rollout.phase == "done" else ()
+    stuck = sorted({e.node for e in failed if e.healthy and e.version != rollout.version})
+    if not stuck:
+        return ""
+    subject = f"cannot finish revision {rollout.version} of {rollout.name}"
+    problem = f"it failed on {join_truncated(stuck)} and was rolled back only there"
+    retry = f"deploy it again, or run `{retry_command(rollout.name, rollout.version)}`"
+    return f"{subject}: {problem}; to retry, {retry}"
 
 
 def is_paused_by_operator(rollout: RolloutView) -> bool:

@@ -1,9 +1,11 @@
 """What `edgectl` reports about a secret rotation."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from edge.api.deployments import Status
 from edge.api.nodes import ReplicaRow
 from edge.ctl import diagnostics
 from edge.ctl.deploy import rotation_watch
@@ -11,7 +13,9 @@ from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import rotation
+from node.rollout.secret_rotation import SecretPin, SecretRotation
 from tests.support import builders as a
+from tests.support.rollout_samples import proved, rollout_view
 
 
 def row(state: str, number: int = 1, /, **changes: Any) -> ReplicaRow:
@@ -67,3 +71,35 @@ def test_effects_name_only_the_replicas_that_use_the_secret():
     rows = (row("current"), row("current", 2, workload="db"))
     (line,) = rotation.describe_effects(deployment, rotation.replicas_using(deployment, "pw", rows))
     assert ("web.1" in line, "web.2" in line) == (True, False)
+
+
+def test_advice_names_the_secret_that_failed():
+    pins = {"web/web.1": SecretPin(versions={"web/pw": 1}, target={"web/pw": 2}, problem="a: b/c")}
+    status = SecretRotation(pins=pins).annotate(a.status("web/web.1"), {"web/pw": 2})
+    advice = rotation.rotation_progress("web", [row("failed", reason=status.reason)]).advice
+    assert advice.startswith("edgectl secret set web/pw ")
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_only_several_replicas_take_turns(count):
+    workload = a.workload("web", secrets={"pw": "$PW"})
+    deployment = a.deployment(workloads=(workload,), rollout=a.rollout())
+    (line,) = rotation.describe_effects(deployment, [row("current", n) for n in range(count)])
+    assert ("in turn" in line) == (count > 1)
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize(
+    ("state", "code"), [("failed", ExitCode.ROLLOUT_FAILED), ("baking", ExitCode.TIMED_OUT)]
+)
+def test_compose_deploy_waits_for_the_rotation(is_new, state, code):
+    hub = Hub(row(state))
+    hub.get_rollout_status = lambda *_: (rollout_view(proved(1), phase="done"), "")
+    hub.status = lambda _: (Status(name="web", version=2), "")
+    workloads = (a.workload("web", secrets={"pw": "$PW"}),)
+    deployment = a.deployment("web", 2, workloads=workloads, rollout=a.rollout(), fallback=1)
+    plan = SimpleNamespace(is_new_version=is_new)
+    draft = SimpleNamespace(deployment=deployment, plan=plan, is_compose=True)
+    with pytest.raises(CommandExit) as caught:
+        rotation_watch.wait_for_deploy(SimpleNamespace(hub=hub), draft, 0.05, allow_unplaced=False)
+    assert caught.value.code == code

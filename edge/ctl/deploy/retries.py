@@ -1,0 +1,27 @@
+"""Decides whether deploying unchanged content needs a new revision, because it failed.
+
+Devices never retry a revision that failed.
+"""
+
+from collections.abc import Iterable
+from typing import Literal
+
+from edge import workload_health
+from edge.api.deployments import RolloutRow
+from edge.api.nodes import ReplicaRow
+from edge.ctl.rollout import outcome
+from edge.documents import Deployment
+
+FailureExtent = Literal["", "partial", "rolled-back"]
+
+
+def failure_extent(
+    newest: Deployment, rollout: RolloutRow | None, rows: Iterable[ReplicaRow]
+) -> FailureExtent:
+    """Return whether a revision was rolled back everywhere, or failed for some replicas only."""
+    if rollout is not None and rollout.version == newest.version:
+        if rollout.phase in outcome.ROLLED_BACK_PHASES:
+            return "rolled-back"
+        if any(each.bad for each in rollout.units):
+            return "partial"
+    return "partial" if workload_health.failed_run_once_jobs(newest, rows) else ""

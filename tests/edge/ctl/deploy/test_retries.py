@@ -1,0 +1,96 @@
+"""A revision that failed for some replicas is reported, and can be deployed again."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from edge.api.deployments import RolloutRow, Status
+from edge.ctl.deploy import planner, retries, watch
+from edge.ctl.deploy.planner import DeployRequest
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout import rollout_text
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.documents import Scope
+from edge.model import Run
+from tests.edge.ctl.deploy.test_watch import FakeHub
+from tests.edge.ctl.fleet.test_overview import REPLICA, findings, summarise, with_workloads
+from tests.support import builders as a
+from tests.support.rollout_samples import bad, proved, rollout_view
+
+WEB = a.deployment("web", 2, rollout=a.rollout(), fallback=1)
+PARTIAL = rollout_view(proved(1), bad(2, wanted=2), phase="done")
+
+
+@pytest.mark.parametrize(
+    ("rollout", "extent"),
+    [
+        (rollout_view(proved(1), phase="done"), ""),
+        (replace(PARTIAL, version=1), ""),
+        (PARTIAL, "partial"),
+        (replace(PARTIAL, phase="failed"), "rolled-back"),
+    ],
+)
+def test_failure_extent_follows_the_newest_rollout(rollout, extent):
+    assert retries.failure_extent(WEB, rollout, ()) == extent
+
+
+@pytest.mark.parametrize(
+    ("rollout", "can_retry", "expected"),
+    [
+        (rollout_view(proved(1), phase="done"), True, (2, False)),
+        (PARTIAL, True, (3, False)),
+        (PARTIAL, False, (2, True)),
+        (replace(PARTIAL, phase="failed"), False, (3, False)),
+    ],
+)
+def test_same_content_is_signed_again_only_to_retry(rollout, can_retry, expected):
+    ledger = a.ledger_of([a.signed(a.trusted()), a.signed(WEB)])
+    fleet = SimpleNamespace(
+        hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")), ledger=ledger
+    )
+    fleet.local_operator = SimpleNamespace(scope=Scope())
+    request = DeployRequest(
+        name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
+    )
+    rows = FleetStatus(nodes=(), replicas=())
+    chosen, has_failed = planner._revision_to_deploy(  # noqa: SLF001
+        fleet, request, replace(WEB, version=3), rows, ()
+    )
+    assert (chosen.version, has_failed) == expected
+
+
+def deploy(rollout):
+    fleet = SimpleNamespace(hub=FakeHub(rollout))
+    fleet.hub.status = lambda _: (Status(name="web", version=2), "")
+    return watch.wait_until_deployed(fleet, WEB, None, allow_unplaced=False)
+
+
+def test_deploy_fails_if_a_device_works_only_with_the_old_revision():
+    with pytest.raises(CommandExit, match="edgectl rollout undo web --to 2") as caught:
+        deploy(PARTIAL)
+    assert caught.value.code == ExitCode.ROLLOUT_FAILED
+
+
+def test_deploy_only_warns_about_a_device_that_fails_with_both_revisions(capsys):
+    deploy(replace(PARTIAL, units=(proved(1), bad(2, healthy=False))))
+    assert "warning:" in capsys.readouterr().err
+
+
+def test_status_and_doctor_report_a_device_that_rolled_back_alone():
+    assert not summarise(rollouts=[PARTIAL]).ok
+    levels = [e.level for e in findings(rollouts=(PARTIAL,)) if e.subject == "rollouts"]
+    assert levels == ["problem"]
+
+
+def test_status_reports_a_failed_migration_as_a_failed_rollout():
+    job = replace(REPLICA, workload="migrate", slot="web/migrate.1", state="failed", healthy=False)
+    workloads = (a.workload("web"), a.workload("migrate", run=Run()))
+    rows = {"replicas": [job, replace(REPLICA, revision=0)]}
+    result = with_workloads(*workloads, rollouts=[RolloutRow(name="web", version=1)], **rows)
+    assert [(each.state, each.ok) for each in result.rollouts] == [("failed", False)]
+
+
+def test_finished_job_is_not_called_healthy():
+    (line,) = rollout_text.format_replicas(rollout_view(proved(1, proved=False, state="done")))
+    assert "healthy" not in line
