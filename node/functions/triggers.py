@@ -18,7 +18,7 @@ from edge.services import policy
 from node.containers.config import run_files
 from node.containers.replica import Replica, TriggerMessage
 from node.desired.agent import Agent
-from node.functions import broker_lookup
+from node.functions import broker_lookup, http_response
 from node.functions.broker_access import BrokerAccess
 from node.functions.mqtt_trigger import MqttTrigger
 from node.network import permissions
@@ -202,16 +202,23 @@ class FunctionTriggers(Struct, kw_only=True):
         name = f"{job}@m{number}"
         if is_async:
             return HTTPStatus.ACCEPTED, f"{name}\n".encode()
+        self.runs.awaited_runs.add(name)
+        try:
+            return await self._wait_for_response(function, name)
+        finally:
+            self.runs.awaited_runs.discard(name)
+
+    async def _wait_for_response(self, function: Replica, name: str) -> tuple[int, bytes]:
         run = None
         while run is None or run.is_running_or_due:
             await asyncio.sleep(RESULT_POLL_INTERVAL)
-            run = self.runs.find_run(slot, name)
+            run = self.runs.find_run(function.slot, name)
         if run.state != "done":
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()
-        folder = self.runs.outputs_folder
-        content = run_files.read_response(folder, function.deployment, name, function.workload.name)
-        return HTTPStatus.OK, content
+        folder, workload = self.runs.outputs_folder, function.workload.name
+        read = partial(run_files.read_response, folder, function.deployment, name, workload)
+        return http_response.build_response(name, read(run_files.STATUS_FILE), read())
 
     def _set_problem(self, slot: Slot, problem: str) -> None:
         """Show in the function's status why it cannot receive messages."""

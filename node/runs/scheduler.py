@@ -77,6 +77,8 @@ class JobScheduler(Struct, kw_only=True):
     """Asks the site's lease quorum to record the progress of an at-most-once job."""
     troubles: dict[Slot, str] = field(default_factory=dict)
     """Replica ID of a function → why it cannot receive messages."""
+    awaited_runs: set[str] = field(default_factory=set)
+    """The runs whose output must be kept, because an HTTP caller has not yet received it."""
     states: dict[str, JobState] = field(default_factory=dict)
     """Each job's state by replica ID, as of the last call of `advance`."""
     outputs: JobOutputs = field(default_factory=JobOutputs)
@@ -341,10 +343,10 @@ class JobScheduler(Struct, kw_only=True):
         return files.read_small_file_or_empty(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}")
 
     def _sweep(self, deployment: str) -> None:
-        """Delete the outputs of all but each job's latest run."""
+        """Delete the outputs of all but each job's latest run and the `awaited_runs`."""
         slots = [slot for slot, job in self._jobs.items() if job.name.startswith(f"{deployment}/")]
         runs = [each.name for slot in slots for each in self.history(slot).runs[-1:]]
-        run_files.prune_job_outputs(self.outputs_folder, deployment, runs)
+        run_files.prune_job_outputs(self.outputs_folder, deployment, [*runs, *self.awaited_runs])
 
     def _observe(self, slot: Slot, attempted: list[Container]) -> JobObservation:
         """Return the current time and the container of a job's newest attempt."""

@@ -1,5 +1,6 @@
 """Functions triggered by a site's MQTT broker or by HTTP, with and without the hub."""
 
+import hmac
 import re
 import shutil
 import subprocess
@@ -111,6 +112,16 @@ echo $(busybox cat method) $(busybox cat path) $(busybox cat query) $(busybox ca
 run = { http = 80, methods = ["PUT"] }
 ports = ["8098:80"]
 """
+SIGNED = """
+name = "signed"
+
+[workload.hook]
+image = "REGISTRY/mosquitto:1"
+env = { KEY = "right" }
+command = ["sh", "-c", '''SCRIPT''']
+run = { http = 80 }
+ports = ["8099:80"]
+"""
 SIGN_AS_OLD_RELEASE = """
 from msgspec.structs import replace
 from edge.ctl.fleet.fleet import open_fleet
@@ -135,7 +146,7 @@ def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
     """Two devices, and an image of Debian's Mosquitto."""
     with lab_pool.lease(__file__, nodes=2) as lab:
         root = tmp_path_factory.mktemp("mosquitto")
-        fill(root, "mosquitto", "mosquitto_pub")
+        fill(root, "mosquitto", "mosquitto_pub", "sh", "openssl", "cut", "grep")
         (root / "secure.conf").write_text(
             f"listener 8883\n{site_broker.write_credentials(root, '')}"
         )
@@ -241,6 +252,23 @@ def test_function_reads_the_request_of_a_chunked_webhook(lab: Lab) -> None:
     url = f"http://{lab.address(lab.rows('ps', 'webhook')[0]['node'])}:8098/push?id=7"
     curl = f"echo hi | curl -s -T - -H 'X-Signature: abc' '{url}' || true"
     assert wait(lambda: lab.run("hub", curl), "the port") == "PUT /push id=7 hi x-signature: abc"
+
+
+@pytest.mark.long
+def test_manuals_webhook_rejects_a_bad_signature_without_failing(lab: Lab) -> None:
+    """A failed run gives 500. The requests overlap, so a response must outlive the next start."""
+    manual = (Path(__file__).parents[2] / "docs/guides/jobs.md").read_text()
+    (script,) = re.findall(r"```text\n(digest=.*?)```", manual, re.DOTALL)
+    lab.edgectl("deploy", lab.manifest("signed", SIGNED.replace("SCRIPT", script)))
+    url = f"http://{lab.address(lab.rows('ps', 'signed')[0]['node'])}:8099/"
+
+    def post(key: bytes) -> str:
+        header = f"X-Hub-Signature-256: sha256={hmac.digest(key, b'hi', 'sha256').hex()}"
+        return f"curl -sf -w ' %{{http_code}}\\n' -H '{header}' -d hi {url}"
+
+    wait(lambda: "200" in lab.run("hub", f"{post(b'right')} || true"), "the port")
+    assert lab.run("hub", post(b"right")).split() == ["accepted", "200"]
+    assert lab.run("hub", f"{post(b'wrong')} & " * 3 + "wait").split() == ["401"] * 3
 
 
 @pytest.fixture(scope="module")

@@ -18,6 +18,7 @@ from node.containers.config import run_mounts
 from node.containers.replica import Replica
 
 RESPONSE_FILE, MAX_RESPONSE_BYTES = "answer", 16 * MIB
+STATUS_FILE = "http-status"
 MIN_COUNTED_FILE_BYTES = 4096
 """Disk space counted for even the smallest file, so that many tiny files add up."""
 MESSAGE_FILE, FILE_MODE = "message", 0o644
@@ -62,12 +63,14 @@ def _request_files(request: bytes) -> dict[str, bytes]:
     return {"method": method, "path": path, "query": query, "headers": headers}
 
 
-def read_response(root: str, deployment: str, run: str, workload: str) -> bytes:
-    """Return the response file that a serverless function wrote, or b"" if there is none.
+def read_response(
+    root: str, deployment: str, run: str, workload: str, file_name: str = RESPONSE_FILE
+) -> bytes:
+    """Return a response file that a serverless function wrote, or b"" if there is none.
 
     A symlink is ignored, because it would resolve to a file on the host.
     """
-    path = f"{run_mounts.workflow_run_folder(root, deployment, run)}/{workload}/{RESPONSE_FILE}"
+    path = f"{run_mounts.workflow_run_folder(root, deployment, run)}/{workload}/{file_name}"
     with suppress(OSError):
         if stat.S_ISREG(os.lstat(path).st_mode):
             with os.fdopen(os.open(path, OPEN_FILE_FLAGS), "rb") as file:

@@ -258,3 +258,14 @@ def test_oversized_message_fails_without_a_start(runs, events):
     assert advance(later, run).message.payload == bytes(MESSAGE_MAX)
     with pytest.raises(ConfigError, match="again: the message exceeds 256 KiB"):
         later.triggering_message_of_run(SLOT, "web/web@m1")
+
+
+@pytest.mark.parametrize("is_awaited", [True, False])
+def test_response_is_kept_until_its_caller_has_it(runs, is_awaited):
+    """The next message's run can begin before the HTTP trigger has read the response."""
+    response = Path(runs.outputs_folder, "web/m7/web")
+    response.mkdir(parents=True)
+    runs.awaited_runs.update(["web/web@m7"] * is_awaited)
+    runs.inbox(SLOT).put("", b"next")
+    advance(runs, Run(http=8095))
+    assert response.exists() == is_awaited
