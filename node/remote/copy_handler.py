@@ -19,7 +19,7 @@ from node.containers import podman_api
 from node.remote import folder_tar
 from node.remote.call import RemoteCall
 from node.remote.podman import exec_session
-from node.remote.podman.archives import ContainerFiles, ContainerMount
+from node.remote.podman.archives import ContainerFiles, EnclosingMount
 from node.remote.stream import CallStream
 
 MKDIR_SCRIPT = 'rm -rf "$1" && mkdir "$1"'
@@ -42,7 +42,7 @@ async def copy_from_container(call: RemoteCall, stream: CallStream) -> None:
     await send_archive(files.read(path), stream)
 
 
-async def _require_complete_copy(files: ContainerFiles, path: str, mount: ContainerMount) -> None:
+async def _require_complete_copy(files: ContainerFiles, path: str, mount: EnclosingMount) -> None:
     """Raise if Podman would omit files from a host path of a stopped container.
 
     The daemon cannot read them instead: its sandbox hides or replaces some of the host's folders.

@@ -24,7 +24,7 @@ class _Stat(msgspec.Struct):
     mode: int = 0
 
 
-class ContainerMount(msgspec.Struct, frozen=True, kw_only=True):
+class EnclosingMount(msgspec.Struct, frozen=True, kw_only=True):
     """The volume or host path in which a path of a container lies."""
 
     is_volume: bool
@@ -76,13 +76,13 @@ class ContainerFiles(msgspec.Struct, frozen=True):
             raise self._missing(folder)
         return CopyDestinationInfo(), folder
 
-    async def mount_of(self, path: str) -> ContainerMount | None:
+    async def mount_of(self, path: str) -> EnclosingMount | None:
         """Return the innermost mount that contains a path, or None."""
         request = PodmanRequest("GET", f"/containers/{self.container}/json")
         reply = await podman_api.run_in_thread(PodmanApi(self.podman).send_request, request)
         wanted = PurePosixPath(posixpath.normpath(path))
         mounts = (
-            ContainerMount(
+            EnclosingMount(
                 is_volume=each["Type"] == "volume",
                 source=Path(each["Source"]),
                 steps=wanted.relative_to(each["Destination"]).parts,
