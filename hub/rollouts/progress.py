@@ -33,7 +33,7 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
     has_moved = proved > memory.proved or wave > memory.wave
     is_last = wave >= len(inputs.rollout.waves) - 1
     is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
-    is_done = is_last and proved and not (is_pending or awaits_manual_promotion(inputs))
+    is_done = is_last and not (is_pending or awaits_manual_promotion(inputs)) and _is_tested(inputs)
     return replace(
         memory,
         wave=wave,
@@ -41,6 +41,12 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
         progress_at=inputs.now if has_moved else memory.progress_at,
         verdict="done" if is_done else memory.verdict,
     )
+
+
+def _is_tested(inputs: RolloutInput) -> bool:
+    """Return whether a replica passed, on a device that did not go offline before it finished."""
+    unfinished = {unit.node for unit in offline_pending_replicas(inputs)}
+    return any(unit.proved and unit.node not in unfinished for unit in inputs.scope.units)
 
 
 def update_progress_deadline(

@@ -150,3 +150,10 @@ def test_only_started_waves_have_offline_or_awaited_units() -> None:
     assert [each.slot for each in progress.offline_pending_replicas(inputs)] == ["n1"]
     assert not progress.awaits_health_checks(inputs)
     assert progress.awaits_health_checks(rollout_input(unit(1)))
+
+
+def test_rollout_is_not_done_if_its_only_device_went_offline_halfway() -> None:
+    database = proved(1, online=False)
+    migration = unit(1, slot="migrate", online=False, running=NEW, assigned=NEW, healthy=False)
+    assert advance(database, migration, wave=2).verdict == ""
+    assert advance(database, migration, proved(2), wave=2).verdict == "done"
