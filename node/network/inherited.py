@@ -68,11 +68,15 @@ class InheritedBackends(Struct):
         return merged
 
     def _was_used(self, endpoint: ContainerEndpoint, allowed: AllowedServices) -> bool:
-        # A published port also leads to an unhealthy container, if there is no other.
+        # A replica's own name also leads to an unhealthy container. So does a published port,
+        # if there is no other.
+        callable_services = (each.service for names in allowed.values() for each in names)
+        own_names = {each.address for each in callable_services if each.replica}
         key = (endpoint.deployment, endpoint.workload)
         services = {(e.service.deployment, e.service.workload) for e in allowed.get(key, ())}
         maps = ("replicas",) if key in services else ("ports", "ports_at")
-        targets = (value for name in maps for value in self.table.get(name, {}).values())
+        entries = (entry for name in maps for entry in self.table.get(name, {}).items())
+        targets = (value for match, value in entries if match.partition(" ")[0] not in own_names)
         return any(each.startswith(f"{endpoint.address} ") for each in targets)
 
 

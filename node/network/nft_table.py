@@ -213,6 +213,10 @@ def _backends(service: Service, state: NetworkState) -> list[str]:
         return sorted(local)
     remotes = [each for each in _remotes(key, state) if service.replica in {"", each.slot}]
     online = _rotate((*local, *(each.address for each in remotes)), state)
+    if service.replica and not online:
+        # Members of a cluster need to reach each other before they can become healthy.
+        running = sorted(e.address for e in state.published if e.slot == service.replica)
+        online = [*filter(None, (*running, *(each.unready for each in remotes)))][:1]
     if online or service in state.remote_services:
         return online
     return _offline_backends(remotes, state)

@@ -14,7 +14,6 @@ from edge.placement import ports
 from edge.services import policy
 from netmesh.mesh import seconds_since_boot
 from netmesh.view import MeshView
-from node.containers.network import veth
 from node.containers.network.veth import ContainerEndpoint
 from node.desired.agent import Agent
 from node.device import facts
@@ -245,7 +244,7 @@ class OverlayNetwork:
         if is_known:  # process IDs first, so that peers reset no connection to a new process
             called = (e for e in state.published if (e.deployment, e.workload) in state.served)
             keys = {e.address: process_keys[e.address] for e in called if e.address in process_keys}
-            announcements = peers.encode_process_ids(keys) | _announcements(state, self._announced)
+            announcements = peers.encode_process_ids(keys) | replica_announcements(state)
         for key in before.keys() - announcements.keys():
             self._mesh.withdraw(key)
         for key, body in announcements.items():
@@ -261,11 +260,8 @@ class OverlayNetwork:
         self._problem = problem
 
 
-def _announcements(state: NetworkState, before: Mapping[str, bytes] | None) -> dict[str, bytes]:
-    """Return the gossip entry of each local replica that peers may call.
-
-    ``before`` is None after a restart, when any running container may have connections.
-    """
+def replica_announcements(state: NetworkState) -> dict[str, bytes]:
+    """Return the gossip entry of each local replica that peers may call, healthy or not."""
     running: dict[str, list[ContainerEndpoint]] = {}
     for endpoint in state.published:
         if endpoint.address and (endpoint.deployment, endpoint.workload) in state.served:
@@ -274,13 +270,8 @@ def _announcements(state: NetworkState, before: Mapping[str, bytes] | None) -> d
     bodies = {}
     for key, copies in running.items():
         first = next((e.address for e in copies if e.name in state.healthy), "")
-        announced = peers.strip_serverless_port((before or {}).get(key, b""))
-        others = {each.address for each in copies} - {first}
-        draining = sorted(
-            e for e in others if before is None or veth.last_ipv4_octet(e) in announced
-        )
-        if first or draining:
-            bodies[key] = peers.encode_endpoints(first, draining[: peers.MAX_REPLICA_ENDPOINTS - 1])
+        others = sorted({each.address for each in copies} - {first})
+        bodies[key] = peers.encode_endpoints(first, others[: peers.MAX_REPLICA_ENDPOINTS - 1])
     for listener in state.function_ports:
         key = f"{peers.ENDPOINT_GOSSIP_PREFIX}{listener.slot}"
         bodies[key] = peers.encode_serverless_port(listener.port) + bodies.get(key, b"")

@@ -75,7 +75,9 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
     address: str = ""
     """The replica's container address, or "" if it accepts no new connections."""
     draining: tuple[str, ...] = ()
-    """Addresses of containers that only finish existing connections."""
+    """Addresses of containers that get no new connections to the service."""
+    unready: str = ""
+    """Where the replica's own name leads while none of its containers is healthy."""
     function_endpoint: str = ""
     """A serverless function's address and port in nftables syntax: ``240.0.5.1 . 4711``."""
     is_offline: bool = False
@@ -92,8 +94,8 @@ class RemoteReplica(Struct, frozen=True, kw_only=True):
 def encode_endpoints(address: str, draining: Iterable[str] = ()) -> bytes:
     """Encode the container addresses of a local replica for gossip.
 
-    ``address`` accepts new connections ("" for none); ``draining`` only finish old
-    ones.
+    ``address`` accepts new connections ("" for none); ``draining`` are the containers
+    that are not healthy yet, or only finish old connections.
     """
     return bytes([veth.last_ipv4_octet(address), *sorted(map(veth.last_ipv4_octet, draining))])
 
@@ -203,6 +205,7 @@ def _mark_offline(replica: RemoteReplica, *, is_last_resort: bool) -> RemoteRepl
         replica,
         address="",
         draining=replica.addresses,
+        unready="",
         function_endpoint="",
         is_offline=True,
         last_resort=replica.address if is_last_resort else "",
@@ -244,6 +247,7 @@ def _decode_replica(number: int, slot: str, body: bytes, owns: bool) -> RemoteRe
         slot=slot,
         address=first,
         draining=(*others, device) if port else tuple(others),
+        unready=min(others, default="") if owns and not first else "",
         function_endpoint=f"{device} . {port}" if port and owns else "",
     )
 

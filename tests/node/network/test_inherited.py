@@ -46,3 +46,12 @@ def test_remote_backend_is_kept_until_gossip_has_mentioned_it():
     assert (merged["replicas"], merged["shared"]) == ({"remote": REMOTE}, {"tcp . 80": ""})
     assert inherited.keep_remote_backends(EMPTY, {"240.0.2.9"}) == EMPTY
     assert inherited.keep_remote_backends(EMPTY, ()) == EMPTY
+
+
+def test_replica_name_does_not_prove_that_a_service_was_healthy():
+    one = Service(
+        deployment="a", workload="db", address="241.0.0.2", serves=DB.serves, replica=SLOT
+    )
+    allowed = {("a", "db"): [ServiceRecord(name="db-1", address=one.address, service=one)]}
+    table = {"replicas": {"241.0.0.2 . tcp . 5 . 1": LOCAL}}
+    assert not is_kept(InheritedBackends(table), allowed=allowed)

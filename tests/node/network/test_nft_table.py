@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 
 from edge.model import Port, Serve
 from edge.services.policy import Service, ServiceRecord
+from netmesh.view import MeshView, Peer
 from node.containers.network.veth import ContainerEndpoint
-from node.network import nft_table
+from node.network import nft_table, overlay, peers
 from node.network.nft_table import FunctionPort, NetworkState
 from node.network.peers import RemoteReplica
 
@@ -218,3 +219,29 @@ def test_backends_are_local_unless_the_service_is_spread_or_names_one_replica():
     assert targets_of(Service(**db, replica="shop/db.1")).keys() == {"240.0.7.9"}
     assert targets_of(Service(**db, replica="shop/db.2")).keys() == {"240.0.0.2"}
     assert not targets_of(Service(**db, replica="shop/db.3"))
+
+
+def test_only_its_own_name_reaches_a_replica_that_is_not_healthy_yet():
+    member, serves = endpoint(2, "db"), (Serve(port=5),)
+    local = {"endpoints": [member], "published": [member], "served": {("shop", "db"): serves}}
+    gossip = {"d-7": overlay.replica_announcements(NetworkState(**local))}
+
+    def remote(owner="d-7", state="alive"):
+        peer = Peer(device="d-7", name="n7", state=state, since=0.0)
+        view = MeshView(at=0.0, peers={"d-7": peer}, gossip=gossip)
+        return {"remotes": peers.remote_replicas({"d-7": 7}, view, lambda _slot: owner)}
+
+    def targets(replica, fields):
+        service = Service(
+            deployment="shop", workload="db", address="241.0.0.9", serves=serves, replica=replica
+        )
+        record = ServiceRecord(name="x", address=service.address, service=service)
+        table = nft_table.build_table(NetworkState(allowed={("shop", "web"): [record]}, **fields))
+        return set(table["replicas"].values())
+
+    assert targets(member.slot, local) == {"240.0.0.2 . 5"}
+    assert targets(member.slot, remote()) == {"240.0.7.2 . 5"}
+    assert not targets("", local) | targets("", remote())
+    assert not targets(member.slot, remote(owner="d-8")) | targets(
+        member.slot, remote(state="dead")
+    )
