@@ -28,6 +28,15 @@ def firmware(names: str) -> tuple[str]:
     return (f"_firmware {' '.join(files)}",)
 
 
+def stock(release: int, without: str) -> tuple[str]:
+    """Return the step that runs tests/stock on one Debian release, without some of its files."""
+    selection = {12: "bookworm", 13: "\"'not bookworm'\""}[release]
+    ignored = (f"--ignore=tests/stock/test_{name}.py" for name in without.split())
+    return (f"stock -k {selection} {' '.join(ignored)}",)
+
+
+STOCK_SYSTEM, STOCK_OPERATION = "apparmor hub sandbox tunnel uninstall", "firewalls soak"
+
 PARTS = {
     "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
     "adversary": Part(10, "100,000 forged messages", ("adversary",)),
@@ -111,8 +120,10 @@ PARTS = {
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak": Part(30, "a real application through 150 random events", ("soak",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
-    "stock-12": Part(25, "the packages on Debian 12", ("stock -k bookworm",)),
-    "stock-13": Part(25, "the packages on Debian 13", ("""stock -k "'not bookworm'" """,)),
+    "stock-12": Part(25, "packages and units on Debian 12", stock(12, STOCK_OPERATION)),
+    "stock-13": Part(30, "the same on Debian 13", stock(13, STOCK_OPERATION)),
+    "stock-12-events": Part(20, "soak events and firewalls on Debian 12", stock(12, STOCK_SYSTEM)),
+    "stock-13-events": Part(25, "the same on Debian 13", stock(13, STOCK_SYSTEM)),
     "debian-install": Part(
         30, "docs/start/install.md on bare Debian machines", integration("bare_debian")
     ),
