@@ -1,4 +1,4 @@
-"""Listing Podman's AppArmor profiles; tests/firmware/test_debian.py tests the rules."""
+"""Listing Podman's AppArmor profiles; tests/stock/test_apparmor.py tests the rules."""
 
 from edge.install import apparmor
 
