@@ -91,7 +91,8 @@ def test_the_printed_command_opens_the_firewall_for_good(device: Device, name: s
     firewall, command = FIREWALLS[name], firewalls.allow_containers_command(name)
     device.run(firewall.enable)
     try:
-        assert not device.can_fetch("wall", "caller", "http://web/")
+        # Not a service call: firewalld forwards all connections with a translated address.
+        assert not device.can_fetch("wall", "caller", f"http://{device.lab.registry}/v2/")
         device.run("systemctl restart edge-node")  # or it notices within five minutes
         (remedy,) = device.wait(lambda: remedies(device), f"doctor reports {name}")
         assert command in remedy
