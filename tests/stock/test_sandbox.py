@@ -94,7 +94,10 @@ def test_one_ulimit_leaves_the_others_as_podman_sets_them(device: Device, app: s
     table = device.run(f"cat /proc/{device.pid(app)}/limits")
     hard = dict(re.findall(r"Max (open files|processes|core file size) +\S+ +(\S+)", table))
     assert hard["core file size"] == "0"
-    assert [hard["open files"], hard["processes"]] == plain.split()
+    open_files, processes = map(int, plain.split())
+    assert int(hard["open files"]) == open_files
+    # Podman 4.3 itself lowers this one to 2**20 if a container has any other ulimit.
+    assert int(hard["processes"]) >= min(processes, 2**20)
 
 
 @pytest.mark.usefixtures("app")
