@@ -248,6 +248,21 @@ def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
         assert shell.code() == 5
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
+def test_terminating_edgectl_ends_the_remote_command(fleet, number):
+    script = "echo started; busybox sleep 888; true"
+    with remote_access.terminal(fleet, "exec", "till", "--", "sh", "-c", script) as command:
+        command.hear("started")
+        command.program.send_signal(number)
+        assert command.code() == -number
+
+    def is_running():
+        return "sleep 888" in fleet.edgectl("exec", "till", "--", "busybox", "ps").stdout
+
+    wait(lambda: not is_running(), "the command has ended", within=30)
+
+
 def test_port_forward_works_and_restart_keeps_the_container(fleet):
     before = fleet.containers("n1", "till")
     with remote_access.forwarded(fleet, "till", "0:80") as url:

@@ -48,7 +48,10 @@ def execute(
             kind=os.environ.get("TERM", "") if tty else "",
             has_input=stdin,
         )
-        with call_client.open_call(fleet, row.node, "exec", body) as stream:
+        with (
+            console.unwind_on_termination(),
+            call_client.open_call(fleet, row.node, "exec", body) as stream,
+        ):
             if tty:
                 console.forward_resizes(stream)
             with console.raw_mode() if tty else nullcontext():

@@ -69,6 +69,31 @@ def raw_mode() -> Iterator[None]:
         termios.tcsetattr(descriptor, termios.TCSADRAIN, before)
 
 
+@contextmanager
+def unwind_on_termination() -> Iterator[None]:
+    """Let a block clean up on SIGTERM or SIGHUP, before the signal ends the process.
+
+    Otherwise the device would keep a command running until the session times out.
+    """
+    received: list[int] = []
+
+    def unwind(number: int, _frame: object) -> None:
+        received.append(number)
+        if len(received) == 1:  # a closing terminal sends several
+            raise SystemExit
+
+    fatal = [e for e in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(e) == signal.SIG_DFL]
+    for number in fatal:
+        signal.signal(number, unwind)
+    try:
+        yield
+    finally:
+        for number in fatal:
+            signal.signal(number, signal.SIG_DFL)
+        if received:
+            signal.raise_signal(received[0])
+
+
 def forward_stdin(stream: DeviceStream) -> None:
     """Send stdin to the device from a separate thread, until end of file."""
 
