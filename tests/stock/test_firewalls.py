@@ -48,7 +48,8 @@ FIREWALLS = {
     "ufw": Firewall("ufw allow 22/tcp && ufw --force enable", "ufw reload", "ufw disable"),
     "firewalld": Firewall(
         "systemctl enable --now firewalld && firewall-cmd --state",
-        "firewall-cmd --reload",
+        # An emulated reload can outlast D-Bus's timeout. The state is reported only after it.
+        "firewall-cmd --reload || timeout 300 sh -c 'until firewall-cmd --state; do :; done'",
         "systemctl disable --now firewalld",
     ),
 }
