@@ -18,10 +18,10 @@ Passwords stay in this file: they never appear in an API response or a log.
 
 import base64
 import binascii
+import posixpath
 import re
 import tomllib
 from collections.abc import Iterator
-from pathlib import PurePath
 from typing import Annotated, Literal
 from urllib.parse import SplitResult, urlsplit
 
@@ -123,7 +123,8 @@ def _parse_receiver(name: str, table: object, source: str) -> Receiver:
     for problem in _problems(receiver):
         raise ConfigError(f"cannot use {name} in {source}: {problem}")
     if receiver.ca_file:
-        return structs.replace(receiver, ca_file=str(PurePath(source).parent / receiver.ca_file))
+        path = posixpath.join(posixpath.dirname(source), receiver.ca_file)
+        return structs.replace(receiver, ca_file=path)
     return receiver
 
 
