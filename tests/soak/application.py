@@ -63,7 +63,7 @@ secrets = {{ password = "$PGPASSWORD" }}
 volumes = ["backups:/backups"]
 needs = ["postgres"]
 failover = "none"
-run = {{ at = "* * * * *", retries = 2, timeout = "{stop_after}s" }}
+run = {{ at = "{backup_at}", retries = 2, timeout = "{stop_after}s" }}
 """
 MIGRATION = "CREATE TABLE IF NOT EXISTS orders (id text PRIMARY KEY)"
 
@@ -169,6 +169,8 @@ def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Se
         reporting=f'SOAK_HOST = "{fleet.host_address}", SOAK_PORT = "{report_port}"',
         health=f'every = "{fleet.slowdown}s", timeout = "{timeout}s", start_period = "5m"',
         stop_after=4 * timeout,
+        # An emulated device needs most of a minute to run one container.
+        backup_at="* * * * *" if fleet.slowdown == 1 else "0 2 * * *",
         web_replicas=min(2, len(fleet.devices)),
         migration="no SQL" if settings.is_broken else MIGRATION,
         retries=0 if settings.is_broken else 2,
