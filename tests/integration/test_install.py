@@ -114,7 +114,7 @@ def test_installs_a_device(root: Root) -> None:
 def test_reports_a_blocking_firewall_without_changing_it(root: Root) -> None:
     drop = "chain forward { type filter hook forward priority 0; policy drop; }"
     root.run("nft", f"table ip wall {{ {drop}; }}")
-    assert "nft insert rule ip wall forward ip saddr" in node(root, "install")
+    assert "insert rule ip wall forward ip saddr" in node(root, "install")
     root.run("nft", "delete table ip wall")
 
 

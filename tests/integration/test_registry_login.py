@@ -141,7 +141,7 @@ def test_disk_push_uses_the_fleet_login(shop):
 def test_login_is_listed_as_a_registry_and_not_as_a_secret(shop):
     assert shop.rows("secret", "list") == []
     (row,) = shop.rows("registry", "list")
-    assert shop.edgectl("registry", "list", "-o", "yaml").stdout.startswith("- ")
+    assert shop.ec("registry", "list", "-o", "yaml").stdout.startswith("- ")
     expected = {"registry": shop.host, "username": NAME, "own_ca": True}
     expected |= {"plain_http": False, "mirror": ""}
     assert row == {**expected, "nodes": ["n1"]}
