@@ -87,6 +87,8 @@ class BudgetInput(Struct, frozen=True, kw_only=True):
     """How many of the local replicas cannot fail over."""
     down: int = 0
     """How many local replicas are unhealthy or updating, not counting the one to be stopped."""
+    updating: int = 0
+    """How many of those have begun their update, or have none to wait for."""
     is_down: bool = False
     """Whether the replica to be stopped is already unhealthy."""
     others: Mapping[str, BudgetPeer] = field(default_factory=dict)
@@ -257,8 +259,10 @@ class DisruptionBudget(Struct, kw_only=True):
         """Return why no replica may be stopped now, or "" if one may."""
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
-            own = f"{inputs.down} other replicas on this device are not ready"
-            return f"waiting: {own}" if inputs.down >= allowed and not inputs.is_down else ""
+            # Replicas that are all down, as after a reboot, must still be updated in turn.
+            blocking = inputs.updating if inputs.is_down else inputs.down
+            own = f"{blocking} other replicas on this device are not ready"
+            return f"waiting: {own}" if blocking >= allowed else ""
         if now < self.started_at + BUDGET_PROMISE_TTL:
             return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)

@@ -228,13 +228,15 @@ class UpdatePermits(Struct, kw_only=True):
         timeout = _timeout(name, inputs)
         since = {each: self._down_since.get(each, NEVER_TIMESTAMP) for each in own}
         down = {each for each in own if each in self._granted or now - since[each] < timeout}
+        counted = [e for e in down - {slot} if e in self._granted or not own[e].is_exempt]
         rollout = inputs.rollouts.get(name)
         needs_others = is_asked or slot is not None
         return BudgetInput(
             wants_update=slot is not None,
             replicas=len(own),
             fixed=sum(not each.can_move for each in own.values()),
-            down=sum(each in self._granted or not own[each].is_exempt for each in down - {slot}),
+            down=len(counted),
+            updating=sum(each in self._granted or each not in self._wants for each in counted),
             is_down=slot in down,
             others=_budget_peers(self.me, name, inputs) if needs_others else {},
             limit=rollout.max_unavailable if rollout else disruption_budget.DEFAULT_MAX_UNAVAILABLE,
