@@ -260,9 +260,9 @@ class DisruptionBudget(Struct, kw_only=True):
         if not inputs.others:
             allowed = self._allowed(inputs, inputs.replicas)
             # Replicas that are all down, as after a reboot, must still be updated in turn.
-            blocking = inputs.updating if inputs.is_down else inputs.down
-            own = f"{blocking} other replicas on this device are not ready"
-            return f"waiting: {own}" if blocking >= allowed else ""
+            busy = inputs.updating if inputs.is_down else inputs.down
+            own = f"{busy} other replicas on this device are not ready"
+            return f"waiting: {own}" if busy >= allowed else ""
         if now < self.started_at + BUDGET_PROMISE_TTL:
             return "waiting for neighbours: the daemon has just started"
         promised = self._promised_to(inputs, now)
