@@ -1,7 +1,7 @@
 """Measure the resource use of an idle device with five workloads, against a Swarm worker.
 
-Tutti: all resident processes count. These are edge-node, one conmon per container, and the guard,
-because one workload is ``strict``. Five HTTP probes run every ten seconds. The device is one of
+Tutti: all resident processes count. These are edge-node, dnsmasq, one conmon per container, and the
+guard, because one workload is ``strict``. Five HTTP probes run every 10 s. The device is one of
 three equally loaded devices in a site. Podman's API service must not be running at the end, and its
 CPU time counts if it ran in between. The containers' own processes, including their init, do not
 count for either system.
@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from edge.image.package.debian import NODE_PACKAGE
 from edge.lab import processes
 from edge.lab.layout import LabMachine
+from edge.services import site_dns
 from tests.bench import fleet as fleets
 from tests.bench import http_probe, measure, packages, swarm, usage
 from tests.bench.fleet import Fleet
@@ -197,7 +198,7 @@ def _device(fleet: Fleet) -> LabMachine:
 
 
 def _resident(fleet: Fleet) -> set[int]:
-    """Return the PIDs of edge-node, the guard and the containers' conmon processes."""
+    """Return the PIDs of edge-node, the guard, dnsmasq and the containers' conmon processes."""
     node = _device(fleet)
     monitors = fleet.monitors(node)
     if len(monitors) != WORKLOADS:
@@ -205,7 +206,11 @@ def _resident(fleet: Fleet) -> set[int]:
     guards = usage.find_processes("guard.sh", f"{node.run}/")
     if len(guards) != 1:
         raise BenchFailed(f"expected one guard, found {len(guards)}")
-    return {fleet.agent(node.name), *monitors, *guards}
+    listed = fleet.lab.run(node.name, f"ip netns pids {node.namespace}")
+    dns_servers = set(map(int, listed.split())) & usage.find_processes(site_dns.PROCESS_NAME)
+    if not dns_servers:
+        raise BenchFailed("cannot find the device's DNS server")
+    return {fleet.agent(node.name), *monitors, *guards, *dns_servers}
 
 
 def _read(fleet: Fleet) -> Reading:
