@@ -197,10 +197,9 @@ def _plan(
     ledger = opened.ledger
     before = ledger.deployments.get(deployment.name)
     others = [each for each in ledger.deployments.values() if each is not before]
-    known = device_rows.with_extra_labels(
-        device_rows.scheduler_views(rows.nodes, ledger), rows.labels
-    )
-    views = distribution.devices_after_changes(known, sealed)
+    known = device_rows.scheduler_views(rows.nodes, ledger)
+    labelled = device_rows.with_extra_labels(known, rows.labels)
+    views = distribution.devices_after_changes(labelled, sealed)
     current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
     counts = replica_counts.count_replicas(row.slot for row in rows.replicas if row.wanted)
     sized = replica_counts.with_replica_counts(deployment, counts)
