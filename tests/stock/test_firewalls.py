@@ -104,7 +104,8 @@ def test_the_printed_command_opens_the_firewall_for_good(device: Device, name: s
         assert_connected(device)
         device.run("sync")
         device.power_cycle()
-        assert name in device.run("nft list chains")
+        # firewalld's unit is active before it has loaded its rules.
+        device.wait(lambda: name in device.run("nft list chains"), f"{name} has loaded its rules")
         assert_connected(device)
         assert not firewalls.blocking_firewall(device.run("nft --json list ruleset"))
     finally:
