@@ -28,14 +28,16 @@ def firmware(names: str) -> tuple[str]:
     return (f"_firmware {' '.join(files)}",)
 
 
-def stock(release: int, without: str) -> tuple[str]:
-    """Return the step that runs tests/stock on one Debian release, without some of its files."""
-    selection = {12: "bookworm", 13: "\"'not bookworm'\""}[release]
-    ignored = (f"--ignore=tests/stock/test_{name}.py" for name in without.split())
+def stock(release: int, wanted: str) -> tuple[str]:
+    """Return the step that runs some files of tests/stock on one Debian release."""
+    selection = {12: "bookworm", 13: "trixie"}[release]
+    others = (name for name in STOCK_FILES.split() if name not in wanted.split())
+    ignored = (f"--ignore=tests/stock/test_{name}.py" for name in others)
     return (f"stock -k {selection} {' '.join(ignored)}",)
 
 
-STOCK_SYSTEM, STOCK_OPERATION = "apparmor hub sandbox tunnel uninstall", "firewalls soak"
+STOCK_SYSTEM, STOCK_NETWORK = "apparmor hub sandbox uninstall", "firewalls tunnel"
+STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} soak"
 
 PARTS = {
     "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
@@ -120,10 +122,12 @@ PARTS = {
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak": Part(30, "a real application through 150 random events", ("soak",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
-    "stock-12": Part(25, "packages and units on Debian 12", stock(12, STOCK_OPERATION)),
-    "stock-13": Part(30, "the same on Debian 13", stock(13, STOCK_OPERATION)),
-    "stock-12-events": Part(20, "soak events and firewalls on Debian 12", stock(12, STOCK_SYSTEM)),
-    "stock-13-events": Part(25, "the same on Debian 13", stock(13, STOCK_SYSTEM)),
+    "stock-12": Part(15, "packages and units on Debian 12", stock(12, STOCK_SYSTEM)),
+    "stock-13": Part(15, "the same on Debian 13", stock(13, STOCK_SYSTEM)),
+    "stock-12-network": Part(25, "firewalls and WireGuard on Debian 12", stock(12, STOCK_NETWORK)),
+    "stock-13-network": Part(25, "the same on Debian 13", stock(13, STOCK_NETWORK)),
+    "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak")),
+    "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak")),
     "debian-install": Part(
         30, "docs/start/install.md on bare Debian machines", integration("bare_debian")
     ),
