@@ -9,7 +9,7 @@ import re
 from edge import text_utils
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlNode
-from edge.ctl.compose.project import TOP_LEVEL_KEYS
+from edge.ctl.compose.loading import TOP_LEVEL_KEYS
 from edge.errors import ManifestError
 
 STANDARD_FILE_STEMS = ("compose", "docker-compose")

@@ -10,8 +10,9 @@ import msgspec
 
 from edge import manifest
 from edge.ctl.compose import project
+from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
-from edge.ctl.compose.project import ConversionRequest, ConversionResult
+from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import terminal, toml
 from edge.errors import ManifestError
