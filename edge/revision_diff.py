@@ -226,7 +226,8 @@ FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
         ("lease", "stop_after", "window.lasts", "window.spread"), format_exact_duration
     ),
     **dict.fromkeys(
-        ("health.every", "health.timeout", "health.start_period"), format_exact_duration
+        ("health.every", "health.timeout", "health.start_period", "health.start_interval"),
+        format_exact_duration,
     ),
     **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), format_exact_duration),
 }

@@ -52,6 +52,8 @@ class Draft:
     disk_line: int = field(default=0, compare=False)
     has_default_failover: bool = field(default=False, compare=False)
     """Whether the manifest omits `failover`."""
+    image_health_keys: tuple[str, ...] = ()
+    """The health check settings that the image's ``HEALTHCHECK`` supplies."""
 
     @property
     def name(self) -> str:
@@ -127,7 +129,11 @@ def resolve(manifest: Manifest, images: Mapping[str, Image]) -> tuple[Workload, 
                 raise image_error(manifest, name, problem)
     return tuple(
         msgspec.structs.replace(
-            draft.template, image=images[draft.image], disk=images.get(draft.disk)
+            draft.template,
+            image=images[draft.image],
+            disk=images.get(draft.disk),
+            # A check without a command needs the image's configuration, which edgectl reads later.
+            health=None if "command" in draft.image_health_keys else draft.template.health,
         )
         for draft in manifest.workloads
     )

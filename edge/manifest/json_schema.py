@@ -200,8 +200,13 @@ def _health() -> Schema:
         "timeout": (DURATION, 'The timeout of each check. Default: "2s".'),
         "start_period": (DURATION, "How long after a start failed checks are ignored."),
         "fail_after": (_integer(1, 1000), "Consecutive failures until unhealthy. Default: 3."),
+        "restart": (BOOLEAN, "Restart an unhealthy container. Default: true."),
+        "start_interval": (DURATION, "The interval between checks during `start_period`."),
+        "from_image": (BOOLEAN, "Take missing settings from the image's HEALTHCHECK."),
     }
-    return {**_table(keys), "oneOf": [{"required": [probe]} for probe in sections.PROBE_KINDS]}
+    probes = [{"required": [probe]} for probe in sections.PROBE_KINDS]
+    inherited = {"required": ["from_image"], "not": {"anyOf": probes}}
+    return {**_table(keys), "oneOf": [*probes, inherited]}
 
 
 def _job() -> Schema:

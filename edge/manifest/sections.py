@@ -49,6 +49,10 @@ HEALTH_KEY_HINTS = {
     "test": "write `command`",
 }
 """Docker Compose health check key → a hint that names the key to use in a manifest."""
+DOCKER_HEALTH_DEFAULTS = Health(every=30.0, timeout=30.0)
+"""The defaults with ``from_image``, for the settings that the image does not have either."""
+IMAGE_HEALTH_KEYS = ("command", "every", "timeout", "start_period", "fail_after")
+"""The health check settings that an image's `HEALTHCHECK` can supply."""
 MAX_JOB_START_DELAY = 31 * DAY
 RETRIES_MAX = 100
 JOB_TIMEOUT_RANGE = (1.0, 7 * DAY)
@@ -132,10 +136,10 @@ def read_health_check(table: TomlTable) -> Health | None:
     """Return a workload's health check, None if it has none."""
     if "health" not in table:
         return None
-    default = Health()
-    inner = table.subtable("health", toml_keys_of_struct(Health) | HEALTH_KEY_HINTS)
-    probes = [probe for probe in PROBE_KINDS if probe in inner]
-    if len(probes) != 1 or inner.content[probes[0]] in ("", []):
+    inner, inherited = _health_table(table), read_image_health_keys(table)
+    default = DOCKER_HEALTH_DEFAULTS if inherited else Health()
+    probes = [probe for probe in PROBE_KINDS if probe in inner or probe in inherited]
+    if len(probes) != 1 or inner.content.get(probes[0]) in ("", []):
         raise inner.place.error("cannot probe: write exactly one of http, tcp, command in `health`")
     if probes != ["command"] and table.content.get("network") == "none":
         problem = 'cannot probe over the network with network = "none"'
@@ -149,7 +153,23 @@ def read_health_check(table: TomlTable) -> Health | None:
         timeout=inner.read_seconds("timeout", PROBE_TIMEOUT_RANGE, default.timeout),
         start_period=inner.read_seconds("start_period", START_PERIOD_RANGE, default_start),
         fail_after=inner.read("fail_after", scalars.int_parser(1, 1000), default.fail_after),
+        restart=inner.read("restart", scalars.parse_bool, default=True),
+        start_interval=inner.read_seconds("start_interval", PROBE_INTERVAL_RANGE),
     )
+
+
+def read_image_health_keys(table: TomlTable) -> tuple[str, ...]:
+    """Return the health check settings that are left to the image's `HEALTHCHECK`."""
+    inner = _health_table(table)
+    if not inner.read("from_image", scalars.parse_bool, default=False):
+        return ()
+    written = {"command" if key in PROBE_KINDS else key for key in inner.content}
+    return tuple(key for key in IMAGE_HEALTH_KEYS if key not in written)
+
+
+def _health_table(table: TomlTable) -> TomlTable:
+    keys = toml_keys_of_struct(Health) | {"from_image": ""} | HEALTH_KEY_HINTS
+    return table.subtable("health", keys)
 
 
 def read_job_settings(table: TomlTable) -> Run | None:
@@ -235,8 +255,9 @@ def read_dependencies(table: TomlTable, name: str) -> tuple[str, ...]:
 def _need(value: object) -> str:
     text = scalars.parse_text(value)
     name, colon, outcome = text.partition(":")
-    if not is_name(name) or (colon and outcome != "failed"):
-        raise scalars.invalid_value_error(text, 'write a workload name: "store" or "store:failed"')
+    if not is_name(name) or (colon and outcome not in {"failed", "started", "optional"}):
+        advice = 'write a workload name: "store", "store:failed", "store:started" or '
+        raise scalars.invalid_value_error(text, f'{advice}"store:optional"')
     return text
 
 

@@ -142,6 +142,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         files=config_files.read_files(table),
         line=table.place.at("qemu" if disk else "image").line,
         has_default_failover="failover" not in table,
+        image_health_keys=sections.read_image_health_keys(table),
         disk_line=table.place.at("disk").line,
         ports_line=table.place.at("ports").line,
         is_exposed=sections.EXPOSED_PORTS_KEYWORD in table.read_list("serves", lambda each: each),

@@ -187,6 +187,13 @@ class Health(Value, frozen=True):
     """Seconds after the container starts during which failed checks are ignored."""
     fail_after: Annotated[int, Meta(ge=1, le=1000)] = 3
     """Failures in a row that make a replica unhealthy."""
+    restart: Annotated[bool, Since(11, called="health.restart")] = True
+    """Whether an unhealthy container is killed and restarted; if not, it is only marked."""
+    start_interval: Annotated[float, Meta(ge=0, le=86400), Since(11)] = 0.0
+    """Seconds between a new container's checks during `start_period`; `every` applies afterwards.
+
+    With 0, it is checked at once and then at growing intervals, until its first success.
+    """
 
 
 class Security(Value, frozen=True):
@@ -352,7 +359,13 @@ class Workload(Value, frozen=True):
     """Whether callers prefer a replica on their own device; ``auto`` does unless autoscaled."""
     run: Annotated[Run | None, Since(8)] = None
     """The job settings; None for a long-running workload."""
-    needs: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8)] = ()
+    needs: Annotated[
+        tuple[Short, ...],
+        Meta(max_length=64),
+        Since(8),
+        Since(11, text=":started", called="NAME:started in needs"),
+        Since(11, text=":optional", called="NAME:optional in needs"),
+    ] = ()
     """The workloads of the same deployment that this one waits for before it starts."""
     hours: Annotated[Hours | None, Since(8)] = None
     """When the workload runs; None means always."""

@@ -1,20 +1,22 @@
 """Dependencies between workloads (``needs``): ``store``, ``migrate``, ``send:failed``.
 
-A workload waits until a service is healthy, or until a job has succeeded or failed. All
-of them run on one device, so no coordination is needed. A job that depends on another
-job is a *step*, and belongs to that job's run.
+A workload waits until a service is healthy, or until a job has succeeded or failed. With
+``:started`` it waits only for the container's start, and with ``:optional`` a failure ends the wait
+too. All of them run on one device, so no coordination is needed. A job that depends on another
+job's success or failure is a *step*, and belongs to that job's run.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import Literal, NamedTuple
+from typing import Literal, NamedTuple, cast
 
 from msgspec import structs
 
-from edge.model import Port, Workload
+from edge.model import WELL, Port, ReplicaStatus, Workload
 from edge.text_utils import closest_match
 
-JobOutcome = Literal["done", "failed"]
-ON_FAILURE_SUFFIX = ":failed"
+Condition = Literal["done", "failed", "started", "optional"]
+STEP_CONDITIONS = frozenset({"done", "failed"})
+"""The conditions that make a job a step of the job that it needs."""
 PLACEMENT_FIELDS = ("replicas", "every", "failover", "rejoin", "require", "prefer", "sites")
 """The workload fields that determine its placement."""
 
@@ -23,19 +25,36 @@ class Dependency(NamedTuple):
     """One entry of ``needs``: a workload, and the outcome to wait for."""
 
     workload: str
-    outcome: JobOutcome = "done"
+    outcome: Condition = "done"
 
 
 def parse_dependency(entry: str) -> Dependency:
     """Parse one entry of ``needs``."""
-    name = entry.removesuffix(ON_FAILURE_SUFFIX)
-    return Dependency(name, "failed" if name != entry else "done")
+    name, _, condition = entry.partition(":")
+    return Dependency(name, cast("Condition", condition or "done"))
+
+
+def is_condition_met(
+    condition: Condition, needed: Workload, status: ReplicaStatus, *, is_running: bool
+) -> bool:
+    """Return whether a replica of a dependency lets its dependants start.
+
+    ``is_running`` is whether the replica has a running container.
+    """
+    if status.healthy and status.state in ({"done"} if needed.run else WELL):
+        return True
+    if condition == "started":
+        has_run = status.restarts > 0 or status.state in {"failed", *WELL}
+        return has_run or (is_running and not status.old_running)
+    is_unhealthy = status.state == "running" and not needed.run
+    has_failed = is_unhealthy or status.restarts > 0 or status.state in {"failed", "backing-off"}
+    return condition == "optional" and has_failed
 
 
 def job_dependencies(workload: Workload, jobs: Iterable[str]) -> tuple[Dependency, ...]:
-    """Return the workload's dependencies on any of these jobs."""
-    known = frozenset(jobs)
-    return tuple(need for each in workload.needs if (need := parse_dependency(each))[0] in known)
+    """Return the workload's dependencies on the success or failure of any of these jobs."""
+    known, needs = frozenset(jobs), map(parse_dependency, workload.needs)
+    return tuple(e for e in needs if e.workload in known and e.outcome in STEP_CONDITIONS)
 
 
 def is_workflow_step(workload: Workload, jobs: Iterable[str]) -> bool:
@@ -211,7 +230,8 @@ def _dependency_problem(workload: Workload, need: Dependency, known: Mapping[str
         return f"{problem}; add run = {{}} to make it one"
     if workload.run is None and need.outcome == "failed":
         return "cannot make a service wait for a failure: write run = {} to make it a job"
-    if workload.run is None and other.run is not None and not other.run.is_once:
+    has_trigger = other.run is not None and not other.run.is_once
+    if workload.run is None and has_trigger and need.outcome != "started":
         problem = f"cannot make a service wait for {need.workload}, a job with a trigger"
         return f"{problem}: it can only wait for a job with run = {{}}"
     return ""
