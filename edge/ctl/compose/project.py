@@ -29,6 +29,7 @@ from edge.ctl.compose.service import (
     limits,
     network,
     passwords,
+    ports,
     process,
     storage,
     syntax,
@@ -43,6 +44,7 @@ KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     process.translate_process_settings,
     environment.translate_environment,
+    ports.translate_published_ports,
     network.translate_ports_and_network,
     storage.translate_mounts,
     configs.translate_configs_and_secrets,
@@ -125,7 +127,7 @@ def _referenced_ports(services: Mapping[str, YamlCursor]) -> dict[str, frozenset
         for name, port in _HOST_PORT.findall(text):
             if 1 <= int(port) < 2**16:
                 referenced.setdefault(name, set()).add(int(port))
-    return {name: frozenset(ports) for name, ports in referenced.items()}
+    return {name: frozenset(numbers) for name, numbers in referenced.items()}
 
 
 def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, YamlCursor]]:

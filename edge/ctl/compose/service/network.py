@@ -1,26 +1,24 @@
-"""Translates a Compose service's ``ports``, ``expose``, DNS aliases and ``extra_hosts``."""
+"""Translates a Compose service's ``network_mode``, ``expose``, DNS aliases and ``extra_hosts``."""
 
 import re
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Translation
+from edge.ctl.compose.service import ports
 
-_RANGE = re.compile(r"\d{1,5}(?:-\d{1,5})?", re.ASCII)
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
-_ADVICE = 'write "8080:80", with the host port first'
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The `serves` entry that lets other services reach all of an image's `EXPOSE` ports."""
 HOST_GATEWAY = "host-gateway"
 DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
 """The host names under which a container can reach the device that it runs on."""
 SHARED_NETWORK_PREFIXES = ("service:", "container:")
-WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - only compared, never bound
 
 
 def translate_ports_and_network(service: ComposeService) -> Iterator[Translation]:
-    """Yield the published ports, and the ports that other services can reach."""
+    """Yield the network mode, and the names and ports that other services can reach."""
     yield from _hosts(service)
     mode = service.fields.get("network_mode")
     network = "bridge" if mode is None else mode.text()
@@ -34,8 +32,6 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
             why = "all ports are open" if network == "host" else "the service has no network"
             yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
-    for entry in service.get_list("ports"):
-        yield ManifestField.list_item("ports", _published(entry), entry)
     for text, entry in _served(service).items():
         yield ManifestField.list_item("serves", int(text) if text.isdecimal() else text, entry)
     if len(service.project.workloads) > 1:
@@ -64,8 +60,8 @@ def _hosts(service: ComposeService) -> Iterator[Translation]:
 def _served(service: ComposeService) -> dict[str, YamlCursor]:
     """Return every container port that the Compose file mentions, in the manifest's syntax."""
     served: dict[str, YamlCursor] = {}
-    for entry in service.get_list("ports"):
-        served |= dict.fromkeys(_container_ports(_published(entry)), entry)
+    for text, entry in ports.container_ports(service).items():
+        served |= dict.fromkeys(_container_ports(text), entry)
     for entry in service.get_list("expose"):
         text = entry.text()
         if not _EXPOSED.fullmatch(text):
@@ -73,8 +69,8 @@ def _served(service: ComposeService) -> dict[str, YamlCursor]:
         served |= dict.fromkeys(_container_ports(text.rstrip("/")), entry)
     container_name = service.get("container_name")
     for name in (service.name, container_name.text() if container_name else ""):
-        ports = service.project.referenced_ports.get(name, ())
-        served |= {str(e): service.at for e in sorted(ports) if str(e) not in served}
+        numbers = service.project.referenced_ports.get(name, ())
+        served |= {str(e): service.at for e in sorted(numbers) if str(e) not in served}
     return served
 
 
@@ -91,45 +87,6 @@ def _aliases(service: ComposeService) -> dict[str, YamlCursor]:
     names |= service.project.link_aliases.get(service.name, {})
     taken = {*service.project.workloads.values(), "localhost"}
     return {name: at for name, at in names.items() if name not in taken}
-
-
-def _published(at: YamlCursor) -> str:
-    """Convert a published port to manifest syntax."""
-    if at.is_map:
-        return _long_syntax_port(at)
-    text, _, protocol = at.text().strip().partition("/")
-    *before, inside = text.rsplit(":", 2)
-    host, address = before.pop() if before else "", "".join(before)
-    if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
-        raise at.invalid_value_error(_ADVICE)
-    return _format_port(at, (address, host, inside), protocol)
-
-
-def _long_syntax_port(at: YamlCursor) -> str:
-    fields = {key: each.text() for key, each in at.mapping_entries().items() if each.is_scalar}
-    if not fields.get("target"):
-        raise at.error("cannot publish a port without `target`, the container port")
-    inside, host = fields["target"], fields.get("published", "")
-    if not all(_RANGE.fullmatch(each) for each in (inside, host or inside)):
-        raise at.error("cannot parse `target` or `published`: write port numbers")
-    address, protocol = fields.get("host_ip", ""), fields.get("protocol", "")
-    return _format_port(at, (address, host, inside), protocol)
-
-
-def _format_port(at: YamlCursor, parts: tuple[str, str, str], protocol: str) -> str:
-    address, host, container = parts
-    if not host:
-        problem = f"cannot publish port {container} on a random host port"
-        raise at.error(f'{problem}: write "{container}:{container}", host port first')
-    if ("-" in host) != ("-" in container):
-        problem = f"cannot map the host range {host} to a single container port"
-        raise at.error(f'{problem}: write one, "{host.partition("-")[0]}:{container}"')
-    address = address.strip("[]")
-    address = "" if address in WILDCARD_ADDRESSES else address
-    address = f"[{address}]" if ":" in address else address
-    prefix = f"{address}:" if address else ""
-    suffix = f"/{protocol.lower()}" if protocol.lower() not in {"", "tcp"} else ""
-    return f"{prefix}{host}:{container}{suffix}"
 
 
 def _container_ports(port: str) -> Iterator[str]:
