@@ -15,10 +15,11 @@ from msgspec.structs import replace
 
 from edge import envelope, manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import images, kubernetes, overrides, planner, wave_resolution
+from edge.ctl.deploy import downgrade, images, kubernetes, overrides, planner, wave_resolution
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
+from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
@@ -28,6 +29,7 @@ from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.manifest import Manifest
 from edge.model import Workload
+from edge.names import workload_of
 from edge.secret_files import SECRET_FILES_FEATURE
 from edge.units import MIB
 
@@ -184,6 +186,7 @@ def prepare_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
+    request = _downgrade_for_old_machines(opened, request, rows)
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
@@ -217,6 +220,35 @@ def build_request(
         optional_secrets=parsed.optional_secrets,
         is_compose=parsed.section != "workload",
     )
+
+
+def _downgrade_for_old_machines(
+    opened: Fleet, request: DeployRequest, rows: FleetStatus
+) -> DeployRequest:
+    """Return a Compose request that the hub and the deployment's devices can read.
+
+    Prints what is lost, and which machines to upgrade.
+    """
+    if not request.is_compose:
+        return request
+    workloads, losses = downgrade.downgrade_workloads(request.workloads)
+    if workloads == request.workloads:
+        return request
+    views = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    placed = device_rows.devices_by_replica(rows.replicas, request.name)
+    machines = downgrade.outdated_devices(
+        request.workloads,
+        device_rows.with_extra_labels(views, rows.labels),
+        ((workload_of(slot), node) for slot, node in placed.items()),
+        is_together=request.together,
+    )
+    if opened.hub.info().schema < downgrade.COMPOSE_SCHEMA:
+        machines.insert(0, "the hub")
+    if not machines:
+        return request
+    for line in downgrade.format_warnings(request.name, machines, losses):
+        terminal.print_message(line)
+    return replace(request, workloads=workloads)
 
 
 def _apply_fallback(

@@ -1,0 +1,75 @@
+"""Converts a Compose deployment for a fleet whose hub or devices still run Tutti 0.2.0.
+
+The Compose converter emits manifest keys that 0.2.0 cannot read. Each step replaces one of them
+with what 0.2.0 did for the same file, and returns what is lost. A step never turns a secret into
+plain text: the hub reports the versions, and could misreport them.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+
+from edge import placement
+from edge.model import Workload
+from edge.placement import NodeView
+from edge.text_utils import join_truncated
+
+COMPOSE_SCHEMA = 11
+"""The schema version that added the fields which the steps remove."""
+Step = Callable[[Workload], tuple[Workload, str]]
+"""Returns the workload without one new field, and what is lost ("" if nothing worth a warning)."""
+
+STEPS: tuple[Step, ...] = ()
+
+
+def downgrade_workloads(
+    workloads: Iterable[Workload], steps: Sequence[Step] = STEPS
+) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
+    """Return the workloads as 0.2.0 can read them, and one ``web, db: …`` line for each loss."""
+    downgraded = []
+    names_by_loss: dict[str, list[str]] = {}
+    for original in workloads:
+        workload = original
+        for step in steps:
+            workload, loss = step(workload)
+            if loss:
+                names_by_loss.setdefault(loss, []).append(workload.name)
+        downgraded.append(workload)
+    losses = (f"{join_truncated(names)}: {loss}" for loss, names in names_by_loss.items())
+    return tuple(downgraded), tuple(losses)
+
+
+def outdated_devices(
+    workloads: Sequence[Workload],
+    nodes: Sequence[NodeView],
+    placed: Iterable[tuple[str, str]],
+    *,
+    is_together: bool,
+) -> list[str]:
+    """Return the devices that run or could run a deployment, and are too old to read it.
+
+    ``placed`` has the workload and the device of each current replica.
+    """
+    replicas = list(placed)
+    hosts: set[str] = set()
+    for workload in workloads:
+        group = workloads if is_together else (workload,)
+        eligible = {node.name for node in nodes if all(_is_eligible(w, node) for w in group)}
+        own = [node for name, node in replicas if is_together or name == workload.name]
+        is_placed = len(own) >= (1 if is_together else workload.replicas)
+        can_move = workload.failover != "none" or bool(workload.every or workload.scale)
+        stays = is_placed and not can_move and eligible.issuperset(own)
+        candidates = {*own} if stays else eligible
+        if workload.publish == "site":  # every device of the site opens the ports
+            sites = {node.site for node in nodes if node.name in candidates}
+            candidates = {node.name for node in nodes if node.site in sites}
+        hosts.update(candidates)
+    return sorted(n.name for n in nodes if n.name in hosts and 0 < n.schema < COMPOSE_SCHEMA)
+
+
+def _is_eligible(workload: Workload, node: NodeView) -> bool:
+    return placement.eligible(workload, site=node.site, labels=node.labels) is None
+
+
+def format_warnings(name: str, machines: Sequence[str], losses: Iterable[str]) -> list[str]:
+    """Return the warnings for a downgraded deployment: the machines to upgrade, and the losses."""
+    problem = f"Tutti on {join_truncated(machines)} is too old to run {name} as Compose would"
+    return [f"warning: {problem}; upgrade, then deploy again", *(f"  {each}" for each in losses)]
