@@ -10,7 +10,6 @@ import shlex
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
-import msgspec
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import YamlCursor
@@ -22,8 +21,8 @@ from edge.ctl.compose.models import (
     Translation,
     VolumeMapping,
 )
-from edge.ctl.compose.service import syntax
-from edge.errors import ManifestError
+from edge.ctl.compose.service import folders, mounts, syntax
+from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.mounts import KERNEL_FOLDERS
 from edge.model import FILE_MAX, FILES_MAX
 
@@ -32,34 +31,17 @@ MAX_MOUNTED_FOLDER_FILES = 32
 DOCKER_DAEMON_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
 TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
-PROPAGATION_MODES = ("shared", "rshared", "slave", "rslave", "private", "rprivate")
 _SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
-
-
-class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
-    """One entry of a Compose service's ``volumes``: a named volume or a bind mount."""
-
-    source: str
-    target: str
-    is_read_only: bool
-    at: YamlCursor
-    propagation: str = ""
-    """The mount propagation mode, such as ``rslave``; "" if the file names none."""
-
-    @property
-    def has_host_path_source(self) -> bool:
-        """Return whether the source is a path rather than a volume name."""
-        return self.source.startswith(("/", ".", "~"))
 
 
 def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     """Yield the volumes, tmpfs mounts and shared memory size."""
     fields = service.fields
     for entry in fields["volumes"].items() if "volumes" in fields else ():
-        if entry.is_map and _kind(entry) == "tmpfs":
+        if entry.is_map and mounts.mount_type(entry) == "tmpfs":
             yield _tmpfs_volume(entry)
         else:
-            yield from _mount(service, _parse_mount(service.name, entry))
+            yield from _mount(service, mounts.parse_mount(service.name, entry))
     for entry in service.get_list("tmpfs"):
         yield ManifestField.list_item("tmpfs", _tmpfs(entry), entry)
     if "shm_size" in fields:
@@ -72,7 +54,9 @@ def writable_bind_mount_folders(services: Mapping[str, YamlCursor]) -> frozenset
 
     A service that mounts one of them read-only needs the live data, not a copy.
     """
-    return frozenset(_local_path(e) for _, e in _bind_mounts(services) if not e.is_read_only)
+    return frozenset(
+        mounts.local_path(e) for _, e in mounts.bind_mounts(services) if not e.is_read_only
+    )
 
 
 def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, Notice]]:
@@ -81,17 +65,17 @@ def nested_mount_notices(services: Mapping[str, YamlCursor]) -> Iterator[tuple[s
     They become separate volumes. That is harmless if nothing writes to them, or if
     every service with the outer folder also mounts the inner one at the matching path.
     """
-    mounts: dict[str, list[tuple[str, ComposeMount]]] = {}
-    for service, mount in _bind_mounts(services):
+    by_folder: dict[str, list[tuple[str, ComposeMount]]] = {}
+    for service, mount in mounts.bind_mounts(services):
         if not mount.source.startswith("/"):
-            mounts.setdefault(_local_path(mount), []).append((service, mount))
-    for folder, inner in mounts.items():
+            by_folder.setdefault(mounts.local_path(mount), []).append((service, mount))
+    for folder, inner in by_folder.items():
         targets = {(service, mount.target) for service, mount in inner}
         is_written = not all(mount.is_read_only for _, mount in inner)
         outer = (
             mount
             for above, rest in _parents(folder)
-            for service, mount in mounts.get(above, ())
+            for service, mount in by_folder.get(above, ())
             if (is_written or not mount.is_read_only)
             and (service, posixpath.join(mount.target, rest)) not in targets
         )
@@ -110,64 +94,6 @@ def _parents(folder: str) -> Iterator[tuple[str, str]]:
         yield parent or ".", rest
         parent, name = posixpath.split(parent)
         rest = f"{name}/{rest}"
-
-
-def _bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeMount]]:
-    """Yield each bind mount with its service's name."""
-    for service, at in services.items():
-        volumes = at.get("volumes")
-        for entry in volumes.items() if volumes is not None else ():
-            with suppress(ManifestError):  # `translate` reports the error
-                if (mount := _parse_mount(service, entry)).has_host_path_source:
-                    yield service, mount
-
-
-def _local_path(mount: ComposeMount) -> str:
-    folder = posixpath.dirname(mount.at.node.file)
-    return posixpath.normpath(posixpath.join(folder, mount.source))
-
-
-def _kind(at: YamlCursor) -> str:
-    kind = at.get("type")
-    return kind.text() if kind is not None else "volume"
-
-
-def _parse_mount(service: str, at: YamlCursor) -> ComposeMount:
-    if at.is_map:
-        return _parse_long_mount(at)
-    parts = at.text().split(":")
-    if len(parts) == 1:  # an anonymous volume
-        name = syntax.to_manifest_name(f"{service}-{parts[0]}")
-        target = posixpath.normpath(parts[0])
-        return ComposeMount(source=name, target=target, is_read_only=False, at=at)
-    options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
-    if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
-        raise at.invalid_value_error('write "name:/path/inside" or "./folder:/path/inside:ro"')
-    target = posixpath.normpath(parts[1])
-    propagation = next((each for each in options if each in PROPAGATION_MODES), "")
-    return ComposeMount(
-        source=parts[0], target=target, is_read_only="ro" in options, at=at, propagation=propagation
-    )
-
-
-def _parse_long_mount(at: YamlCursor) -> ComposeMount:
-    kind = _kind(at)
-    if kind not in {"bind", "volume"}:
-        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
-    source, target = at.get("source"), at.get("target")
-    if target is None or source is None:
-        raise at.error("cannot mount a volume without `source` and `target`")
-    if (part := at.get("volume", "subpath")) is not None:
-        raise part.error("cannot mount a part of a volume: use a separate volume")
-    is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
-    name = source.text()
-    if kind == "bind" and not name.startswith(("/", ".", "~")):
-        name = f"./{name}"
-    target_path = posixpath.normpath(target.text())
-    propagation = mode.text() if (mode := at.get("bind", "propagation")) is not None else ""
-    return ComposeMount(
-        source=name, target=target_path, is_read_only=is_read_only, at=at, propagation=propagation
-    )
 
 
 def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
@@ -193,7 +119,7 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
 
 def _host_path(mount: ComposeMount, path: str) -> Iterator[Translation]:
     path = posixpath.normpath(path)
-    yield _volume_field(mount, path)
+    yield mounts.volume_field(mount, path)
     notice = f"{path} is a host path and must exist on the device"
     yield Notice(f"{notice}; for a named volume, write NAME:{mount.target}", mount.at)
     if difference := _propagation_difference(mount, path):
@@ -215,11 +141,6 @@ def _propagation_difference(mount: ComposeMount, path: str) -> str:
     return ""
 
 
-def _volume_field(mount: ComposeMount, source: str) -> ManifestField:
-    suffix = ":ro" if mount.is_read_only else ""
-    return ManifestField.list_item("volumes", f"{source}:{mount.target}{suffix}", mount.at)
-
-
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate a named volume. One that ``driver_opts`` binds to a folder becomes a host path."""
     declared = service.project.volumes.get(mount.source)
@@ -234,7 +155,7 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
             return
         yield from _external_volume_notice(service, mount, declared)
     name = syntax.to_manifest_name(mount.source)
-    yield _volume_field(mount, name)
+    yield mounts.volume_field(mount, name)
     yield VolumeMapping(name, mount.source, mount.at)
 
 
@@ -263,7 +184,7 @@ def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Tr
 def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate a bind mount of a file or folder next to the Compose file."""
     source = mount.source
-    name = _local_path(mount)
+    name = mounts.local_path(mount)
     is_outside = False
     try:
         sizes = service.project.files.list_file_sizes(name)
@@ -283,7 +204,7 @@ def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Trans
             target = posixpath.join(mount.target, file)
             yield from _file(service, posixpath.join(name, file), target, mount.at)
     else:
-        yield from _as_volume(service, mount, name, has_content=is_outside or bool(sizes))
+        yield from folders.as_volume(service, mount, name, has_content=is_outside or bool(sizes))
 
 
 def _file(service: ComposeService, name: str, target: str, at: YamlCursor) -> Iterator[Translation]:
@@ -293,25 +214,6 @@ def _file(service: ComposeService, name: str, target: str, at: YamlCursor) -> It
         if service.project.files.read(name).startswith(b"#!"):
             advice = f"run it through a shell: sh {target}"
             yield Notice(f"{target} is not executable; {advice}", at)
-
-
-def _as_volume(
-    service: ComposeService, mount: ComposeMount, folder: str, *, has_content: bool
-) -> Iterator[Translation]:
-    """Yield the volume that replaces a local folder."""
-    name = syntax.to_manifest_name(service.project.relative_path(folder)) or "folder"
-    if any(syntax.to_manifest_name(each) == name for each in service.project.volumes):
-        name = syntax.to_manifest_name(f"{name}-folder")
-    # The volume must be writable so that the user can copy the content into it.
-    mount = replace(mount, is_read_only=False) if has_content else mount
-    yield _volume_field(mount, name)
-    yield VolumeMapping(name, folder, mount.at)
-    notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
-    if has_content:
-        dest = f"{service.project.name}/{service.workload}:{mount.target}"
-        command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
-        notice += f"; fill it with: {command}"
-    yield Notice(notice, mount.at)
 
 
 def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -> bool:

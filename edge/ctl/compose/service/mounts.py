@@ -1,0 +1,97 @@
+"""Parses the entries of a service's ``volumes``."""
+
+import posixpath
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+
+import msgspec
+
+from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.models import ManifestField
+from edge.ctl.compose.service import syntax
+from edge.errors import ManifestError
+
+PROPAGATION_MODES = ("shared", "rshared", "slave", "rslave", "private", "rprivate")
+
+
+class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
+    """One entry of a Compose service's ``volumes``: a named volume or a bind mount."""
+
+    source: str
+    target: str
+    is_read_only: bool
+    at: YamlCursor
+    propagation: str = ""
+    """The mount propagation mode, such as ``rslave``; "" if the file names none."""
+
+    @property
+    def has_host_path_source(self) -> bool:
+        """Return whether the source is a path rather than a volume name."""
+        return self.source.startswith(("/", ".", "~"))
+
+
+def bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, ComposeMount]]:
+    """Yield each bind mount with its service's name."""
+    for service, at in services.items():
+        volumes = at.get("volumes")
+        for entry in volumes.items() if volumes is not None else ():
+            with suppress(ManifestError):  # `translate` reports the error
+                if (mount := parse_mount(service, entry)).has_host_path_source:
+                    yield service, mount
+
+
+def local_path(mount: ComposeMount) -> str:
+    """Return the path of a relative source, including the Compose file's folder."""
+    folder = posixpath.dirname(mount.at.node.file)
+    return posixpath.normpath(posixpath.join(folder, mount.source))
+
+
+def mount_type(at: YamlCursor) -> str:
+    """Return the ``type`` of an entry in the long syntax."""
+    kind = at.get("type")
+    return kind.text() if kind is not None else "volume"
+
+
+def parse_mount(service: str, at: YamlCursor) -> ComposeMount:
+    """Parse an entry in the short or the long syntax."""
+    if at.is_map:
+        return _parse_long_mount(at)
+    parts = at.text().split(":")
+    if len(parts) == 1:  # an anonymous volume
+        name = syntax.to_manifest_name(f"{service}-{parts[0]}")
+        target = posixpath.normpath(parts[0])
+        return ComposeMount(source=name, target=target, is_read_only=False, at=at)
+    options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
+    if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
+        raise at.invalid_value_error('write "name:/path/inside" or "./folder:/path/inside:ro"')
+    target = posixpath.normpath(parts[1])
+    propagation = next((each for each in options if each in PROPAGATION_MODES), "")
+    return ComposeMount(
+        source=parts[0], target=target, is_read_only="ro" in options, at=at, propagation=propagation
+    )
+
+
+def _parse_long_mount(at: YamlCursor) -> ComposeMount:
+    kind = mount_type(at)
+    if kind not in {"bind", "volume"}:
+        raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
+    source, target = at.get("source"), at.get("target")
+    if target is None or source is None:
+        raise at.error("cannot mount a volume without `source` and `target`")
+    if (part := at.get("volume", "subpath")) is not None:
+        raise part.error("cannot mount a part of a volume: use a separate volume")
+    is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
+    name = source.text()
+    if kind == "bind" and not name.startswith(("/", ".", "~")):
+        name = f"./{name}"
+    target_path = posixpath.normpath(target.text())
+    propagation = mode.text() if (mode := at.get("bind", "propagation")) is not None else ""
+    return ComposeMount(
+        source=name, target=target_path, is_read_only=is_read_only, at=at, propagation=propagation
+    )
+
+
+def volume_field(mount: ComposeMount, source: str) -> ManifestField:
+    """Return the manifest entry that mounts a volume or host path in place of ``mount``."""
+    suffix = ":ro" if mount.is_read_only else ""
+    return ManifestField.list_item("volumes", f"{source}:{mount.target}{suffix}", mount.at)
