@@ -173,6 +173,11 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
         Counter, doc("a job's last successful run on any device: its scheduled time or revision")
     ] = 0
 
+    @property
+    def is_marked_unhealthy(self) -> bool:
+        """Return whether a service fails its health check, and its container is left running."""
+        return self.state == "running" and not self.healthy and self.job is None
+
 
 class Replicas(Struct, frozen=True, kw_only=True):
     """The assignment and reported status of replicas, sorted by replica ID."""

@@ -245,7 +245,14 @@ def _disks(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
-    {"data-left-behind", "job-failed", "job-missed", "hub-write-failed", "hub-disk-filling"}
+    {
+        "data-left-behind",
+        "replica-unhealthy",
+        "job-failed",
+        "job-missed",
+        "hub-write-failed",
+        "hub-disk-filling",
+    }
 )
 
 

@@ -50,6 +50,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
     "workload-down": ("workloads have no healthy replica", "edgectl ps"),
+    "replica-unhealthy": ("replicas fail their health check", "edgectl ps"),
     "job-failed": ("jobs failed in their last run", "edgectl ps"),
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),

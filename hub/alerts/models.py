@@ -20,6 +20,7 @@ AlertKind = Literal[
     "secret-unsealed",
     "data-left-behind",
     "workload-down",
+    "replica-unhealthy",
     "job-failed",
     "job-missed",
     "hub-write-failed",

@@ -1,6 +1,6 @@
 """Alert rules for workloads without a healthy replica, and for failed and missed jobs."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from msgspec import structs
 
@@ -23,15 +23,19 @@ def check_workloads(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     If an unreachable device may still be running them, `device-gone` is the alert to start.
     """
     view = snapshot.view
+    replicas = rows.replica_rows(view)
     fleet = WorkloadInput(
         now=snapshot.now,
-        replicas=[_mark_crashing(row, snapshot) for row in rows.replica_rows(view)],
+        replicas=[_mark_crashing(row, snapshot) for row in replicas],
         deployments=view.ledger.deployments,
         device_states={
             e.name: snapshot.device_connectivity(e).state for e in view.statuses.values()
         },
     )
-    for problem in workload_health.find_problems(fleet):
+    problems = list(workload_health.find_problems(fleet))
+    reported = {row.slot for problem in problems for row in problem.replicas}
+    yield from _unhealthy_replicas((e for e in replicas if e.slot not in reported), snapshot)
+    for problem in problems:
         sites = {row.site for row in problem.replicas}
         yield DetectedProblem(
             kind=problem.kind,
@@ -41,6 +45,23 @@ def check_workloads(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             advice=problem.advice,
             delay=_delay(problem),
             only_sustains=not problem.is_confirmed or sites <= snapshot.maintenance_sites,
+        )
+
+
+def _unhealthy_replicas(
+    replicas: Iterable[ReplicaRow], snapshot: AlertInput
+) -> Iterator[DetectedProblem]:
+    """Yield the replicas that are left running although their health check fails."""
+    for row in (each for each in replicas if each.wanted and each.is_marked_unhealthy):
+        subject = f"{row.deployment}/{row.replica}"
+        yield DetectedProblem(
+            kind="replica-unhealthy",
+            subject=subject,
+            site=row.site,
+            text=f"{subject} on {row.node} is {row.reason or 'unhealthy'}",
+            advice=f"edgectl ps {row.deployment}",
+            delay=OUTAGE_ALERT_DELAY,
+            only_sustains=row.site in snapshot.maintenance_sites,
         )
 
 

@@ -168,6 +168,6 @@ def _allowed_change(change: int, replicas: list[_Replica]) -> int:
     """
     if change > 0:
         online = (each.status for each in replicas if each.node.is_reporting)
-        return change if all(each and each.state == "running" for each in online) else 0
+        return change if all(e and e.state == "running" and e.healthy for e in online) else 0
     statuses = (each.status for each in replicas)
     return change if change and all(each and each.healthy for each in statuses) else 0

@@ -87,6 +87,10 @@ class Replica(Struct, frozen=True, kw_only=True):
         return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
 
     @property
+    def restarts_if_unhealthy(self) -> bool:
+        return self.workload.health is None or self.workload.health.restart
+
+    @property
     def is_at_most_once(self) -> bool:
         """Return whether this is an at-most-once replica, which Podman must not auto-restart."""
         return self.workload.failover == "strict"

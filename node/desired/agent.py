@@ -130,7 +130,7 @@ class Agent:
             assignment=ledger.assignment,
             rollback_policy=policy,
             site=self.site_decision,
-            statuses=self.observed.statuses,
+            observed=self.observed,
         )
         decision = decide.compute_desired_state(inputs)
         self._record_decision(decision)
@@ -329,8 +329,8 @@ class Agent:
     def _have_dependencies_changed(self) -> bool:
         if not self.blocked_by:
             return False
-        places, statuses = {**self.assigned, **self._awaiting_dependencies}, self.observed.statuses
-        blocked = update_order.blocked_updates(places, self.assigned, self.revisions, statuses)
+        places = {**self.assigned, **self._awaiting_dependencies}
+        blocked = update_order.blocked_updates(places, self.assigned, self.revisions, self.observed)
         return blocked != self.blocked_by
 
     def _clear_cache(self) -> None:

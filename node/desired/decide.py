@@ -10,9 +10,10 @@ from collections.abc import Mapping
 from msgspec import Struct, field, structs
 
 from edge.documents import Assignment
-from edge.model import ReplicaPlace, ReplicaStatus
+from edge.model import ReplicaPlace
 from edge.trust import Refused
 from node.desired import assigned, desired_replicas, update_order
+from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
 from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
@@ -46,8 +47,8 @@ class DesiredStateInput(Struct, frozen=True, kw_only=True):
     assignment: Assignment | None
     rollback_policy: RollbackPolicy
     site: FailoverDecision
-    statuses: tuple[ReplicaStatus, ...] = ()
-    """The replicas' latest statuses, which updates of their dependants wait for."""
+    observed: ObservedState = field(default_factory=ObservedState)
+    """The replicas' latest state, which updates of their dependants wait for."""
 
 
 class DesiredState(Struct, frozen=True, kw_only=True):
@@ -80,7 +81,7 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     validated = assigned.apply_failover(validated, inputs.places, limits)
     places = {**inputs.unreadable, **validated.places}
     places = inputs.rollback_policy.roll_back_failed_revisions(places, inputs.places)
-    blocked = update_order.blocked_updates(places, inputs.places, limits.revisions, inputs.statuses)
+    blocked = update_order.blocked_updates(places, inputs.places, limits.revisions, inputs.observed)
     held = {slot: places[slot] for slot in blocked}
     updates = {s: e for s, e in places.items() if s not in held and _needs_permit(e, inputs)}
     waiting = {s: each for s, each in updates.items() if (s, each.version) not in site.permits}

@@ -8,12 +8,14 @@ Rollbacks never wait. Run-once jobs have nothing to keep running, so they take t
 once and wait in `node.reconcile.start_order`, as new replicas do.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from edge.documents import Deployment
-from edge.model import WELL, ReplicaPlace, ReplicaStatus, Workload
+from edge.model import ReplicaPlace, Workload
 from edge.runs import dependencies
+from edge.runs.dependencies import Condition
 from node.desired.desired_replicas import DeploymentsByRevision
+from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, workload_of_replica
 
 
@@ -21,27 +23,29 @@ def blocked_updates(
     places: AssignedReplicas,
     current: AssignedReplicas,
     revisions: DeploymentsByRevision,
-    statuses: Iterable[ReplicaStatus],
+    observed: ObservedState,
 ) -> dict[str, str]:
     """Map the ID of each replica whose update must wait to the workload that it waits for.
 
     ``places`` are the replicas at their new revisions, and ``current`` at their present ones.
     """
-    by_slot = {each.slot: each for each in statuses}
     blocked = {}
     for slot, place in places.items():
         before = current.get(slot, place)
         old, new = (revisions.get((each.deployment, each.version)) for each in (before, place))
         if before.version >= place.version or old is None or new is None:
             continue
-        for needed in _awaited_workloads(new, place.workload, workload_of_replica(before, old)):
-            if not _is_ready(needed, new, places, by_slot):
+        awaited = _awaited_workloads(new, place.workload, workload_of_replica(before, old))
+        for needed, condition in awaited:
+            if not _is_ready(needed, condition, new, places, observed):
                 blocked[slot] = needed.name
                 break
     return blocked
 
 
-def _awaited_workloads(new: Deployment, name: str, old: Workload | None) -> list[Workload]:
+def _awaited_workloads(
+    new: Deployment, name: str, old: Workload | None
+) -> list[tuple[Workload, Condition]]:
     """Return the workloads that must be ready before a workload is updated from ``old``."""
     workloads = {each.name: each for each in new.workloads}
     own = workloads.get(name)
@@ -49,25 +53,29 @@ def _awaited_workloads(new: Deployment, name: str, old: Workload | None) -> list
         return []
     if dependencies.is_port_wanted_by_dependency(old.ports, name, workloads):
         return []
-    needed = (workloads.get(dependencies.parse_dependency(each).workload) for each in own.needs)
-    active = [each for each in needed if each and (each.every or each.replicas)]
+    needs = map(dependencies.parse_dependency, own.needs)
+    needed = ((workloads.get(each.workload), each.outcome) for each in needs)
+    active = [(e, condition) for e, condition in needed if e and (e.every or e.replicas)]
     # `node.runs` orders the steps of a workflow.
-    return [each for each in active if not (own.run and each.run)]
+    return [(each, condition) for each, condition in active if not (own.run and each.run)]
 
 
 def _is_ready(
     needed: Workload,
+    condition: Condition,
     deployment: Deployment,
     places: Mapping[str, ReplicaPlace],
-    statuses: Mapping[str, ReplicaStatus],
+    observed: ObservedState,
 ) -> bool:
-    """Return whether all local replicas of a workload are healthy, or done, in a revision."""
-    key, states = (deployment.name, needed.name), {"done"} if needed.run else WELL
+    """Return whether all local replicas of a workload meet a condition in a revision."""
+    key, statuses = (deployment.name, needed.name), {e.slot: e for e in observed.statuses}
+    running = {each.slot for each in observed.containers if each.is_running}
     local = [each for each in places.values() if (each.deployment, each.workload) == key]
     return bool(local) and all(
         (status := statuses.get(place.slot)) is not None
         and place.version == status.version >= deployment.version
-        and status.healthy
-        and status.state in states
+        and dependencies.is_condition_met(
+            condition, needed, status, is_running=place.slot in running
+        )
         for place in local
     )

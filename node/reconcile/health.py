@@ -6,6 +6,9 @@
   ``every``), so a deploy does not wait for a full interval. These extra probes cannot
   fail a replica sooner: a failure counts at most once per ``every``, and not at all
   during ``start_period``.
+- With ``start_interval``, a container's first start follows Docker's schedule instead. Database
+  images run a temporary server while they initialise, which a quick probe would take for the
+  real one.
 """
 
 from msgspec import Struct
@@ -15,9 +18,12 @@ from edge.model import Health, ReplicaStatus
 from node.containers.replica import HealthVerdict
 from node.reconcile.backoff import RestartRecord
 from node.rollout.bake_time import HealthSample
+from node.rollout.crash_loops import CRASH_LOOP_THRESHOLD
 
 FIRST_PROBE_DELAY = 0.05
 """Seconds from start to the first probe; a small web server needs 6 ms to be ready."""
+START_GAP_MAX = 30.0
+"""The longest wait between probes with ``start_interval``; a deploy cannot wait for minutes."""
 
 
 class ProbeState(Struct, frozen=True, kw_only=True):
@@ -33,14 +39,23 @@ class ProbeState(Struct, frozen=True, kw_only=True):
     verdict: HealthVerdict = "starting"
     has_passed: bool = False
     """Whether any probe of this process has succeeded."""
+    is_paced: bool = False
+    """Whether the probes until the first success follow ``start_interval`` and ``every``."""
     reason: str = ""
     """The error message of the last failed probe."""
 
 
-def initial_state(now: float, health: Health) -> ProbeState:
+def initial_state(now: float, health: Health, *, is_first_start: bool = False) -> ProbeState:
     """Return the probe state of a container that was just seen running."""
-    next_at = now + min(FIRST_PROBE_DELAY, health.every)
-    return ProbeState(started_at=now, next_at=next_at, counted_at=now + health.start_period)
+    is_paced = is_first_start and health.start_interval > 0
+    gap = _paced_gap(health, 0.0) if is_paced else min(FIRST_PROBE_DELAY, health.every)
+    counted_at = now + health.start_period
+    return ProbeState(started_at=now, next_at=now + gap, counted_at=counted_at, is_paced=is_paced)
+
+
+def _paced_gap(health: Health, uptime: float) -> float:
+    gap = health.start_interval if uptime < health.start_period else health.every
+    return min(gap, START_GAP_MAX)
 
 
 def record_result(state: ProbeState, health: Health, now: float, problem: str) -> ProbeState:
@@ -55,7 +70,7 @@ def record_result(state: ProbeState, health: Health, now: float, problem: str) -
 def unhealthy_reason(state: ProbeState, health: Health) -> str:
     """Return why a replica is unhealthy, with a hint if it never became ready."""
     reason = f"unhealthy: {state.reason}" if state.reason else "unhealthy"
-    if state.has_passed:
+    if state.has_passed or not health.restart:
         return reason
     period = f"{health.start_period:g} s" if health.start_period else "none"
     hint = f"if it needs longer to start, raise health.start_period ({period} now)"
@@ -75,6 +90,8 @@ def _count_failure(state: ProbeState, health: Health, now: float) -> ProbeState:
 def _schedule_retry(state: ProbeState, health: Health, now: float) -> ProbeState:
     if state.verdict != "starting":
         return replace(state, next_at=_next_probe_at(now, health))
+    if state.is_paced:
+        return replace(state, next_at=now + _paced_gap(health, now - state.started_at))
     gap = min(state.gap * 2, health.every)
     return replace(state, gap=gap, next_at=now + gap)
 
@@ -94,6 +111,9 @@ def health_sample(
     """Summarise a replica's status, restarts and health checks, to decide on a rollback."""
     is_unhealthy = state is not None and state.verdict == "unhealthy"
     probed = state.reason if state else ""
+    # A container that is left running fails only once, but gets the same report with its log.
+    marked = CRASH_LOOP_THRESHOLD if is_unhealthy and status.state == "running" else 0
+    verdict = (status.reason if marked else "") or probed
     return HealthSample(
         slot=status.slot,
         version=status.version,
@@ -101,6 +121,6 @@ def health_sample(
         is_healthy=status.healthy,
         is_unhealthy=is_unhealthy,
         failures=max(record.failures, record.restarts),
-        consecutive_failures=record.consecutive_failures,
-        reason=(probed if is_unhealthy else "") or record.problem or probed,
+        consecutive_failures=max(record.consecutive_failures, marked),
+        reason=(verdict if is_unhealthy else "") or record.problem or probed,
     )

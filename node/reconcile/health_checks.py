@@ -1,7 +1,7 @@
 """Runs the periodic health check of each container in its own task."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 
 from msgspec import Struct, field
@@ -30,6 +30,8 @@ class HealthChecker(Struct, kw_only=True):
     _tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     _checks: dict[str, Health] = field(default_factory=dict)
     """The health check settings of each container process, kept to detect changes."""
+    _started: frozenset[str] | None = None
+    """The IDs of the containers that had ever run by the last pass; None before the first pass."""
 
     def health_by_container(self) -> dict[str, HealthVerdict]:
         """Return starting, healthy or unhealthy for each checked container process."""
@@ -47,7 +49,7 @@ class HealthChecker(Struct, kw_only=True):
         self,
         group: asyncio.TaskGroup,
         replicas: Iterable[Replica],
-        containers: Iterable[Container],
+        containers: Sequence[Container],
         host: HostSettings,
     ) -> None:
         """Keep one task for each running container that has a health check."""
@@ -66,15 +68,17 @@ class HealthChecker(Struct, kw_only=True):
             self.states.pop(key, None)
         self._checks = {key: each for key, each in checks.items() if each is not None}
         for key in sorted(wanted.keys() - self._tasks.keys()):
-            self._tasks[key] = group.create_task(self._probe(*wanted[key]))
+            is_new = self._started is not None and wanted[key][0].id not in self._started
+            self._tasks[key] = group.create_task(self._probe(*wanted[key], is_first_start=is_new))
+        self._started = frozenset(each.id for each in containers if each.started_at)
 
-    async def _probe(self, container: Container, replica: Replica) -> None:
+    async def _probe(self, container: Container, replica: Replica, *, is_first_start: bool) -> None:
         """Probe one container process until cancelled."""
         check = replica.workload.health
         if check is None:
             return
         policy = partial(permissions.egress_policy, self.agent, replica)
-        state = health.initial_state(self.clock(), check)
+        state = health.initial_state(self.clock(), check, is_first_start=is_first_start)
         while True:
             self.states[container.process_key] = state
             await asyncio.sleep(max(0.0, state.next_at - self.clock()))

@@ -7,7 +7,8 @@
 - In a start-first rollout, the old container serves until the new one is healthy. A rollback stops
   the running container first. So does a secret change if the container has data at its image's
   `VOLUME` paths, which a second container would lack.
-- An exited or unhealthy container is restarted when `backoff` allows.
+- An exited or unhealthy container is restarted when `backoff` allows. With ``health.restart =
+  false``, an unhealthy one is left alone, and reported as running but not healthy.
 - A container over its storage limit is removed at once, and recreated with backoff.
 - A container that Podman wrongly reports as running, or cannot start, is recreated.
 """
@@ -78,6 +79,7 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
     """The error message if the current container exceeds its storage limit, or ""."""
     verdict: HealthVerdict | None = None
     """The health check result of the current container, or None before its first probe."""
+    unhealthy_reason: str = "unhealthy"
     record: RestartRecord
     now: float
 
@@ -190,7 +192,8 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     tidy = _cleanup_actions(inputs, predecessor)
     signal = inputs.replica.workload.reload
     update = _update_actions(inputs, signal if has_started else "")
-    if inputs.verdict == "unhealthy":
+    is_unhealthy = inputs.verdict == "unhealthy"
+    if is_unhealthy and inputs.replica.restarts_if_unhealthy:
         if not is_ready:
             return wait_for_restart_backoff(inputs)
         restart = (*tidy, *update, *_restart_actions(current, inputs.replica.version))
@@ -201,8 +204,9 @@ def _running(inputs: ReplicaStepInput, current: Container) -> ReplicaStep:
     tidy += update
     is_waiting = bool(tidy) and not is_ready
     problem = "" if is_healthy else inputs.record.problem or _describe_predecessor(predecessor)
+    problem = inputs.unhealthy_reason if is_unhealthy else problem
     return ReplicaStep(
-        state="running" if is_healthy else "starting",
+        state="running" if is_healthy or is_unhealthy else "starting",
         is_healthy=is_healthy,
         actions=tidy if is_ready else (),
         reason=inputs.record.problem if is_waiting else problem,

@@ -196,7 +196,8 @@ class _Planner:
             if current is not None:
                 record = self._keep_uptime(replica.key, record, current)
             why = self.observed.unhealthy_reasons.get(process_key, "unhealthy")
-            unhealthy = excess or (why if verdict == "unhealthy" else "")
+            is_failure = verdict == "unhealthy" and replica.restarts_if_unhealthy
+            unhealthy = excess or (why if is_failure else "")
             record = backoff.update_restart_record(record, current, self.now, unhealthy=unhealthy)
         step = next_step.plan_replica(self._replica_input(replica, current, verdict, record))
         if replica.is_blue:
@@ -343,6 +344,7 @@ class _Planner:
     ) -> ReplicaStepInput:
         snapshot, violations = self.observed.snapshot, self.observed.storage_violations
         others = self._others(replica, current)
+        process_key = current.process_key if current else ""
         if replica.slot in self.blues:  # blue is serving, so no predecessor has to stay
             replica = replace(replica, starts_first=False)
         neighbours = [each for each in snapshot.containers if each.slot != replica.slot]
@@ -357,6 +359,7 @@ class _Planner:
             secret_digests=self.observed.secret_digests,
             storage_violation=violations.get(current.id, "") if current else "",
             verdict=verdict,
+            unhealthy_reason=self.observed.unhealthy_reasons.get(process_key, "unhealthy"),
             record=record,
             now=self.now,
         )

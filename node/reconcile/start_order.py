@@ -1,9 +1,10 @@
 """Start order: makes workloads wait for their dependencies (``needs``), also after a reboot.
 
-- A replica starts for the first time when the services that it needs are healthy and the jobs that
-  it needs are done, in its own revision or a newer one.
-- A replica that has already run only waits for the services to be healthy, in any revision. So a
-  pending or failed update does not keep it down after a reboot.
+- A replica starts for the first time when the workloads that it needs meet their conditions
+  (healthy, done or started), in its own revision or a newer one.
+- A replica that has already run only waits for the services, in any revision. So a pending or
+  failed update does not keep it down after a reboot. Nor does a service that is left running
+  while it is unhealthy (``health.restart = false``), which may stay so for ever.
 
 Running containers are left alone. `node.desired.update_order` delays their update.
 """
@@ -12,9 +13,10 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from edge.model import WELL, ReplicaStatus
+from edge.model import ReplicaStatus
 from edge.placement import volumes
 from edge.runs import dependencies
+from edge.runs.dependencies import Condition
 from node.containers import container_spec
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica
@@ -37,8 +39,7 @@ def wait_for_dependencies(
         awaited = ""
         if replica.workload.needs and not replica.waits_for:
             siblings = [each for each in desired if each.deployment == replica.deployment]
-            started = [e for e in containers if e.slot == replica.slot and e.started_at]
-            awaited = _awaited_dependency(replica, siblings, by_slot, started, host)
+            awaited = _awaited_dependency(replica, siblings, by_slot, containers, host)
         result.append(replace(replica, waits_for=f"waiting for {awaited}") if awaited else replica)
     return tuple(result)
 
@@ -68,14 +69,27 @@ def _awaited_dependency(
     replica: Replica,
     siblings: Sequence[Replica],
     statuses: Mapping[str, ReplicaStatus],
-    started: Sequence[Container],
+    containers: Sequence[Container],
     host: HostSettings,
 ) -> str:
     """Return the first workload that a replica must wait for, or "".
 
-    ``siblings`` are the deployment's local replicas, and ``started`` the replica's containers that
-    have ever been started.
+    ``siblings`` are the deployment's local replicas.
     """
+    started = [e for e in containers if e.slot == replica.slot and e.started_at]
+    running = {each.slot for each in containers if each.is_running}
+
+    def is_ready(needed: Replica, condition: Condition) -> bool:
+        status = statuses.get(needed.slot)
+        if status is None or status.version != needed.version:
+            return False
+        if is_restart and status.state == "running":  # even if it is marked unhealthy
+            return True
+        is_running = needed.slot in running
+        return dependencies.is_condition_met(
+            condition, needed.workload, status, is_running=is_running
+        )
+
     name, workloads = replica.workload.name, {e.workload.name: e.workload for e in siblings}
     held_ports = (port for each in started if each.is_running for port in each.ports)
     if dependencies.is_port_wanted_by_dependency(held_ports, name, workloads):
@@ -91,17 +105,10 @@ def _awaited_dependency(
         if not needed:  # the newer revision may have dropped it
             is_met = is_restart and is_outdated
         elif is_restart:
-            is_met = any(e.workload.run or _is_ready(e, statuses.get(e.slot)) for e in needed)
+            is_met = any(e.workload.run or is_ready(e, need.outcome) for e in needed)
         else:
             updated = (each.version >= replica.version for each in needed)
-            is_met = all(updated) and all(_is_ready(e, statuses.get(e.slot)) for e in needed)
+            is_met = all(updated) and all(is_ready(e, need.outcome) for e in needed)
         if not is_met:
             return need.workload
     return ""
-
-
-def _is_ready(replica: Replica, status: ReplicaStatus | None) -> bool:
-    """Return whether a service is healthy, or a job done, in the revision that it should run."""
-    if status is None or status.version != replica.version or not status.healthy:
-        return False
-    return status.state == "done" if replica.workload.run else status.state in WELL

@@ -61,7 +61,8 @@ class RotationSample(Struct, frozen=True, kw_only=True):
 
     @property
     def is_failing(self) -> bool:
-        return not self.status.healthy and self.failures >= FAILURES_TO_REJECT
+        is_left_running = self.status.state == "running"  # with `health.restart = false`
+        return not self.status.healthy and (is_left_running or self.failures >= FAILURES_TO_REJECT)
 
     @property
     def is_active(self) -> bool:

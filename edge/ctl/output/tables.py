@@ -192,6 +192,8 @@ def format_replica_state(row: ReplicaRow) -> str:
     job = row.job if row.state == "ready" else None
     if job and job.outcome not in {"", "done"} and not job.turn:
         return "failed"
+    if row.is_marked_unhealthy:
+        return "unhealthy"
     return "healthy" if row.healthy and row.state == "running" else row.state
 
 

@@ -31,7 +31,14 @@ DEVICE_OFFLINE_TEXT = "The device is unreachable. It keeps its last configuratio
 REDUNDANT_ALERT_KINDS = frozenset({"device-gone", "work-unplaced"})
 """Alert kinds that the "Needs attention" list omits, as it already shows the same problems."""
 DEPLOYMENT_ALERT_KINDS = frozenset(
-    {"rollout-stuck", "secret-unsealed", "workload-down", "job-failed", "job-missed"}
+    {
+        "rollout-stuck",
+        "secret-unsealed",
+        "workload-down",
+        "replica-unhealthy",
+        "job-failed",
+        "job-missed",
+    }
 )
 """Alert kinds whose subject is a deployment or a part of one, not a device."""
 HUB_ALERT_KINDS = frozenset(
