@@ -184,6 +184,7 @@ def _security() -> Schema:
     seccomp = _choice((True, False, "default", "unconfined"))
     keys = {
         "capabilities": (_list(TEXT), 'Linux capabilities, such as "NET_ADMIN". Default: none.'),
+        "root_capabilities": (_list(TEXT), "Capabilities that only root keeps. Default: none."),
         "privileges": (BOOLEAN, "Let setuid programs gain privileges. Default: false."),
         "seccomp": (seccomp, "Filter system calls. Default: true."),
         "read_only": (BOOLEAN, "Make the root file system read-only. Default: false."),

@@ -11,14 +11,6 @@ from edge.manifest import scalars
 from edge.manifest.scalars import invalid_value_error, quote_value
 from edge.text_utils import closest_match
 
-_CAPABILITIES = """
-AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN
-DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE
-LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST
-NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT
-SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME
-SYS_TTY_CONFIG WAKE_ALARM
-"""
 _ULIMITS = """
 core cpu data fsize locks memlock msgqueue nice nofile nproc rss rtprio rttime
 sigpending stack
@@ -27,7 +19,7 @@ _SYSCTL = (
     r"(?a)(?:net|fs\.mqueue)(?:\.[A-Za-z0-9_-]+)+"
     r"|kernel\.(?:msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)"
 )
-LINUX_CAPABILITY_NAMES = frozenset(_CAPABILITIES.split())
+LINUX_CAPABILITY_NAMES = frozenset(model.CAPABILITIES)
 LINUX_SIGNAL_NAMES = frozenset(f"SIG{name}" for name in model.SIGNALS)
 ULIMIT_NAMES = frozenset(_ULIMITS.split())
 ULIMIT_UNLIMITED = -1
@@ -40,6 +32,14 @@ def parse_capability(value: object) -> str:
     if word == "ALL":
         raise invalid_value_error(value, "list each capability that the workload needs")
     return _require(word, LINUX_CAPABILITY_NAMES, value, "a Linux capability such as NET_ADMIN")
+
+
+def parse_root_capability(value: object) -> str:
+    """Return a capability that Podman can give to root alone: one of its defaults."""
+    word = parse_capability(value)
+    if word not in model.ROOT_CAPABILITIES:
+        raise invalid_value_error(value, "it is not a default of Podman; list it in `capabilities`")
+    return word
 
 
 def parse_signal(value: object) -> str:

@@ -26,6 +26,8 @@ def _security(workload: Workload) -> list[str]:
     word = "capability" if len(security.capabilities) == 1 else "capabilities"
     capabilities = ", ".join(security.capabilities)
     warnings = [f"keeps the {word} {capabilities}"] if capabilities else []
+    if security.root_capabilities:
+        warnings.append(f"root in the container keeps {', '.join(security.root_capabilities)}")
     if security.privileges:
         warnings.append("set-uid programs in the container may gain privileges")
     if not security.seccomp:

@@ -118,7 +118,9 @@ def read_resources(table: TomlTable) -> Resources:
 def read_security(table: TomlTable) -> Security:
     """Return a workload's security settings; seccomp also accepts "unconfined"."""
     inner = table.subtable("security", toml_keys_of_struct(Security))
+    for_root = inner.read_list("root_capabilities", kernel.parse_root_capability)
     return Security(
+        root_capabilities=tuple(sorted(for_root)),
         capabilities=tuple(sorted(inner.read_list("capabilities", kernel.parse_capability))),
         privileges=inner.read("privileges", scalars.parse_bool, default=False),
         seccomp=inner.read("seccomp", _seccomp, default=True),

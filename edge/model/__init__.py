@@ -51,6 +51,21 @@ SIGNALS: Mapping[str, int] = MappingProxyType(
 
 It includes ``RTMIN+3``, the signal that stops a container running systemd.
 """
+_CAPABILITIES = """
+AUDIT_CONTROL AUDIT_READ AUDIT_WRITE BLOCK_SUSPEND BPF CHECKPOINT_RESTORE CHOWN
+DAC_OVERRIDE DAC_READ_SEARCH FOWNER FSETID IPC_LOCK IPC_OWNER KILL LEASE
+LINUX_IMMUTABLE MAC_ADMIN MAC_OVERRIDE MKNOD NET_ADMIN NET_BIND_SERVICE NET_BROADCAST
+NET_RAW PERFMON SETFCAP SETGID SETPCAP SETUID SYSLOG SYS_ADMIN SYS_BOOT SYS_CHROOT
+SYS_MODULE SYS_NICE SYS_PACCT SYS_PTRACE SYS_RAWIO SYS_RESOURCE SYS_TIME
+SYS_TTY_CONFIG WAKE_ALARM
+"""
+CAPABILITIES = tuple(_CAPABILITIES.split())
+"""All Linux capabilities, without ``CAP_``."""
+ROOT_CAPABILITIES = (
+    *("CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "NET_BIND_SERVICE"),
+    *("SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
+)
+"""Podman's default capabilities: Docker's without AUDIT_WRITE, MKNOD and NET_RAW."""
 
 Failover = Literal["available", "strict", "none"]
 Rejoin = Literal["keep_original", "keep_taker", "keep_longest"]
@@ -206,6 +221,8 @@ class Security(Value, frozen=True):
     seccomp: bool = True
     read_only: bool = False
     """Whether the container's root file system is read-only."""
+    root_capabilities: Annotated[Words, Since(11)] = ()
+    """Capabilities that only root keeps; `capabilities` also go to any other container user."""
 
 
 class Hours(Value, frozen=True):

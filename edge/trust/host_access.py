@@ -123,6 +123,9 @@ def _host_requests(workload: Workload) -> Iterator[str]:
         yield f'{name}.network is "host"'
     for capability in security.capabilities:
         yield f"{name}.security.capabilities asks for {_short(capability)}"
+    for capability in security.root_capabilities:
+        origin = "a default of Compose services, which `cap_drop: [ALL]` removes"
+        yield f"{name}.security.root_capabilities asks for {_short(capability)} ({origin})"
     if security.privileges:
         yield f"{name}.security.privileges is true"
     if not security.seccomp:

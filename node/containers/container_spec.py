@@ -24,7 +24,17 @@ from msgspec import Struct
 
 from edge import secret_rotation
 from edge.errors import ConfigError
-from edge.model import MIB, SIGNALS, Resources, Tmpfs, Ulimit, Volume, Workload
+from edge.model import (
+    CAPABILITIES,
+    MIB,
+    SIGNALS,
+    Resources,
+    Security,
+    Tmpfs,
+    Ulimit,
+    Volume,
+    Workload,
+)
 from edge.names import DeploymentName, Slot, WorkloadName, replica_of
 from edge.placement import platforms
 from edge.rollout import replacement
@@ -58,6 +68,8 @@ TMP_FOLDER_MODE = 0o1777  # world-writable and sticky, like /tmp
 RLIMIT_UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 DEFAULT_SHM_BYTES = 64 * MIB  # the default of Docker and Podman
+NEWEST_CAPABILITIES = ("BPF", "CHECKPOINT_RESTORE", "PERFMON")
+"""Podman rejects these names before Linux 5.9. None of them is a default."""
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
 SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
@@ -317,12 +329,25 @@ def _security_fields(workload: Workload) -> dict[str, Any]:
     security = workload.security
     # podman-py silently drops security_opt=["no-new-privileges"], so set the API's own field.
     fields: dict[str, Any] = {
-        "cap_drop": ["all"],
+        "cap_drop": _dropped_capabilities(security),
         "cap_add": [f"CAP_{word.removeprefix('CAP_')}" for word in security.capabilities],
         "no_new_privileges": not security.privileges,
         "read_only_filesystem": security.read_only,
     }
     return fields if security.seccomp else fields | {"seccomp_profile_path": "unconfined"}
+
+
+def _dropped_capabilities(security: Security) -> list[str]:
+    """Return the capabilities to remove from Podman's defaults.
+
+    Podman gives an added capability to any user, and a default one only to root. Root's
+    capabilities are therefore kept by dropping all the others.
+    """
+    if not security.root_capabilities:
+        return ["all"]
+    added = (word.removeprefix("CAP_") for word in security.capabilities)
+    kept = {*security.root_capabilities, *added, *NEWEST_CAPABILITIES}
+    return [f"CAP_{word}" for word in CAPABILITIES if word not in kept]
 
 
 def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a document

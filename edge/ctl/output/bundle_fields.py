@@ -38,7 +38,7 @@ WORKLOAD_FIELDS = _fields(
     ports=PORT_FIELDS,
     volumes=_fields("source target read_only size"),
     resources=_fields("memory cpus pids ephemeral_storage"),
-    security=_fields("capabilities privileges seccomp read_only"),
+    security=_fields("capabilities root_capabilities privileges seccomp read_only"),
     health=_fields(
         "tcp every timeout start_period fail_after restart start_interval",
         http=scrub.keep_only_url_origin,
