@@ -1,0 +1,1 @@
+"""Translates the keys that only Docker Swarm reads, as found in stack files."""
