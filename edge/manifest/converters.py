@@ -208,6 +208,14 @@ def parse_dns_alias(value: object) -> str:
     return text
 
 
+def parse_network_name(value: object) -> str:
+    """Return the name of one of a deployment's networks."""
+    text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
+    if not text or not text.isprintable():
+        raise invalid_value_error(text, 'write a name such as "backend"')
+    return text
+
+
 def parse_path(value: object) -> str:
     """Return a normalised absolute path other than ``/``."""
     text = scalars.parse_text(value)

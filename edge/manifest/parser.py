@@ -122,7 +122,7 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
         return ""
     known = {draft.partition("/")[2] for draft in function.calls}
     for draft in drafts:
-        if draft.template.serves or draft.is_exposed:
+        if draft.template.serves or draft.template.networks or draft.is_exposed:
             known |= {draft.name, *draft.template.aliases}
     problem = f"cannot subscribe to {host}"
     if host in known:

@@ -80,7 +80,7 @@ KEYS_INVALID_FOR_JOBS = {
     "health": "a job's exit code decides its success",
     "reload": "a job reads its files at each start",
 }
-ALIASES_MAX = 16  # `edge.model.Workload.aliases`
+ALIASES_MAX = 64  # `edge.model.Workload.aliases`
 MAX_HOSTS_ENTRIES = 64  # `edge.model.Workload.hosts`
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The value in `serves` that stands for all ports that the image exposes."""
@@ -305,16 +305,40 @@ def read_service_ports(table: TomlTable, name: str) -> tuple[Serve, ...]:
     if listed and IP_LIKE_NAME_PATTERN.fullmatch(name):
         problem = f"cannot offer a service under the name {name}: it looks like an IP address"
         raise table.error("serves", f"{problem}; rename the workload")
-    network = table.content.get("network", "bridge")
-    if listed and network != "bridge":
-        why = f"the container has no {'address of its own' if network == 'host' else 'network'}"
-        problem = f"cannot use `serves` with network = {scalars.quote_value(network)}: {why}"
-        raise table.error("serves", f"{problem}; remove one of the two settings")
+    if listed:
+        _require_bridge(table, "serves")
     return served
 
 
 def _served(value: object) -> Serve | None:
     return None if value == EXPOSED_PORTS_KEYWORD else converters.parse_service_port(value)
+
+
+def read_networks(table: TomlTable, name: str) -> tuple[str, ...]:
+    """Return the deployment's networks that a workload is on."""
+    networks = table.read_list("networks", converters.parse_network_name)
+    if networks and IP_LIKE_NAME_PATTERN.fullmatch(name):
+        problem = f"cannot offer a service under the name {name}: it looks like an IP address"
+        raise table.error("networks", f"{problem}; rename the workload")
+    if networks:
+        _require_bridge(table, "networks")
+    return networks
+
+
+def read_internal(table: TomlTable) -> bool:
+    """Return whether a workload is cut off from everything but other workloads."""
+    is_internal = table.read("internal", scalars.parse_bool, default=False)
+    if is_internal:
+        _require_bridge(table, "internal")
+    return is_internal
+
+
+def _require_bridge(table: TomlTable, key: str) -> None:
+    network = table.content.get("network", "bridge")
+    if network != "bridge":
+        why = f"the container has no {'address of its own' if network == 'host' else 'network'}"
+        problem = f"cannot use `{key}` with network = {scalars.quote_value(network)}: {why}"
+        raise table.error(key, f"{problem}; remove one of the two settings")
 
 
 def read_dns_aliases(table: TomlTable, name: str) -> tuple[str, ...]:
@@ -392,7 +416,8 @@ def read_http_port(table: TomlTable) -> int:
 
 
 def _has_port(table: TomlTable) -> bool:
-    return bool(table.content.get("serves") or read_http_port(table))
+    content = table.content
+    return bool(content.get("serves") or content.get("networks") or read_http_port(table))
 
 
 def _workload_refs(table: TomlTable, key: str, deployment: str) -> tuple[str, ...]:

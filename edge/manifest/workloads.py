@@ -184,6 +184,8 @@ def _with_service_fields(table: TomlTable, template: Workload, deployment: str) 
         template,
         serves=sections.read_service_ports(table, template.name),
         aliases=sections.read_dns_aliases(table, template.name),
+        networks=sections.read_networks(table, template.name),
+        internal=sections.read_internal(table),
         calls=sections.read_allowed_egress(table, deployment),
         accepts=sections.read_allowed_ingress(table, deployment),
         publish=sections.read_port_publish_mode(table),

@@ -356,8 +356,12 @@ class Workload(Value, frozen=True):
     telemetry: Annotated[bool, Since(5)] = False
     """Whether the workload may publish custom metrics over a socket in its container."""
     serves: Annotated[tuple[Serve, ...], Meta(max_length=128), Since(6)] = ()
-    aliases: Annotated[tuple[Short, ...], Meta(max_length=16), Since(8)] = ()
+    aliases: Annotated[tuple[Short, ...], Meta(max_length=64), Since(8), Since(11, length=16)] = ()
     """Additional DNS names of the workload, valid within its deployment."""
+    networks: Annotated[tuple[Short, ...], Meta(max_length=256), Since(11)] = ()
+    """The deployment's networks that the workload is on; see `edge.services.policy`."""
+    internal: Annotated[bool, Since(11)] = False
+    """Whether the container may connect only to other workloads, and not to the outside."""
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()
     """Workloads of other deployments that this one may connect to, such as ``shop/db``."""
     accepts: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()

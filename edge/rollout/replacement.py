@@ -58,6 +58,8 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         takers=0,
         serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
         aliases=(),
+        networks=(),
+        internal=False,
         calls=(),
         accepts=(),
         publish="node",

@@ -50,6 +50,8 @@ WORKLOAD_FIELDS = _fields(
     hosts=PLAIN_MAPPING,
     log=_fields("keep size"),
     serves=_fields("port protocol"),
+    networks=scrub.keep_plain_value,
+    internal=scrub.keep_plain_value,
     run=_fields(
         "at zone spread late called http retries timeout http_private "
         "methods password_secret ca_file",
