@@ -11,9 +11,10 @@ from typing import Any, Literal
 
 import msgspec
 
-from edge import units
+from edge import folders, units
 from edge.documents import Deployment
 from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
+from edge.model.folders import Folder
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_exact_duration
@@ -209,6 +210,7 @@ KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets"})
 """The manifest tables in which "" is a real value and does not mean "not set"."""
 FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Image: format_image,
+    Folder: folders.describe,
     Port: format_port,
     Serve: format_served_port,
     Volume: format_volume,

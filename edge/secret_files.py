@@ -1,5 +1,7 @@
 """Rules for secret files that manifests, `edgectl` and devices share."""
 
+from msgspec.structs import replace
+
 from edge.model import Workload
 
 SECRET_FILES_FEATURE = "secret-files"  # noqa: S105 - a feature name
@@ -19,6 +21,29 @@ _SYSTEM_FOLDERS = """
 """
 CONTAINER_SYSTEM_FOLDERS = frozenset(_SYSTEM_FOLDERS.split())
 """Folders that a container cannot run without, so no mount may hide them."""
+
+
+def is_seed_target(target: str) -> bool:
+    """Return whether a secret's target is a file of a volume's seed: ``VOLUME:path``."""
+    return ":" in target and not target.startswith(("/", "$"))
+
+
+def seed_secrets_by_path(workload: Workload, volume: str) -> dict[str, str]:
+    """Return the secrets that are files of a volume's seed, by their path in the volume."""
+    prefix, secrets = f"{volume}:", workload.secrets.items()
+    return {at.removeprefix(prefix): name for name, at in secrets if at.startswith(prefix)}
+
+
+def container_secrets(workload: Workload) -> dict[str, str]:
+    """Return a workload's secrets without those of seeds, which its container does not get."""
+    return {name: at for name, at in workload.secrets.items() if not is_seed_target(at)}
+
+
+def without_seeds(workload: Workload) -> Workload:
+    """Return a workload without its seeds and their secrets."""
+    if not (workload.seeds or workload.secrets):
+        return workload
+    return replace(workload, seeds={}, secrets=container_secrets(workload))
 
 
 def world_readable_secret_paths(workload: Workload) -> frozenset[str]:

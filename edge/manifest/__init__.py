@@ -19,6 +19,7 @@ from edge.manifest.drafts import (
 from edge.manifest.parser import bound, parse
 from edge.manifest.plan_notes import notes, weakenings
 from edge.manifest.references import Reference, reference
+from edge.manifest.seeds import with_seeds
 
 __all__ = [
     "Draft",
@@ -36,4 +37,5 @@ __all__ = [
     "resolve",
     "weakenings",
     "with_files",
+    "with_seeds",
 ]

@@ -166,6 +166,7 @@ def _storage_keys() -> dict[str, tuple[Schema, str]]:
         "shm_size": (SIZE, 'The size of /dev/shm. Default: "64MB".'),
         "devices": (_list(TEXT), 'Hardware to pass to the container, such as "/dev/video0".'),
         "files": (_map(TEXT), "Configuration files, as path in the container = local file."),
+        "seeds": (_map(TEXT), "What new volumes start with, as volume name = local folder."),
         "reload": (TEXT, 'The signal that reloads `files` and secret files, such as "HUP".'),
         "secrets": (_map(TEXT), 'Secrets, as name = "/path/of/file" or name = "$VARIABLE".'),
     }

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from edge.manifest import converters
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at
 from edge.model import Tmpfs, Volume
-from edge.secret_files import CONTAINER_SYSTEM_FOLDERS
+from edge.secret_files import CONTAINER_SYSTEM_FOLDERS, is_seed_target
 
 PODMAN_MANAGED_FILES = frozenset({"/etc/hosts", "/etc/resolv.conf", "/etc/hostname"})
 """Files that Podman generates for each container."""
@@ -65,6 +65,10 @@ def read_secrets(table: TomlTable) -> dict[str, str]:
             if value in [*by_name.values()][:-1]:
                 raise place.error(f"cannot store two secrets in {value}: use two variables")
             continue
+        if isinstance(value, str) and is_seed_target(value):
+            convert_or_raise_at(f"/{value.partition(':')[2]}", converters.parse_path, place)
+            by_name[name] = value
+            continue
         file = convert_or_raise_at(value, converters.parse_path, place)
         if "disk" in table:
             _check_folder(file, place)
@@ -81,7 +85,7 @@ def secret_folders(table: TomlTable) -> set[str]:
 
 
 def _file_targets(targets: Mapping[str, str]) -> list[str]:
-    return [each for each in targets.values() if not each.startswith(SECRET_VARIABLE_PREFIX)]
+    return [each for each in targets.values() if each.startswith("/")]
 
 
 def _check_file(file: str, files: list[str], targets: list[str], place: Place) -> None:

@@ -28,6 +28,7 @@ UNSUPPORTED_KEYS = {
     "env": f"{_NO_ENV}; write `files`",
     "reload": "a VM reboots when its files change; remove this key",
     "run": "a VM cannot be a job; schedule it with `hours`, or use a container",
+    "seeds": "a VM's volumes are disks; write `files`",
     "stop_signal": "a VM is stopped with its virtual power button; remove this key",
     "telemetry": "a VM cannot reach the telemetry socket; remove this key",
 }

@@ -10,7 +10,16 @@ import re
 import msgspec
 
 from edge import virtual_machines
-from edge.manifest import config_files, converters, kernel, mounts, references, scalars, sections
+from edge.manifest import (
+    config_files,
+    converters,
+    kernel,
+    mounts,
+    references,
+    scalars,
+    sections,
+    seeds,
+)
 from edge.manifest.drafts import UNRESOLVED_IMAGE, Draft
 from edge.manifest.fields import Place, TomlTable, convert_or_raise_at, toml_keys_of_struct
 from edge.manifest.scalars import quote_value
@@ -140,6 +149,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         disk=disk,
         template=_round_trip(table, template),
         files=config_files.read_files(table),
+        seeds=seeds.read_seeds(table),
         line=table.place.at("qemu" if disk else "image").line,
         has_default_failover="failover" not in table,
         image_health_keys=sections.read_image_health_keys(table),

@@ -14,6 +14,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
+from edge.model.folders import Folder
 from edge.model.jobs import JobStatus
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
@@ -328,7 +329,7 @@ class Workload(Value, frozen=True):
     """Device files passed through to the container, such as ``/dev/video0``."""
     secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
     """Secret name → the file (``/run/secrets/token``) or environment variable
-    (``$TOKEN``) that provides it in the container."""
+    (``$TOKEN``) that provides it in the container, or a file of a seed (``config:passwd``)."""
     resources: Resources = Resources()
     security: Security = Security()
     health: Health | None = None
@@ -394,6 +395,8 @@ class Workload(Value, frozen=True):
     """The autoscaling settings; if they are set, `replicas` is the minimum count."""
     disk: Annotated[Image | None, Since(9)] = None
     """A virtual machine's boot disk; `image` is then the QEMU image."""
+    seeds: Annotated[dict[Name, Folder], Meta(max_length=64), Since(11)] = {}
+    """Volume name → its initial contents, whichever workload of the deployment creates it."""
 
     @property
     def images(self) -> tuple[Image, ...]:
@@ -486,6 +489,8 @@ class VolumeStatus(Value, frozen=True):
     """Whether the volume was created for an image's ``VOLUME`` path, for one replica only."""
     replaced: bool = False
     """Whether the replica that last used the volume now has a container here without it."""
+    seed: Annotated[Short, Since(11)] = ""
+    """The digest of the seed that the volume was given (`edge.folders.digest`), or ""."""
 
 
 class Facts(Value, frozen=True):

@@ -1,12 +1,12 @@
 """Decides whether a new revision has to recreate a workload's containers.
 
 These settings do not affect the container: replica count, placement, health probes,
-storage quota, network policy, dependencies and job schedule.
+storage quota, network policy, dependencies, job schedule and seeds.
 """
 
 import msgspec
 
-from edge import virtual_machines
+from edge import secret_files, virtual_machines
 from edge.model import Image, PlatformImage, Resources, Run, Workload
 
 _FIELDS = {each.name: each for each in msgspec.structs.fields(Workload)}
@@ -46,7 +46,7 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
     (``strict``) failover.
     """
     spec = msgspec.structs.replace(
-        workload,
+        secret_files.without_seeds(workload),
         replicas=0,
         scale=None,
         every="",

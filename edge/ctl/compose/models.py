@@ -11,6 +11,7 @@ from typing import Protocol, Self
 import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
+from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
 
 APPEND_TO_LIST_MARKER = -1
@@ -29,6 +30,9 @@ class ProjectFiles(Protocol):
         For a file the result is ``{"": size}``, and for a missing path None. Raises
         `OSError`, or `PermissionError` for a path outside the Compose file's folder.
         """
+
+    def read_folder(self, name: str) -> FolderContents:
+        """Return a folder's contents; raise `OSError`, with `EFBIG` if it is too large."""
 
 
 class ManifestField(msgspec.Struct, frozen=True):

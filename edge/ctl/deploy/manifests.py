@@ -15,7 +15,15 @@ from msgspec.structs import replace
 
 from edge import envelope, manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
-from edge.ctl.deploy import downgrade, images, kubernetes, overrides, planner, wave_resolution
+from edge.ctl.deploy import (
+    downgrade,
+    images,
+    kubernetes,
+    local_folders,
+    overrides,
+    planner,
+    wave_resolution,
+)
 from edge.ctl.deploy.images import ManifestImages
 from edge.ctl.deploy.plan import DeployPlan
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
@@ -27,6 +35,7 @@ from edge.ctl.secrets import eligibility, rotation
 from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
+from edge.folders import FolderContents
 from edge.manifest import Manifest
 from edge.model import Workload
 from edge.names import workload_of
@@ -63,6 +72,7 @@ def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
     parsed = manifest.parse(text, file=file)
     if options.node:
         parsed = manifest.bound(parsed, options.node, text)
+    parsed = manifest.with_seeds(parsed, ProjectFolder(file).read_folder)
     return manifest.with_files(parsed, ProjectFolder(file).read)
 
 
@@ -142,6 +152,10 @@ class ProjectFolder:
             return {"": status.st_size}
         files = islice(filter(Path.is_file, path.rglob("*")), MAX_LISTED_FILES)
         return {str(each.relative_to(path)): each.stat().st_size for each in files}
+
+    def read_folder(self, name: str) -> FolderContents:
+        """Return a folder's contents; raise `OSError`, with `EFBIG` if it is too large."""
+        return local_folders.read_folder(self._resolve(name), self._folder.resolve())
 
     def _resolve(self, name: str) -> Path:
         try:

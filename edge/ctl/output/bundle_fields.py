@@ -35,6 +35,7 @@ WORKLOAD_FIELDS = _fields(
     env=scrub.keep_only_mapping_keys,
     secrets=scrub.keep_only_mapping_keys,
     files=scrub.keep_only_mapping_keys,
+    seeds=scrub.keep_only_mapping_keys,
     ports=PORT_FIELDS,
     volumes=_fields("source target read_only size"),
     resources=_fields("memory cpus pids ephemeral_storage"),
@@ -74,7 +75,7 @@ NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
-    volumes=_fields("deployment volume slot from_image replaced"),
+    volumes=_fields("deployment volume slot from_image replaced seed"),
     labels=PLAIN_MAPPING,
     revisions=PLAIN_MAPPING,
     held=PLAIN_MAPPING,

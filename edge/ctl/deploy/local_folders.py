@@ -1,0 +1,63 @@
+"""Reads a folder on the operator's machine, to be signed in a deployment."""
+
+from collections.abc import Iterator
+from errno import EFBIG
+from pathlib import Path
+from stat import S_ISDIR, S_ISREG
+
+import msgspec
+
+from edge import folders
+from edge.folders import FolderContents
+from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
+from edge.units import KIB
+
+PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
+MAX_DEPTH = 64
+TOO_LARGE_MESSAGE = f"it does not fit in a deployment ({folders.BUDGET // KIB}KiB for all folders)"
+
+
+def read_folder(top: Path, project: Path) -> FolderContents:
+    """Return the contents of a folder; both paths must be resolved.
+
+    A link is copied as its target if that is in ``project``. Raises `OSError`, with `EFBIG` as soon
+    as the folder is known to be too large.
+    """
+    entries, skipped, size = [], [], 0
+    for item in _walk((top,), "", project):
+        if isinstance(item, str):
+            skipped.append(item)
+        else:
+            entries.append(item)
+        size += len(msgspec.json.encode(item))
+        if size > folders.BUDGET or len(entries) > MAX_FOLDER_ENTRIES:
+            raise OSError(EFBIG, TOO_LARGE_MESSAGE)
+    return FolderContents(Folder(entries=tuple(entries)), tuple(skipped))
+
+
+def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[FolderEntry | str]:
+    """Yield the entries below the last of ``parents``, or the path of each one that is skipped."""
+    if len(parents) > MAX_DEPTH:
+        raise OSError(EFBIG, TOO_LARGE_MESSAGE)
+    for child in sorted(parents[-1].iterdir()):
+        name = child.name.encode(errors="replace").decode()  # a signed document is UTF-8
+        path, target = prefix + name, _link_target(child) if child.is_symlink() else child
+        is_inside = target is not None and target.is_relative_to(project)
+        if target is None or not is_inside or target in parents or name != child.name:
+            yield path
+        elif S_ISDIR(mode := target.stat().st_mode):
+            yield FolderEntry(path=path, mode=mode & PERMISSION_BITS, is_folder=True)
+            yield from _walk((*parents, target), f"{path}/", project)
+        elif S_ISREG(mode):
+            with target.open("rb") as file:
+                content = file.read(folders.BUDGET + 1)
+            yield folders.file_entry(path, mode & PERMISSION_BITS, content)
+        else:
+            yield path
+
+
+def _link_target(link: Path) -> Path | None:
+    try:
+        return link.resolve(strict=True)
+    except (OSError, RuntimeError):  # it leads nowhere, or in a circle
+        return None

@@ -1,0 +1,46 @@
+"""Builds, measures and compares the folders in a deployment."""
+
+import hashlib
+from contextlib import suppress
+from typing import NamedTuple
+
+import msgspec
+
+from edge.model.folders import Folder, FolderEntry
+from edge.text_utils import pluralise
+
+BUDGET = 240 * 1024
+"""Bytes that the folders of a deployment may take at most; its settings need the rest."""
+DIGEST_CHARS = 12  # enough to notice an edit
+
+
+class FolderContents(NamedTuple):
+    """A folder as read from the operator's disk."""
+
+    folder: Folder
+    skipped: tuple[str, ...] = ()
+    """The paths of what cannot be sent: sockets, pipes, and links to nothing in the project."""
+
+
+def file_entry(path: str, mode: int, content: bytes) -> FolderEntry:
+    """Return the entry for a file, as text if it is text."""
+    with suppress(UnicodeDecodeError):
+        if b"\0" not in content:
+            return FolderEntry(path=path, mode=mode, text=content.decode())
+    return FolderEntry(path=path, mode=mode, data=content)
+
+
+def digest(folder: Folder) -> str:
+    """Return a short hash of a folder. It reveals nothing about the values of its secrets."""
+    return hashlib.sha256(msgspec.json.encode(folder)).hexdigest()[:DIGEST_CHARS]
+
+
+def encoded_size(folder: Folder) -> int:
+    """Return how many bytes a folder adds to a signed deployment."""
+    return len(msgspec.json.encode(folder))
+
+
+def describe(folder: Folder) -> str:
+    """Summarise a folder by its number of files and its digest."""
+    count = sum(not each.is_folder for each in folder.entries)
+    return f"{pluralise(count, 'file')} ({digest(folder)})"

@@ -1,0 +1,46 @@
+"""The contents of a folder, as signed in a deployment.
+
+A folder has only files and subfolders. Without links, set-uid bits and ``..``, unpacking it cannot
+reach anything outside its destination.
+"""
+
+from typing import Annotated
+
+from msgspec import Meta
+
+from edge.model.value import Value
+from edge.names import Short, Text
+
+MAX_FOLDER_ENTRIES = 4096
+
+
+class FolderEntry(Value, frozen=True):
+    """A file or a subfolder; at most one of ``text``, ``data`` and ``secret`` is set."""
+
+    path: Text
+    """The path relative to the top folder."""
+    mode: Annotated[int, Meta(ge=0, le=0o777)] = 0o644
+    is_folder: bool = False
+    text: str = ""
+    """The content of a text file."""
+    data: bytes = b""
+    """The content of a binary file, which takes a third more space in base64."""
+    secret: Short = ""
+    """The name of the deployment's secret that holds the file's content."""
+
+    def __post_init__(self) -> None:
+        """Reject a path that could leave the folder."""
+        if "\0" in self.path or not {"", ".", ".."}.isdisjoint(self.path.split("/")):
+            problem = f"{self.path!r} is not a path inside a folder"
+            raise ValueError(problem)
+
+    @property
+    def content(self) -> bytes:
+        """Return the file's content; it is empty if a secret holds it."""
+        return self.data or self.text.encode()
+
+
+class Folder(Value, frozen=True):
+    """The files and subfolders of a folder, with each subfolder before its contents."""
+
+    entries: Annotated[tuple[FolderEntry, ...], Meta(max_length=MAX_FOLDER_ENTRIES)] = ()
