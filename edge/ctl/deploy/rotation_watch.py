@@ -14,6 +14,7 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import PlainTextProgressView
+from edge.ctl.rollout.stability import StabilityTracker
 from edge.ctl.secrets import rotation
 from edge.text_utils import join_truncated
 
@@ -23,7 +24,18 @@ def wait_for_deploy(
 ) -> Status:
     """Wait for a deploy, and for the rotation of the secrets that its Compose file supplies."""
     deployment, began = draft.deployment, time.monotonic()
-    deploy = partial(watch.wait_until_deployed, opened, deployment, allow_unplaced=allow_unplaced)
+    tracker = StabilityTracker(
+        workloads=deployment.workloads,
+        is_compose=draft.is_compose,
+        is_new=draft.plan.is_new_version,
+    )
+    deploy = partial(
+        watch.wait_until_deployed,
+        opened,
+        deployment,
+        allow_unplaced=allow_unplaced,
+        tracker=tracker,
+    )
     if not (draft.is_compose and secret_rotation.services_with_secrets(deployment)):
         return deploy(timeout)
     if timeout is None and deployment.rollout is None:

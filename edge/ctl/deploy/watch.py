@@ -16,7 +16,8 @@ from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.output import live, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import PlainTextProgressView, RolloutProgressView
-from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text
+from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text, stability
+from edge.ctl.rollout.stability import StabilityTracker
 from edge.documents import Deployment
 from edge.errors import RequestError, Unreachable
 from edge.model import Workload
@@ -26,6 +27,7 @@ from edge.text_utils import join_truncated
 LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
 RETRY_INTERVAL = 1.0  # seconds, while the hub does not answer
+SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
 DEFAULT_WATCH_TIMEOUT = 120.0
 """Seconds to watch a deploy that has no rollout waves. A rollout has its own deadline."""
 HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
@@ -84,15 +86,39 @@ def all_at_once_rollout_poller(
     return ask
 
 
+def _stability_poller(
+    hub: HubClient, name: str, tracker: StabilityTracker
+) -> PollFunction[RolloutView]:
+    """Like `all_at_once_rollout_poller`, but a replica passes only if it stays up."""
+    status: Status | None = None
+    shown: RolloutView | None = None
+
+    def ask(etag: str, wait: float) -> tuple[RolloutView | None, str]:
+        nonlocal status, shown
+        wait = min(wait, SETTLE_POLL_INTERVAL) if tracker.is_timing else wait
+        update, etag = hub.status(name, etag, wait)
+        status, before = update or status, shown
+        shown = tracker.review(status, time.monotonic()) if status else None
+        return (hub.decrypt_rollout_logs(shown) if shown and shown != before else None), etag
+
+    return ask
+
+
 def wait_until_deployed(
-    opened: Fleet, deployment: Deployment, timeout: float | None, *, allow_unplaced: bool
+    opened: Fleet,
+    deployment: Deployment,
+    timeout: float | None,
+    *,
+    allow_unplaced: bool,
+    tracker: StabilityTracker | None = None,
 ) -> Status:
     """Watch until the revision is healthy everywhere; raise on any other outcome."""
+    tracker = tracker or StabilityTracker(workloads=deployment.workloads)
     began = time.monotonic()
     name, version = deployment.name, deployment.version
     ask: PollFunction[RolloutView] = partial(opened.hub.get_rollout_status, name)
     if not has_staged_rollout(deployment):
-        ask = all_at_once_rollout_poller(opened.hub, name, deployment.workloads)
+        ask = _stability_poller(opened.hub, name, tracker)
         timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
     if problem := outcome.stuck_replicas_problem(last):
@@ -101,6 +127,9 @@ def wait_until_deployed(
         raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
     status, _ = opened.hub.status(name)
     assert status is not None  # noqa: S101 - only a request with an ETag returns None
+    is_unchecked = tracker.is_compose and has_staged_rollout(deployment)
+    if is_unchecked and (problem := stability.failing_replicas_problem(status)):
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
     if status.unplaced and not allow_unplaced:
         problem = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")

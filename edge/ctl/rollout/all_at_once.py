@@ -42,7 +42,7 @@ def rollout_from_status(status: Status, workloads: Sequence[Workload]) -> Rollou
     warning = f"warning: the last run of {join_truncated(sorted(failed_runs))} failed"
     # The hub explains unscheduled replicas; they are not waited for.
     is_up = all(each.proved for each in replicas if each.node)
-    phase = "done" if is_up and _is_decided(status, workloads) else "rolling"
+    phase = "done" if is_up and is_decided(status, workloads) else "rolling"
     return RolloutView(
         name=status.name,
         version=status.version,
@@ -95,7 +95,7 @@ def _unit(
     )
 
 
-def _is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
+def is_decided(status: Status, workloads: Sequence[Workload]) -> bool:
     """Return whether the hub has scheduled every replica, or reported why it cannot."""
     placed = [workload_of(each.slot) for each in status.expected]
     failed = [each.workload for each in status.unplaced]
