@@ -157,6 +157,7 @@ def read_health_check(table: TomlTable) -> Health | None:
         fail_after=inner.read("fail_after", scalars.int_parser(1, 1000), default.fail_after),
         restart=inner.read("restart", scalars.parse_bool, default=True),
         start_interval=inner.read_seconds("start_interval", PROBE_INTERVAL_RANGE),
+        from_image="command" in inherited,
     )
 
 
@@ -170,8 +171,7 @@ def read_image_health_keys(table: TomlTable) -> tuple[str, ...]:
 
 
 def _health_table(table: TomlTable) -> TomlTable:
-    keys = toml_keys_of_struct(Health) | {"from_image": ""} | HEALTH_KEY_HINTS
-    return table.subtable("health", keys)
+    return table.subtable("health", toml_keys_of_struct(Health) | HEALTH_KEY_HINTS)
 
 
 def read_job_settings(table: TomlTable) -> Run | None:

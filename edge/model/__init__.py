@@ -210,6 +210,8 @@ class Health(Value, frozen=True):
 
     With 0, it is checked at once and then at growing intervals, until its first success.
     """
+    from_image: Annotated[bool, Since(11)] = False
+    """Whether `command` was copied from the image's ``HEALTHCHECK``."""
 
 
 class Security(Value, frozen=True):

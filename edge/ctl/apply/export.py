@@ -13,6 +13,7 @@ from msgspec import Struct
 from edge import revision_diff
 from edge.ctl.output import toml
 from edge.documents import Deployment
+from edge.manifest import sections
 from edge.model import Image, Port, Tmpfs, Workload
 from edge.placement import ports, slot_kinds
 from edge.rollout import strategies
@@ -67,6 +68,9 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         table["stop_after"] = workload.stop_after  # a VM's default differs from a container's
         if workload.health:
             table["health"]["start_period"] = workload.health.start_period
+    if workload.health and workload.health.from_image:  # these would otherwise be the image's
+        table["health"] |= {k: getattr(workload.health, k) for k in sections.IMAGE_HEALTH_KEYS}
+        del table["health"]["command"]
     if workload.run:
         table["run"].pop("http_private", None)
     published = dict.fromkeys((*workload.ports, *ports.http_trigger_host_ports(workload)))

@@ -93,6 +93,14 @@ class VolumeMapping(msgspec.Struct, frozen=True):
 Translation = ManifestField | IgnoredKey | Notice | SecretSource | InlineConfig | VolumeMapping
 
 
+class ServiceDependency(msgspec.Struct, frozen=True, kw_only=True):
+    """One entry of ``depends_on`` or ``links``."""
+
+    condition: str
+    is_required: bool = True
+    at: YamlCursor
+
+
 class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """The project-wide context that is needed to translate a service."""
 
@@ -110,8 +118,10 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """Local folders that some service mounts writable."""
     link_aliases: Mapping[str, Mapping[str, YamlCursor]]
     """Service → aliases that other services give it in `links`."""
-    awaited_jobs: frozenset[str]
-    """Services that others depend on with ``condition: service_completed_successfully``."""
+    dependencies: Mapping[str, Mapping[str, ServiceDependency]]
+    """Service → the services that must start before it."""
+    is_swarm: bool = False
+    """Whether the file uses a Swarm-only key, and so behaves as under `docker stack deploy`."""
     extension: Mapping[str, object]
     """Manifest settings from the Compose file's top-level ``x-edge`` extension key."""
     node: str
@@ -119,6 +129,10 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     variables: Mapping[str, str]
     """The environment and ``.env`` variables that ``${NAME}`` can refer to."""
     files: ProjectFiles
+
+    def is_awaited(self, name: str, condition: str) -> bool:
+        """Return whether any service depends on the named one with this condition."""
+        return any(e[name].condition == condition for e in self.dependencies.values() if name in e)
 
     def relative_path(self, name: str) -> str:
         """Return a path relative to the main Compose file's folder."""

@@ -25,15 +25,18 @@ from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.service import (
     configs,
     environment,
+    health,
     keys,
     limits,
     network,
     passwords,
     ports,
     process,
+    start_order,
     storage,
     syntax,
 )
+from edge.ctl.compose.swarm import detection
 from edge.errors import ManifestError
 from edge.manifest.line_numbers import KeyPath
 
@@ -43,6 +46,8 @@ KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     process.translate_process_settings,
+    health.translate_health_check,
+    start_order.translate_dependencies,
     environment.translate_environment,
     ports.translate_published_ports,
     network.translate_ports_and_network,
@@ -88,7 +93,8 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         referenced_ports=_referenced_ports(services),
         writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),
-        awaited_jobs=_awaited_jobs(services),
+        dependencies=start_order.read_dependencies(services),
+        is_swarm=detection.is_stack_file(top, services),
         node=request.options.node,
         extension=_top_level_extension(top),
         variables=loaded.variables,
@@ -141,18 +147,6 @@ def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, Yam
     return aliases
 
 
-def _awaited_jobs(services: Mapping[str, YamlCursor]) -> frozenset[str]:
-    """Return the services whose successful completion other services wait for."""
-    names = set()
-    for at in services.values():
-        needs = at.get("depends_on")
-        for name, need in needs.mapping_entries().items() if needs and needs.is_map else ():
-            condition = need.get("condition") if need.is_map else None
-            if condition and condition.text() == "service_completed_successfully":
-                names.add(name)
-    return frozenset(names)
-
-
 def _convert_services(
     project: ComposeProject, services: Mapping[str, YamlCursor]
 ) -> ConversionResult:
@@ -174,6 +168,8 @@ def _convert_services(
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
         table, origins = build_workload_table(e for e in own if isinstance(e, ManifestField))
+        if "run" in table:  # a job's exit code decides its success
+            table.pop("health", None)
         tables[workload] = {k: table[k] for k in (*KEYS_WRITTEN_FIRST, *table) if k in table}
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}

@@ -7,6 +7,8 @@ plain text: the hub reports the versions, and could misreport them.
 
 from collections.abc import Callable, Iterable, Sequence
 
+from msgspec.structs import replace
+
 from edge import placement
 from edge.model import Workload
 from edge.placement import NodeView
@@ -17,7 +19,27 @@ COMPOSE_SCHEMA = 11
 Step = Callable[[Workload], tuple[Workload, str]]
 """Returns the workload without one new field, and what is lost ("" if nothing worth a warning)."""
 
-STEPS: tuple[Step, ...] = ()
+
+def _without_new_health_settings(workload: Workload) -> tuple[Workload, str]:
+    health = workload.health
+    if health is None:
+        return workload, ""
+    if health.from_image:  # 0.2.0 would kill the container if it failed
+        return replace(workload, health=None), "the image's HEALTHCHECK is not run"
+    loss = "" if health.restart else "an unhealthy container is restarted"
+    return replace(workload, health=replace(health, restart=True, start_interval=0.0)), loss
+
+
+def _without_start_conditions(workload: Workload) -> tuple[Workload, str]:
+    needs = tuple(e.removesuffix(":started").removesuffix(":optional") for e in workload.needs)
+    loss = "starts only when its dependencies are healthy or have finished"
+    return replace(workload, needs=needs), loss if needs != workload.needs else ""
+
+
+STEPS: tuple[Step, ...] = (
+    _without_new_health_settings,
+    _without_start_conditions,
+)
 
 
 def downgrade_workloads(

@@ -3,10 +3,12 @@
 from collections.abc import Collection, Iterable, Mapping
 from queue import SimpleQueue
 
+from msgspec import ValidationError
 from msgspec.structs import replace
 
 from edge import image_volumes, manifest
 from edge.api.nodes import NodeRow
+from edge.ctl.deploy import image_defaults
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
@@ -15,7 +17,7 @@ from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.lookup import RegistryAccessError
 from edge.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.ctl.secrets import registry_logins
-from edge.errors import ManifestError
+from edge.errors import ManifestError, WireError
 from edge.manifest import Manifest
 from edge.model import Image, Workload
 from edge.placement import platforms
@@ -91,7 +93,27 @@ class ManifestImages:
         self._check_disks(images, logins)
         workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
-        return self._with_exposed(workloads, logins)
+        return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
+
+    def _with_image_defaults(
+        self, workloads: tuple[Workload, ...], logins: Logins
+    ) -> tuple[Workload, ...]:
+        """Add the image's health check and command to the workloads that ask for them."""
+        result = []
+        for draft, workload in zip(self._manifest.workloads, workloads, strict=True):
+            if not image_defaults.needs_image_config(draft):
+                result.append(workload)
+                continue
+            image = workload.image
+            image_id = next(e.image_id for e in image.platforms if not platforms.lacks_image_id(e))
+            try:
+                config = self._resolver.startup_config_by_id(image.reference, image_id, logins)
+                result.append(image_defaults.with_image_defaults(workload, draft, config))
+            except (WireError, ValidationError) as error:
+                problem = f"cannot use the HEALTHCHECK or CMD of image {draft.image}"
+                terminal.print_message(f"warning: {problem}: {error}")
+                result.append(workload)
+        return tuple(result)
 
     def _read_volumes(self, workloads: tuple[Workload, ...], logins: Logins) -> VolumePathsByName:
         """Return image ID → `VOLUME` paths, for the new images and the images that they replace."""

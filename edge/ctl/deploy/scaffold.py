@@ -13,8 +13,9 @@ from msgspec import Struct
 
 from edge import image_volumes, manifest
 from edge.ctl.compose.service import syntax
+from edge.ctl.deploy import image_defaults
 from edge.ctl.output import toml
-from edge.ctl.registry.indexes import OciHealthcheck, OciStartupConfig
+from edge.ctl.registry.indexes import OciStartupConfig
 from edge.errors import ManifestError
 from edge.manifest import converters, scalars, sections
 
@@ -25,9 +26,6 @@ PRIVILEGED_PORT_OFFSET = 8000
 """Added to low ports, which the device's own services may use: SSH has 22, and DNS has 53."""
 RESERVED_PORTS = frozenset({8443, 8445, 8446, 8883})
 """The default ports of the hub, the mesh, its tunnel and the broker, which may share a device."""
-DOCKER_PROBE_SECONDS = 30.0  # Docker's default for both the interval and the timeout
-MAX_PROBE_RETRIES = 1000
-NANOSECONDS_PER_SECOND = 1e9
 EXAMPLE_WORKLOAD: Mapping[str, object] = {
     "image": "docker.io/library/nginx:1.28",
     "failover": "available",
@@ -80,7 +78,7 @@ def from_image(folder: str, image: str, config: OciStartupConfig) -> Scaffold:
     if ports:
         settings["ports"] = ports
     if config.healthcheck and (config.healthcheck.test or ("NONE",))[0] != "NONE":
-        health = _health(config.healthcheck, config.shell or ("/bin/sh", "-c"))
+        health = _health(config)
         if problem := _problem({**settings, "health": health}):
             warnings.append(f"left out the image's health check: {problem}")
         else:
@@ -172,23 +170,18 @@ def _named_volumes(declared: Iterable[str]) -> Iterator[tuple[str, str]]:
         yield path, f"{name}:{path}"
 
 
-def _health(check: OciHealthcheck, shell: tuple[str, ...]) -> dict[str, object]:
+def _health(config: OciStartupConfig) -> dict[str, object]:
     """Return the ``health`` table for a `HEALTHCHECK`; a test of unknown type has no command."""
-    kind, *words = check.test or ("",)
-    commands = {"CMD": words, "CMD-SHELL": [*shell, *words] if words else []}
+    defaults = sections.DOCKER_HEALTH_DEFAULTS
     health: dict[str, object] = {
-        "command": commands.get(kind, []),
-        "every": _duration(check.interval, sections.PROBE_INTERVAL_RANGE),
-        "timeout": _duration(check.timeout, sections.PROBE_TIMEOUT_RANGE),
+        "command": (),
+        "every": defaults.every,
+        "timeout": defaults.timeout,
     }
-    if check.start_period and check.start_period > 0:
-        health["start_period"] = _duration(check.start_period, sections.START_PERIOD_RANGE)
-    if check.retries and check.retries > 0:
-        health["fail_after"] = min(check.retries, MAX_PROBE_RETRIES)
+    health |= image_defaults.read_health_settings(config)
+    for key, value in health.items():
+        if isinstance(value, tuple):
+            health[key] = list(value)
+        elif key != "fail_after":
+            health[key] = f"{value:g}s"
     return health
-
-
-def _duration(nanoseconds: int | None, limits: tuple[float, float]) -> str:
-    """Format a health check duration, clamped to the limits of a manifest."""
-    seconds = max(nanoseconds or 0, 0) / NANOSECONDS_PER_SECOND or DOCKER_PROBE_SECONDS
-    return f"{round(min(max(seconds, limits[0]), limits[1]), 3):g}s"

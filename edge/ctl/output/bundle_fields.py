@@ -41,7 +41,7 @@ WORKLOAD_FIELDS = _fields(
     resources=_fields("memory cpus pids ephemeral_storage"),
     security=_fields("capabilities root_capabilities privileges seccomp read_only"),
     health=_fields(
-        "tcp every timeout start_period fail_after restart start_interval",
+        "tcp every timeout start_period fail_after restart start_interval from_image",
         http=scrub.keep_only_url_origin,
         command=scrub.keep_only_program_name,
     ),

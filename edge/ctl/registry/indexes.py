@@ -99,7 +99,7 @@ class OciHealthcheck(_RegistryJson, frozen=True, rename="pascal"):
 
 
 class OciStartupConfig(OciRuntimeConfig, frozen=True, rename="pascal"):
-    """The runtime settings that `edgectl init` reads.
+    """The runtime settings that `edgectl init` and ``health.from_image`` read.
 
     They are separate from `OciRuntimeConfig`, so that a malformed one cannot fail a deploy.
     """

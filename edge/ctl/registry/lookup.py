@@ -125,7 +125,10 @@ class ImageLookup:
         """Return an image's runtime settings, from the first common architecture that it has."""
         image = self.resolve_reference(reference, indexes.DEFAULT_ARCHITECTURES)
         image_id = next(e.image_id for e in image.platforms if not platforms.lacks_image_id(e))
-        return indexes.startup_config(self._query(reference.name, lambda repo: repo.blob(image_id)))
+        return self.startup_config_by_id(reference.name, image_id)
+
+    def startup_config_by_id(self, name: str, image_id: str) -> indexes.OciStartupConfig:
+        return indexes.startup_config(self._query(name, lambda repo: repo.blob(image_id)))
 
     def has_no_vm_disk(self, name: str, digest: str) -> bool:
         """Return whether an image's layers are known to contain no virtual machine disk."""

@@ -130,6 +130,14 @@ class ImageResolver:
         """Return an image's ports, volumes, health check and command."""
         return self._start(fleet, lambda lookup: lookup.startup_config(reference)).result()
 
+    def startup_config_by_id(
+        self, name: str, image_id: str, fleet: Logins
+    ) -> indexes.OciStartupConfig:
+        """Like `startup_config`, for a resolved image; its configuration is usually cached."""
+        if (body := self._cache.get(image_id)) is not None:
+            return indexes.startup_config(body)
+        return self._start(fleet, lambda e: e.startup_config_by_id(name, image_id)).result()
+
     def cached_image_volume_paths(self, image_ids: Iterable[str]) -> dict[str, tuple[str, ...]]:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
         paths = {}

@@ -6,6 +6,7 @@ import pytest
 from msgspec import structs
 
 from edge.ctl import diagnostics
+from edge.ctl.output import tables
 from edge.model import Neighbour, Run
 from edge.model.jobs import JobStatus
 from edge.runs import schedule
@@ -21,7 +22,7 @@ from tests.support.builders import NOW, signed
 from tests.support.fleets import received_report
 
 SLOT = "web/web.1"
-KINDS = {"workload-down", "job-failed", "job-missed"}
+KINDS = {"workload-down", "replica-unhealthy", "job-failed", "job-missed"}
 NIGHTLY = Run(at="0 2 * * *")
 FIRST_RUN = NOW + 18 * HOUR  # NOW is 08:00 UTC
 
@@ -69,6 +70,15 @@ def test_workload_without_a_healthy_replica_is_down(replica_state: str) -> None:
     state = fleet({"state": replica_state, "healthy": False})
     assert alerts(state) == ["workload-down"]
     assert "workloads" in doctor(state)
+
+
+def test_unhealthy_replica_beside_a_healthy_one_is_reported() -> None:
+    deployment = builders.deployment(workloads=(builders.workload(replicas=2),), issued_at=NOW)
+    both = (builders.status(SLOT, healthy=False), builders.status("web/web.2"))
+    state = hub(signed(deployment), replicas=both, schemas=("10",))
+    assert alerts(state) == ["replica-unhealthy"]
+    assert "replicas" in doctor(state)
+    assert tables.format_replica_state(rows.replica_rows(state.view(NOW))[0]) == "unhealthy"
 
 
 def test_one_healthy_replica_is_enough() -> None:

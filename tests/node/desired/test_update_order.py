@@ -88,3 +88,11 @@ def test_only_the_dependency_asks_for_an_update_permit(folder):
     deploy(node, 1)
     deploy(node, 2, rollout=a.rollout(order="stop-first"))
     assert list(node.disruptive_updates) == ["web/db.1"]
+
+
+def test_update_that_needs_only_a_start_follows_an_unhealthy_dependency(folder):
+    node, api = agent(folder), replace(API, needs=("db:started",))
+    deploy(node, 1, DB, api)
+    deploy(node, 2, DB, api)
+    assert observe(node, a.status("web/db.1", 2, state="pulling", healthy=False))["api"] == 1
+    assert observe(node, a.status("web/db.1", 2, healthy=False))["api"] == 2

@@ -109,3 +109,13 @@ def test_replica_that_never_passed_gets_a_start_period_hint():
     assert "start_period (none now)" in health.unhealthy_reason(probed(CHECK, "no"), CHECK)
     broken = probed(CHECK, "", "cannot connect")
     assert health.unhealthy_reason(broken, CHECK) == "unhealthy: cannot connect"
+
+
+def test_start_interval_paces_the_probes_of_a_first_start_only():
+    check = Health(tcp=":80", every=10.0, start_period=3.0, start_interval=2.0)
+    probe, times = health.initial_state(0.0, check, is_first_start=True), []
+    for _ in range(4):
+        times.append(probe.next_at)
+        probe = health.record_result(probe, check, probe.next_at, "no")
+    assert times == [2.0, 4.0, 14.0, 24.0]
+    assert health.initial_state(0.0, check).next_at == health.FIRST_PROBE_DELAY

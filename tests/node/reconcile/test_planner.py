@@ -320,6 +320,16 @@ def test_unhealthy_replica_is_killed_and_restarted():
     assert plan.actions[0].is_immediate
 
 
+def test_unhealthy_replica_can_be_left_running_until_it_recovers():
+    wanted = a_replica(workload=a_workload(health=replace(HEALTH, restart=False)))
+    device = ready_unprobed(wanted)
+    process_key = running(device.model, wanted).process_key
+    plan = device.plan([wanted], verdicts={process_key: "unhealthy"})
+    assert (kinds(plan), plan.statuses[0].state, plan.statuses[0].healthy) == ([], "running", False)
+    recovered = device.plan([wanted], verdicts={process_key: "healthy"}).statuses[0]
+    assert (recovered.healthy, recovered.restarts, recovered.reason) == (True, 0, "")
+
+
 def ready_unprobed(wanted: Replica) -> Device:
     """Return a device with a running replica that has not been probed yet."""
     model = PodmanModel()

@@ -102,3 +102,48 @@ def test_a_renamed_workload_opens_its_volume_after_the_old_one_stopped() -> None
     assert (bool(waiting.waits_for), stateless.waits_for) == (True, "")
     assert start_order.wait_for_removed_workloads((renamed,), [exited(old)]) == (renamed,)
     assert start_order.wait_for_removed_workloads((renamed, DB), [old]) == (renamed, DB)
+
+
+STARTING = status("db", "starting", healthy=False)
+UNHEALTHY = status("db", "running", healthy=False)
+
+
+@pytest.mark.parametrize(
+    ("need", "db", "is_running", "starts"),
+    [
+        ("db:started", STARTING, False, False),
+        ("db:started", STARTING, True, True),
+        ("db:started", replace(STARTING, old_running=True), True, False),
+        ("db:started", replace(STARTING, state="backing-off", restarts=2), False, True),
+        ("db:optional", STARTING, True, False),
+        ("db:optional", UNHEALTHY, True, True),
+        ("db:optional", status("db"), True, True),
+        ("db", UNHEALTHY, True, False),
+    ],
+)
+def test_condition_decides_when_a_service_starts(need, db, is_running, starts):
+    web = a_replica(workload=a_workload(needs=(need,)))
+    containers = [a_container(DB)] if is_running else []
+    assert bool(wait_reason(DB, web, statuses=[db], containers=containers)) != starts
+
+
+@pytest.mark.parametrize(
+    ("need", "state", "starts"),
+    [
+        ("migrate:started", "running", True),
+        ("migrate:optional", "running", False),
+        ("migrate:optional", "failed", True),
+        ("migrate", "failed", False),
+    ],
+)
+def test_conditions_apply_to_jobs(need, state, starts):
+    web = a_replica(workload=a_workload(needs=(need,)))
+    migrate = status("migrate", state, healthy=state == "running")
+    assert bool(wait_reason(MIGRATE, web, statuses=[migrate])) != starts
+
+
+def test_dependency_that_stays_unhealthy_does_not_keep_a_service_down_after_a_reboot():
+    web = a_replica(workload=a_workload(needs=("db",)))
+    stopped = [exited(a_container(web))]
+    assert wait_reason(DB, web, statuses=[STARTING], containers=stopped)
+    assert not wait_reason(DB, web, statuses=[UNHEALTHY], containers=stopped)

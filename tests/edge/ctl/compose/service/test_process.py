@@ -1,9 +1,9 @@
-"""Translation of image, command, health check and restart policy."""
+"""Translation of image, command and restart policy."""
 
 import pytest
 
 from edge.errors import ManifestError
-from tests.support.compose_files import conversion_notices, converted, parse, service
+from tests.support.compose_files import conversion_notices, converted, service
 
 
 @pytest.mark.parametrize(
@@ -47,29 +47,6 @@ def test_init_is_off_by_default():
 
 
 @pytest.mark.parametrize(
-    ("test", "command"),
-    [
-        ("[CMD, a, b]", ["a", "b"]),
-        ('[CMD-SHELL, "a || b"]', ["sh", "-c", "a || b"]),
-        ("a || b", ["sh", "-c", "a || b"]),
-    ],
-)
-def test_translates_a_health_check_with_the_compose_timeout(test, command):
-    result = service(f"healthcheck: {{test: {test}, interval: 1m, retries: 5}}")
-    assert result["health"] == {
-        "command": command,
-        "timeout": "30s",
-        "every": "1m",
-        "fail_after": 5,
-    }
-
-
-@pytest.mark.parametrize("check", ["{test: [NONE]}", "{disable: true}", "{retries: 2}"])
-def test_disabled_or_empty_health_check_is_omitted(check):
-    assert "health" not in service(f"healthcheck: {check}")
-
-
-@pytest.mark.parametrize(
     ("word", "retries"), [("no", 0), ('"no"', 0), ("on-failure", 10), ("on-failure:3", 3)]
 )
 def test_service_that_may_exit_becomes_a_job(word, retries):
@@ -79,35 +56,6 @@ def test_service_that_may_exit_becomes_a_job(word, retries):
 def test_service_with_ports_is_not_a_job():
     """Many servers use `restart: on-failure`."""
     assert service('restart: on-failure\nports: ["80:80"]')["ports"] == ["80:80"]
-
-
-def test_service_awaited_until_completion_becomes_a_job():
-    text = """
-services:
-  move: {image: a.b/c}
-  web:
-    image: a.b/c
-    depends_on: {move: {condition: service_completed_successfully}}
-"""
-    result = converted(text).content["workload"]
-    assert ("run" in result["move"], "run" in result["web"]) == (True, False)
-
-
-@pytest.mark.parametrize(
-    "needs", ["[db, gone]", "{db: {condition: service_healthy}, gone: {required: false}}"]
-)
-def test_depends_on_applies_to_selected_colocated_services(needs):
-    text = f"""
-services:
-  web: {{image: a.b/c, depends_on: {needs}}}
-  db: {{image: a.b/c}}
-  gone: {{image: a.b/c, profiles: [tools]}}
-"""
-    result = converted(text)
-    parse(result)
-    assert result.content["workload"]["web"]["needs"] == ["db"]
-    apart = converted(text.replace("db: {image", "db: {scale: 2, image"))
-    assert "needs" not in apart.content["workload"]["web"]
 
 
 def test_deploy_restart_condition_none_makes_a_job():

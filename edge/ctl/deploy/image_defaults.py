@@ -1,0 +1,62 @@
+"""Fills in the settings that a workload takes from its image's configuration."""
+
+from collections.abc import Collection
+
+import msgspec
+from msgspec.structs import replace
+
+from edge.ctl.registry.indexes import OciHealthcheck, OciStartupConfig
+from edge.manifest import Draft, sections
+from edge.model import Health, Workload
+
+NO_ENTRYPOINT = ("",)
+"""The ``entrypoint`` that removes the image's, as in Docker and Podman."""
+DEFAULT_SHELL = ("/bin/sh", "-c")
+MAX_PROBE_RETRIES = 1000
+NANOSECONDS_PER_SECOND = 1e9
+
+
+def needs_image_config(draft: Draft) -> bool:
+    return bool(draft.image_health_keys) or draft.template.entrypoint == NO_ENTRYPOINT
+
+
+def with_image_defaults(workload: Workload, draft: Draft, config: OciStartupConfig) -> Workload:
+    """Return a workload with its image's health check and command, where its manifest asks.
+
+    Raises `msgspec.ValidationError` if a deployment cannot hold the image's values.
+    """
+    if draft.template.health and draft.image_health_keys:
+        health = _merge_health(draft.template.health, draft.image_health_keys, config)
+        workload = replace(workload, health=health)
+    if workload.entrypoint == NO_ENTRYPOINT and not workload.command:
+        workload = replace(workload, entrypoint=config.cmd or NO_ENTRYPOINT)
+    msgspec.json.decode(msgspec.json.encode(workload), type=Workload)
+    return workload
+
+
+def read_health_settings(config: OciStartupConfig) -> dict[str, tuple[str, ...] | float]:
+    """Return the settings that an image's `HEALTHCHECK` has, within the limits of a manifest."""
+    check = config.healthcheck or OciHealthcheck()
+    kind, *words = check.test or ("",)
+    shell = config.shell or DEFAULT_SHELL
+    commands = {"CMD": tuple(words), "CMD-SHELL": (*shell, *words) if words else ()}
+    settings: dict[str, tuple[str, ...] | float] = {
+        "command": commands.get(kind, ()),
+        "every": _seconds(check.interval, sections.PROBE_INTERVAL_RANGE),
+        "timeout": _seconds(check.timeout, sections.PROBE_TIMEOUT_RANGE),
+        "start_period": _seconds(check.start_period, sections.START_PERIOD_RANGE),
+        "fail_after": min(max(check.retries or 0, 0), MAX_PROBE_RETRIES),
+    }
+    return {key: value for key, value in settings.items() if value}
+
+
+def _merge_health(own: Health, keys: Collection[str], config: OciStartupConfig) -> Health | None:
+    inherited = {key: value for key, value in read_health_settings(config).items() if key in keys}
+    health = replace(own, **inherited)
+    return health if health.command or health.http or health.tcp else None
+
+
+def _seconds(nanoseconds: int | None, limits: tuple[float, float]) -> float:
+    """Return a duration within the limits, or 0 if it is not set."""
+    seconds = max(nanoseconds or 0, 0) / NANOSECONDS_PER_SECOND
+    return seconds and round(min(max(seconds, limits[0]), limits[1]), 3)
