@@ -68,6 +68,8 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         table["stop_after"] = workload.stop_after  # a VM's default differs from a container's
         if workload.health:
             table["health"]["start_period"] = workload.health.start_period
+    if workload.health and not workload.health.start_interval:
+        table["health"].pop("start_interval", None)
     if workload.health and workload.health.from_image:  # these would otherwise be the image's
         table["health"] |= {k: getattr(workload.health, k) for k in sections.IMAGE_HEALTH_KEYS}
         del table["health"]["command"]
