@@ -20,6 +20,7 @@ from edge.services import addresses, policy, zones
 
 LOOPBACK = "127.0.0.1"
 HTTP_PORT = 80
+ANY_PORT = 0
 
 Endpoint = tuple[str, int]
 """A host or address, and a TCP port."""
@@ -50,7 +51,7 @@ class EgressPolicy(Struct, frozen=True, kw_only=True):
         if zone == "external" or self.is_host_network:
             return address, port
         if zone == "overlay":
-            if (address, port) in self.services:
+            if (address, port) in self.services or (address, ANY_PORT) in self.services:
                 return address, port
             problem = "the address is not a service that this workload may call"
             remedy = "add `calls` to this workload and `accepts` to the service in their manifests"
@@ -102,12 +103,13 @@ def allowed_service_endpoints(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> frozenset[Endpoint]:
     """Return the TCP endpoints that the network policy opens to a workload."""
-    return frozenset(
-        (name.address, served.port)
-        for name in policy.reachable_services(deployments, deployment, workload)
-        for served in name.service.serves
-        if served.protocol == "tcp"
-    )
+    endpoints: set[Endpoint] = set()
+    for record in policy.reachable_services(deployments, deployment, workload):
+        service = record.service
+        endpoints.update((service.address, e.port) for e in service.serves if e.protocol == "tcp")
+        if service.opens_all_ports_to(deployment):
+            endpoints.add((service.address, ANY_PORT))
+    return frozenset(endpoints)
 
 
 def published_ports(mapped: Iterable[Port], address: str) -> dict[int, Endpoint]:

@@ -22,6 +22,10 @@ def explain_denied_connection(
         return f"{problem}: {called}"
     if calling.network == "none":
         return f"{problem}: the caller has no network"
+    if deployment_of(caller) == deployment_of(service) and policy.are_separated(calling, called):
+        return (
+            f"{problem}: they share no network; add {called.networks[0]} to the caller's networks"
+        )
     lines = " and ".join(_missing(caller, calling, service, called))
     return f"{problem}: add {lines}" if lines else ""
 
@@ -30,7 +34,7 @@ def explain_allowed_connection(caller: str, service: str) -> str:
     """Return the manifest lines that allow a workload to call a service."""
     deployment = deployment_of(service)
     if deployment_of(caller) == deployment:
-        return f"every workload of {deployment} may call the ports that {_section(service)} serves"
+        return f"both belong to {deployment}, and no `networks` separate them"
     calls = f'calls = ["{service}"] in {_section(caller)}'
     return f'{calls}, accepts = ["{caller}"] in {_section(service)}'
 
@@ -53,9 +57,10 @@ def _suggestion(name: str, known: Mapping[str, object]) -> str:
 
 def _missing(caller: str, calling: Workload, service: str, called: Workload) -> Iterator[str]:
     """Yield the manifest lines that must be added to allow a call, each with its section."""
-    if not policy.is_service(called):
+    is_sibling = deployment_of(caller) == deployment_of(service)
+    if not (policy.is_service(called) if is_sibling else policy.service_ports(called)):
         yield f"serves = [ … ] to {_section(service)}"
-    if deployment_of(caller) == deployment_of(service):
+    if is_sibling:
         return
     if service not in calling.calls:
         yield f'calls = ["{service}"] to {_section(caller)}'

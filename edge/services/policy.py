@@ -2,6 +2,9 @@
 
 A workload may call any service of its own deployment. Between deployments both sides
 must agree: the caller in ``calls``, and the service in ``accepts``.
+
+A workload with ``networks`` is a service on every port for its own deployment, as in Docker
+Compose. It is hidden from the workloads whose ``networks`` are all different.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -26,6 +29,8 @@ class Service(Struct, frozen=True, kw_only=True):
     serves: tuple[Serve, ...]
     aliases: tuple[str, ...] = ()
     """Additional DNS names of the service, valid within its own deployment."""
+    is_on_network: bool = False
+    """Whether its own deployment may call every port, and unhealthy replicas if need be."""
     is_spread: bool = False
     """Whether connections go to all replicas of the site, without preferring local ones."""
     replica: str = ""
@@ -35,6 +40,10 @@ class Service(Struct, frozen=True, kw_only=True):
     def name(self) -> str:
         """Return the service's name as manifests write it: ``shop/db``."""
         return f"{self.deployment}/{self.workload}"
+
+    def opens_all_ports_to(self, deployment: str) -> bool:
+        """Return whether permitted callers of a deployment are not limited to `serves`."""
+        return self.is_on_network and deployment == self.deployment
 
 
 class ServiceRecord(Struct, frozen=True, kw_only=True):
@@ -51,8 +60,20 @@ def list_services(deployments: Mapping[str, Deployment]) -> tuple[Service, ...]:
 
 
 def is_service(workload: Workload) -> bool:
-    """Return whether a workload has service ports, and so a service address."""
-    return bool(service_ports(workload))
+    """Return whether a workload can be called, and so has a service address."""
+    return bool(service_ports(workload)) or _is_on_network(workload)
+
+
+def _is_on_network(workload: Workload) -> bool:
+    """A function has no container between its runs, so only its trigger can be called."""
+    is_function = workload.run is not None and workload.run.is_function
+    return bool(workload.networks) and workload.network == "bridge" and not is_function
+
+
+def are_separated(first: Workload, second: Workload) -> bool:
+    """Return whether two workloads of one deployment are on networks, but share none."""
+    has_networks = bool(first.networks and second.networks)
+    return has_networks and set(first.networks).isdisjoint(second.networks)
 
 
 def service_ports(workload: Workload) -> tuple[Serve, ...]:
@@ -85,10 +106,13 @@ def may_connect(
     """
     if caller.network == "none" or not is_service(service):
         return False
-    if caller_deployment == service_deployment:  # a function calling itself would deadlock
-        return caller.name != service.name or bool(service.serves)
+    if caller_deployment == service_deployment:
+        if caller.name == service.name:  # a function calling itself would deadlock
+            return bool(service.serves) or _is_on_network(service)
+        return not are_separated(caller, service)
     is_called = f"{service_deployment}/{service.name}" in caller.calls
-    return is_called and f"{caller_deployment}/{caller.name}" in service.accepts
+    is_accepted = f"{caller_deployment}/{caller.name}" in service.accepts
+    return is_called and is_accepted and bool(service_ports(service))
 
 
 def reachable_services(
@@ -123,6 +147,14 @@ def extra_hosts(
     return definition.hosts if definition else {}
 
 
+def is_internal(
+    deployments: Mapping[str, Deployment], deployment: str, workload: str
+) -> bool | None:
+    """Return whether a workload may connect only to other workloads; None if it is unknown."""
+    definition = _workload(deployments, f"{deployment}/{workload}")
+    return definition.internal if definition else None
+
+
 def allowed_callers(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[tuple[str, str], ...]:
@@ -146,7 +178,8 @@ def service_name_aliases(
     written. Changes to other deployments never alter the result.
     """
     called = {each.partition("/")[2]: each for each in reversed(caller.calls)}
-    services = sorted(filter(is_service, own), key=lambda each: each.name)
+    visible = (each for each in own if is_service(each) and not are_separated(caller, each))
+    services = sorted(visible, key=lambda each: each.name)
     served = {each.name: f"{deployment}/{each.name}" for each in services}
     aliased = {
         alias: f"{deployment}/{each.name}" for each in reversed(services) for alias in each.aliases
@@ -180,6 +213,7 @@ def _service(deployment: str, workload: Workload) -> Service:
         address=addresses.service_address(deployment, workload.name),
         serves=service_ports(workload),
         aliases=workload.aliases,
+        is_on_network=_is_on_network(workload),
         is_spread=_is_spread(workload),
     )
 

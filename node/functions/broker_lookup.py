@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from edge.runs.mqtt_trigger import MqttTriggerSource
 from edge.services.policy import ServiceRecord
-from node.network.nft_table import TEST_CONNECTION_MARK, NftTable
+from node.network.nft_table import LB_BUCKET_PACKET_MARK, TEST_CONNECTION_MARK, NftTable
 
 
 class BrokerAddress(NamedTuple):
@@ -17,12 +17,15 @@ class BrokerAddress(NamedTuple):
 
 
 def find_broker(
-    source: MqttTriggerSource, reached: Iterable[ServiceRecord], table: NftTable
+    source: MqttTriggerSource,
+    reached: Iterable[ServiceRecord],
+    table: NftTable,
+    deployment: str = "",
 ) -> BrokerAddress | str:
     """Return the broker's address, or a message that says why it is unavailable.
 
     ``reached`` is what the network policy lets the function connect to; ``table`` is the current
-    nftables state.
+    nftables state, and ``deployment`` the function's own.
     """
     service = next((e.service for e in reached if e.name == source.host), None)
     if service is None:
@@ -31,6 +34,11 @@ def find_broker(
         advice = "add `serves` to the broker's workload, or `calls` to the function"
         return f"the function may not call the MQTT broker {source.host}: {advice}"
     if source.port not in {each.port for each in service.serves}:
+        backends = table.get("replicas_any", {})
+        if service.opens_all_ports_to(deployment):
+            address = backends.get(f"{service.address} . {LB_BUCKET_PACKET_MARK}")
+            broker = address and BrokerAddress(address, source.port, TEST_CONNECTION_MARK)
+            return broker or f"waiting for {service.name}"
         return f"{service.name} does not serve port {source.port}"
     key = f"{service.address} . tcp . {source.port} . "
     for entry, value in table.get("replicas", {}).items():

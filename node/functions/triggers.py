@@ -129,6 +129,7 @@ class FunctionTriggers(Struct, kw_only=True):
                 source,
                 policy.reachable_services(ledger.deployments, deployment, workload),
                 self.traffic.container_info("").table,
+                deployment,
             ),
             route=lambda address, port: egress().permitted_endpoint(address, port),
             on_message=self.runs.wake_reconciler,

@@ -54,7 +54,9 @@ class ConnectionCleaner:
         for address in sorted(backends.offline - before.offline):
             # The caller's next SYN can then go to another replica.
             delete("--proto", "tcp", "--state", "SYN_SENT", "--reply-src", address)
-        is_stricter = not old_table or old_table["may_call"].keys() - table["may_call"].keys()
+        is_stricter = not old_table or any(
+            old_table[each].keys() - table[each].keys() for each in ("may_call", "may_call_any")
+        )
         if is_stricter or backends.is_complete != before.is_complete:
             _close_matching(
                 (ESTABLISHED_TCP, UDP_IPV4),
@@ -69,6 +71,12 @@ class ConnectionCleaner:
             if protocol == "tcp" and caller in backends.live:  # opening or half-closed ones
                 ports = ("--proto", protocol, "--orig-port-dst", port)
                 delete("--orig-src", caller, "--orig-dst", service, *ports)
+        for call in sorted(old_table.get("may_call_any", {}).keys() - table["may_call_any"].keys()):
+            caller, service = call.split(" . ")
+            is_declared = any(each.startswith(f"{call} . ") for each in table["may_call"])
+            exists = service in backends.live or not service.startswith(veth.SUBNET)
+            if caller in backends.live and exists and not is_declared:
+                delete("--orig-src", caller, "--orig-dst", service)
         if not old_table or stale_connections.has_new_udp_targets(table, old_table):
             is_local = cache(_is_local_address)
             _close_matching(

@@ -15,8 +15,8 @@ from node.containers.network.veth import ContainerEndpoint
 from node.containers.replica import Container
 from node.network.nft_table import AllowedServices, NftTable
 
-_MAP = re.compile(r"map (replicas|shared_to|ports|ports_at) \{([^}]*)\}")
-_ELEMENT = re.compile(r"((?:[\w.]+ \. )+\w+) : ([\d.]+ \. \d+)")
+_MAP = re.compile(r"map (replicas|replicas_any|shared_to|ports|ports_at) \{([^}]*)\}")
+_ELEMENT = re.compile(r"((?:[\w.]+ \. )+\w+) : ([\d.]+(?: \. \d+)?)")
 _PROTOCOL_NAMES = {"6": "tcp", "17": "udp"}
 
 
@@ -56,7 +56,7 @@ class InheritedBackends(Struct):
         """
         merged = {name: dict(elements) for name, elements in desired.items()}
         remaining: dict[str, dict[str, str]] = {}
-        for name in ("replicas", "shared_to"):
+        for name in ("replicas", "replicas_any", "shared_to"):
             for key, target in self.table.get(name, {}).items():
                 address = target.partition(" ")[0]
                 if address.startswith(veth.SUBNET) or address in announced or key in desired[name]:
@@ -74,10 +74,10 @@ class InheritedBackends(Struct):
         own_names = {each.address for each in callable_services if each.replica}
         key = (endpoint.deployment, endpoint.workload)
         services = {(e.service.deployment, e.service.workload) for e in allowed.get(key, ())}
-        maps = ("replicas",) if key in services else ("ports", "ports_at")
+        maps = ("replicas", "replicas_any") if key in services else ("ports", "ports_at")
         entries = (entry for name in maps for entry in self.table.get(name, {}).items())
         targets = (value for match, value in entries if match.partition(" ")[0] not in own_names)
-        return any(each.startswith(f"{endpoint.address} ") for each in targets)
+        return any(each.partition(" ")[0] == endpoint.address for each in targets)
 
 
 def parse_backend_maps(listing: str) -> NftTable:

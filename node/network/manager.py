@@ -88,6 +88,7 @@ class NetworkManager:
         self._missing_veth: frozenset[str] = frozenset()
         """Names of running containers that had no veth pair at the last check."""
         self._function_ports: tuple[FunctionPort, ...] = ()
+        self._internal: frozenset[tuple[str, str]] = frozenset()
         self._warning = ""
         self._lock = asyncio.Lock()
         self._overlay: OverlayNetwork | None = None
@@ -319,13 +320,20 @@ class NetworkManager:
         ]
         healthy = self._inherited.keep_local_backends(healthy, attached, observed.statuses, allowed)
         self._draining &= set(running)
+        self._internal = frozenset(filter(self._is_internal, allowed))
         return NetworkState(
             endpoints=endpoints,
             published=(*self._starting.values(), *started),
             healthy=healthy - self._draining,
             allowed=allowed,
+            internal=self._internal,
             function_ports=self._function_ports,
         )
+
+    def _is_internal(self, key: tuple[str, str]) -> bool:
+        """A workload that has been deleted stays internal until its containers are gone."""
+        is_internal = policy.is_internal(self._agent.ledger.deployments, *key)
+        return key in self._internal if is_internal is None else is_internal
 
     def _allowed_services(self) -> Mapping[tuple[str, str], ServiceNames]:
         """Return the services each local workload may call (cached)."""

@@ -36,7 +36,9 @@ NFT_SET_NAMES = (
     *("spread", "asks", "lan_asks", "elsewhere", "far", "welcome"),
     *("may_call", "itself", "itself6"),
     *("inbound", "outbound", "trying", "may_enter", "devices_may_enter"),
-    *("functions", "devices_may_start"),
+    *("functions", "devices_may_start", "internal"),
+    *("replicas_any", "may_call_any", "elsewhere_any", "welcome_any"),
+    *("may_enter_any", "devices_may_enter_any"),
 )
 
 SetEntry = tuple[str, str, str]
@@ -69,6 +71,10 @@ class NetworkState(Struct, frozen=True, kw_only=True):
     """The services that each local workload may call."""
     served: Mapping[tuple[str, str], Collection[Serve]] = field(default_factory=dict)
     """The ports that each local workload serves to permitted callers at this site."""
+    on_network: Collection[tuple[str, str]] = ()
+    """The local workloads that permitted callers may call on every port."""
+    internal: Collection[tuple[str, str]] = ()
+    """The local workloads that may connect only to other workloads."""
     function_ports: Collection[FunctionPort] = ()
     """The daemon's listening ports for the local serverless functions."""
     http_ports: Mapping[tuple[str, str], int] = field(default_factory=dict)
@@ -123,6 +129,7 @@ def _entries(state: NetworkState) -> Iterator[SetEntry]:
         yield "functions", str(listener.port), ""
         if listener.workload_key in state.open_to_devices:
             yield "devices_may_start", str(listener.port), ""
+    yield from _device_entries(state)
     yield from _site_entries(state)
     yield from _load_balancing(state, remote)
 
@@ -136,6 +143,8 @@ def _load_balancing(
         addresses = _backends(service, state)
         if service.is_spread:
             yield "spread", service.address, ""
+        if service.is_on_network:
+            yield from _buckets("replicas_any", service.address, addresses)
         for served in service.serves:
             key = _destination(service.address, served)
             backends = [f"{each} . {served.port}" for each in addresses]
@@ -154,21 +163,29 @@ def _load_balancing(
                 yield from _buckets("shared_to", key, backends)
 
 
-def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
-    """Yield the nftables entries for other sites, connectivity tests and LAN DNS."""
+def _device_entries(state: NetworkState) -> Iterator[SetEntry]:
+    """Yield the nftables entries for connectivity tests and LAN DNS."""
     if state.number:
         prefix = peers.subnet_prefix(state.number)
         yield "trying", f"{prefix}1", f"{prefix}{TEST_CONNECTION_OCTET}"
     if state.lan_dns_port:
         for protocol in ("tcp", "udp"):
             yield "lan_asks", protocol, str(state.lan_dns_port)
+
+
+def _site_entries(state: NetworkState) -> Iterator[SetEntry]:
+    """Yield the nftables entries for other sites."""
     for service in state.remote_services:
+        if service.is_on_network:
+            yield "elsewhere_any", service.address, ""
         for served in service.serves:
             yield "elsewhere", _destination(service.address, served), ""
     for gateway in state.remote_gateways:
         for protocol in ("tcp", "udp"):
             yield "far", f"{gateway} . {protocol}", ""
     for gateway, service in state.allowed_inbound:
+        if service.is_on_network:
+            yield "welcome_any", f"{gateway} . {service.address}", ""
         for served in service.serves:
             yield "welcome", f"{gateway} . {_destination(service.address, served)}", ""
 
@@ -184,9 +201,7 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
     yield "itself6", f"{ipv6} . {ipv6}", ""
     if endpoint.name in state.dns_ports:
         yield "asks", address, f"{LOOPBACK} . {state.dns_ports[endpoint.name]}"
-    for name in state.allowed.get((endpoint.deployment, endpoint.workload), ()):
-        for served in name.service.serves:
-            yield "may_call", f"{address} . {_destination(name.address, served)}", ""
+    yield from _outbound_entries(endpoint, state)
     if state.number:
         overlay_address = f"{peers.subnet_prefix(state.number)}{veth.last_ipv4_octet(address)}"
         yield "inbound", overlay_address, address
@@ -194,9 +209,31 @@ def _container_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iter
         yield from _inbound_entries(endpoint, state)
 
 
+def _outbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
+    """Yield what a container may connect to."""
+    key, address = (endpoint.deployment, endpoint.workload), endpoint.address
+    if key in state.internal:
+        yield "internal", f'"tt{veth.last_ipv4_octet(address)}"', ""
+    neighbours = set()
+    for name in state.allowed.get(key, ()):
+        for served in name.service.serves:
+            yield "may_call", f"{address} . {_destination(name.address, served)}", ""
+        if name.service.opens_all_ports_to(endpoint.deployment):
+            neighbours.add((name.service.deployment, name.service.workload))
+            yield "may_call_any", f"{address} . {name.address}", ""
+    # Members of a cluster often announce their own IP address to each other.
+    for other in state.endpoints if neighbours else ():
+        if other.address and (other.deployment, other.workload) in neighbours:
+            yield "may_call_any", f"{address} . {other.address}", ""
+
+
 def _inbound_entries(endpoint: ContainerEndpoint, state: NetworkState) -> Iterator[SetEntry]:
     """Yield the ports of a container that other devices may connect to."""
     key = (endpoint.deployment, endpoint.workload)
+    if key in state.on_network:
+        yield "may_enter_any", endpoint.address, ""
+        if key in state.open_to_devices:
+            yield "devices_may_enter_any", endpoint.address, ""
     for served in state.served.get(key, ()):
         element = _destination(endpoint.address, served)
         yield "may_enter", element, ""
@@ -215,11 +252,23 @@ def _backends(service: Service, state: NetworkState) -> list[str]:
     online = _rotate((*local, *(each.address for each in remotes)), state)
     if service.replica and not online:
         # Members of a cluster need to reach each other before they can become healthy.
-        running = sorted(e.address for e in state.published if e.slot == service.replica)
-        online = [*filter(None, (*running, *(each.unready for each in remotes)))][:1]
+        online = _unready_backends(service, remotes, state)[:1]
     if online or service in state.remote_services:
         return online
-    return _offline_backends(remotes, state)
+    offline = _offline_backends(remotes, state)
+    if offline or not service.is_on_network:
+        return offline
+    return _unready_backends(service, remotes, state)
+
+
+def _unready_backends(
+    service: Service, remotes: Iterable[RemoteReplica], state: NetworkState
+) -> list[str]:
+    """Return the running containers of a service that has no healthy one, local ones first."""
+    key = (service.deployment, service.workload)
+    own = (each for each in state.published if (each.deployment, each.workload) == key)
+    local = sorted({each.address for each in own if service.replica in {"", each.slot}})
+    return [*filter(None, (*local, *(each.unready for each in remotes)))]
 
 
 def _function_backends(service: Service, state: NetworkState) -> list[str]:

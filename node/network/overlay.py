@@ -79,6 +79,7 @@ class OverlayNetwork:
         self._cache_key: tuple[int, frozenset[tuple[str, str]]] = (-1, frozenset())
         """The config version and local workloads for which the cached ports were computed."""
         self._served: Mapping[tuple[str, str], Collection[Serve]] = {}
+        self._on_network: frozenset[tuple[str, str]] = frozenset()
         self._open_to_devices: frozenset[tuple[str, str]] = frozenset()
         self._shared: Mapping[tuple[str, str], Collection[Port]] = {}
         self._http: Mapping[tuple[str, str], int] = {}
@@ -198,6 +199,7 @@ class OverlayNetwork:
         return replace(
             state,
             served=self._served,
+            on_network=self._on_network,
             function_ports=listeners,
             http_ports=self._http,
             open_to_devices=self._open_to_devices,
@@ -207,15 +209,18 @@ class OverlayNetwork:
     def _update_cache(self, local: frozenset[tuple[str, str]]) -> None:
         """Recompute the local workloads' ports and routes from the current deployments."""
         deployments = self._agent.ledger.deployments
-        served = {
-            (each.deployment, each.workload): each.serves
+        services = {
+            (each.deployment, each.workload): each
             for each in policy.list_services(deployments)
             if (each.deployment, each.workload) in local
         }
+        served = {key: each.serves for key, each in services.items()}
+        self._on_network = frozenset(key for key, each in services.items() if each.is_on_network)
         self._shared = peers.site_wide_ports(self._agent.ledger, self._agent.ledger.me)
         self._http = peers.serverless_function_ports(deployments)
         inbound = peers.inbound_ports(served, self._shared, local)
-        self._served = peers.without_serverless_ports(inbound, self._http)
+        declared = peers.without_serverless_ports(inbound, self._http)
+        self._served = dict.fromkeys(self._on_network, ()) | declared
         self._callable_functions = frozenset(
             each
             for each in local & self._http.keys()

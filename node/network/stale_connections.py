@@ -100,11 +100,15 @@ def is_revoked(connection: Connection, table: NftTable) -> bool:
     caller, service = connection.caller, connection.destination
     is_container = caller.startswith(veth.SUBNET) and caller != veth.GATEWAY_ADDRESS
     element = f"{caller} . {service} . {connection.protocol} . {connection.port}"
-    return is_container and service.startswith(SERVICE_PREFIX) and element not in table["may_call"]
+    is_direct = service.startswith(veth.SUBNET) and service != veth.GATEWAY_ADDRESS
+    is_allowed = element in table["may_call"] or f"{caller} . {service}" in table["may_call_any"]
+    return is_container and (is_direct or service.startswith(SERVICE_PREFIX)) and not is_allowed
 
 
 def has_new_udp_targets(table: NftTable, before: NftTable) -> bool:
     """Return whether a UDP port was added to the table, or leads somewhere else now."""
+    if table["replicas_any"].items() - before.get("replicas_any", {}).items():
+        return True
     dns = table["asks"]
     return any(dns.get(k, v) != v for k, v in before.get("asks", {}).items()) or any(
         "udp" in key and before.get(name, {}).get(key) != value
@@ -157,6 +161,8 @@ def _udp_targets(flow: Connection, table: NftTable) -> Iterator[str | None]:
     marks = range(LB_BUCKET_PACKET_MARK, LB_BUCKET_PACKET_MARK + LB_BUCKET_COUNT)
     if flow.destination.startswith(SERVICE_PREFIX):
         yield from (table["replicas"].get(f"{flow.destination} . {port} . {e}") for e in marks)
+        backends = (table["replicas_any"].get(f"{flow.destination} . {e}") for e in marks)
+        yield from (f"{each} . {flow.port}" for each in backends if each)
     elif ":" in flow.destination:
         yield table["ports6_at"].get(f"{flow.destination} . {port}") or table["ports6"].get(port)
     else:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
-from edge.errors import StoreError
+from edge.errors import ConfigError, StoreError
 from node.containers.network import network_spec, veth
 from node.containers.network.network_spec import VethAttachment
 from node.containers.network.veth import AddressAllocator, ContainerEndpoint
@@ -49,6 +49,9 @@ class VethManager:
         Raises `ConfigError` if no address is left, `StoreError` if a write fails.
         """
         is_usable = self.is_ready and not self.is_blocked
+        if not is_usable and replica.workload.internal:  # Podman's network would let it out
+            problem = f"cannot isolate {replica.slot}: this device does not use Tutti's network"
+            raise ConfigError(f"{problem}; see `edgectl doctor`, or remove `internal`")
         if not is_usable or replica.workload.network == "none":
             return None
         folder = self.folder / name

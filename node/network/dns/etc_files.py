@@ -7,8 +7,10 @@ import ipaddress
 from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 
-from edge.services.policy import ServiceRecord
-from node.containers.network.veth import GATEWAY_ADDRESS
+from msgspec.structs import replace
+
+from edge.services.policy import Service, ServiceRecord
+from node.containers.network.veth import GATEWAY_ADDRESS, ContainerEndpoint
 
 HOST_ALIASES = ("host.containers.internal", "host.docker.internal")
 """Names by which a container reaches the device it runs on."""
@@ -35,6 +37,24 @@ def render_hosts(
     lines += [f"{e.address}\t{e.name}" for e in others if e.name not in extra_hosts]
     taken = {word for line in lines for word in line.split()[1:]}
     return "\n".join([*_without_names(device_hosts, taken), *lines]) + "\n"
+
+
+def with_own_address(
+    services: Iterable[ServiceRecord], container: ContainerEndpoint
+) -> tuple[ServiceRecord, ...]:
+    """Point the service names of a container with ``networks`` at its own address.
+
+    Programs bind to these names, as in Kafka's ``PLAINTEXT://kafka:9092``.
+    """
+    own = f"{container.deployment}/{container.workload}"
+
+    def is_own(service: Service) -> bool:
+        is_same = service.name == own and service.replica in {"", container.slot}
+        return is_same and service.is_on_network and bool(container.address)
+
+    return tuple(
+        replace(e, address=container.address) if is_own(e.service) else e for e in services
+    )
 
 
 def _without_names(hosts: str, taken: set[str]) -> Iterator[str]:

@@ -19,25 +19,29 @@ ServiceNames = tuple[ServiceRecord, ...]
 DnsmasqArgs = tuple[str, ...]
 """The arguments of one dnsmasq process. They also identify the process."""
 CONTAINER_DNS_ARGS = ("--bind-interfaces", f"--listen-address={LOOPBACK}")
+NO_FORWARDING_ARGS = ("--no-resolv", "--local=/#/")
 LAN_DNS_ARGS = ("--bind-dynamic", "--local-service")
 """dnsmasq options for the LAN's DNS server, which answers only directly attached networks."""
 DNS_NAME_PATTERN = re.compile(r"[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 """dnsmasq does not start if one of its names is invalid."""
 
 
-def container_dns_args(services: ServiceNames, extra_hosts: Mapping[str, str]) -> DnsmasqArgs:
+def container_dns_args(
+    services: ServiceNames, extra_hosts: Mapping[str, str], *, is_internal: bool = False
+) -> DnsmasqArgs:
     """Return dnsmasq arguments that serve Tutti's entries of a container's /etc/hosts.
 
-    Service ports are served as SRV records, such as ``_5432._tcp.db.shop.internal``.
+    Service ports are served as SRV records, such as ``_5432._tcp.db.shop.internal``. For a
+    container that ``is_internal``, no other name exists and no query is forwarded.
     """
     hosts = {each.name: each.address for each in services}
     hosts |= dict(extra_hosts) | dict.fromkeys(HOST_ALIASES, GATEWAY_ADDRESS)
     domains = {f".{each.service.deployment}.{SERVICE_DOMAIN}" for each in services}
-    args = [*CONTAINER_DNS_ARGS]
+    args = [*CONTAINER_DNS_ARGS, *(NO_FORWARDING_ARGS if is_internal else ())]
     for name, address in sorted(hosts.items()):
         if DNS_NAME_PATTERN.fullmatch(name) and is_ip_address(address) and "%" not in address:
             args.append(f"--host-record={name},{address}")
-            if not name.endswith(tuple(domains)):
+            if not (is_internal or name.endswith(tuple(domains))):
                 # Claim the name, but nothing below it: a service may be called `app` or `dev`.
                 args += [f"--local=/{name}/", f"--server=/*.{name}/#"]
     for record in services:

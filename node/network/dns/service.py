@@ -55,8 +55,14 @@ class DnsService:
         ``is_starting``. Call `stop_drained_servers` once the ports are in nftables.
         """
         self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
-        clients = (e.name for e in state.published if e.address and e.name in self._names)
-        configs = {name: records.container_dns_args(*self._names[name]) for name in clients}
+        configs = {
+            each.name: records.container_dns_args(
+                *self._names[each.name],
+                is_internal=(each.deployment, each.workload) in state.internal,
+            )
+            for each in state.published
+            if each.address and each.name in self._names
+        }
         conflict = "" if lan is None else await self._port_conflict(state)
         lan_args = () if lan is None or conflict else records.lan_dns_args(lan)
         selected = lan_args and self._pool.select_lan_args(lan_args, is_starting=is_starting)
@@ -140,6 +146,7 @@ class DnsService:
                     device, resolved, is_gateway_first=is_first
                 )
             own = (endpoint.address, endpoint.host_name)
+            services = etc_files.with_own_address(services, endpoint)
             hosts = etc_files.render_hosts(device_hosts, own, gateway, services, extra)
             self._veths.write_etc_files(endpoint, {HOSTS_FILE: hosts, RESOLVER_FILE: resolv_conf})
 
