@@ -112,6 +112,7 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     volumes: Mapping[str, YamlCursor]
     secrets: Mapping[str, YamlCursor]
     configs: Mapping[str, YamlCursor]
+    networks: Mapping[str, YamlCursor]
     referenced_ports: Mapping[str, frozenset[int]]
     """Host name → ports that environments and commands refer to as ``host:port``."""
     writable_folders: frozenset[str]

@@ -90,6 +90,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         volumes=_section(top, "volumes"),
         secrets=_section(top, "secrets"),
         configs=_section(top, "configs"),
+        networks=_section(top, "networks") if (at := top.get("networks")) and at.is_map else {},
         referenced_ports=_referenced_ports(services),
         writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),

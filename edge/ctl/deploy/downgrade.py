@@ -16,6 +16,7 @@ from edge.text_utils import join_truncated
 
 COMPOSE_SCHEMA = 11
 """The schema version that added the fields which the steps remove."""
+OLD_ALIASES_MAX = 16
 Step = Callable[[Workload], tuple[Workload, str]]
 """Returns the workload without one new field, and what is lost ("" if nothing worth a warning)."""
 
@@ -36,7 +37,24 @@ def _without_start_conditions(workload: Workload) -> tuple[Workload, str]:
     return replace(workload, needs=needs), loss if needs != workload.needs else ""
 
 
+def _without_networks(workload: Workload) -> tuple[Workload, str]:
+    aliases = workload.aliases[:OLD_ALIASES_MAX] if workload.serves else ()
+    loss = "reachable only while healthy, on the ports in `expose`, `ports` or the image's EXPOSE"
+    if set(workload.networks) - {"default"}:
+        loss += ", but from all networks"
+    if len(workload.aliases) > OLD_ALIASES_MAX:
+        loss += f", and by the first {OLD_ALIASES_MAX} aliases"
+    return replace(workload, networks=(), aliases=aliases), loss if workload.networks else ""
+
+
+def _without_internal(workload: Workload) -> tuple[Workload, str]:
+    loss = "can reach the LAN and the internet, although its networks are internal"
+    return replace(workload, internal=False), loss if workload.internal else ""
+
+
 STEPS: tuple[Step, ...] = (
+    _without_networks,
+    _without_internal,
     _without_new_health_settings,
     _without_start_conditions,
 )

@@ -10,7 +10,7 @@ from edge.text_utils import closest_match
 _TRANSLATED = """
 build cap_add cap_drop command configs container_name cpus depends_on deploy devices
 entrypoint env_file environment expose extra_hosts group_add healthcheck hostname
-image init links mem_limit network_mode pids_limit ports privileged read_only restart
+image init links mem_limit network_mode networks pids_limit ports privileged read_only restart
 scale secrets security_opt shm_size stop_grace_period sysctls stop_signal tmpfs
 ulimits user volumes working_dir x-edge
 """
@@ -18,7 +18,7 @@ _IGNORED = """
 annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period
 cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset develop device_cgroup_rules
 dns dns_opt dns_search domainname gpus ipc label_file labels logging mac_address
-mem_reservation mem_swappiness memswap_limit networks oom_kill_disable oom_score_adj
+mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj
 pid platform profiles pull_policy pull_refresh_after runtime stdin_open storage_opt
 tty userns_mode uts
 """

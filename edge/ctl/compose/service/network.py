@@ -4,10 +4,13 @@ import re
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Translation
-from edge.ctl.compose.service import ports
+from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
+from edge.ctl.compose.service import networks, ports
+from edge.manifest.converters import PORTS_MAX
+from edge.manifest.sections import ALIASES_MAX, IP_LIKE_NAME_PATTERN
+from edge.text_utils import join_truncated
 
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}[A-Za-z0-9]", re.ASCII)
+_NAME = re.compile(r"(?!\d+$)[A-Za-z0-9]([A-Za-z0-9_.-]{0,62}[A-Za-z0-9])?", re.ASCII)
 _EXPOSED = re.compile(r"\d{1,5}(-\d{1,5})?(/\w*)?", re.ASCII)
 EXPOSED_PORTS_KEYWORD = "exposed"
 """The `serves` entry that lets other services reach all of an image's `EXPOSE` ports."""
@@ -15,29 +18,56 @@ HOST_GATEWAY = "host-gateway"
 DEVICE_HOST_NAMES = ("host.docker.internal", "host.containers.internal")
 """The host names under which a container can reach the device that it runs on."""
 SHARED_NETWORK_PREFIXES = ("service:", "container:")
+BRIDGE_MODES = frozenset({"bridge", "default", ""})
 
 
 def translate_ports_and_network(service: ComposeService) -> Iterator[Translation]:
     """Yield the network mode, and the names and ports that other services can reach."""
     yield from _hosts(service)
+    yield from networks.traefik_notices(service)
     mode = service.fields.get("network_mode")
     network = "bridge" if mode is None else mode.text()
     if mode is not None and network.startswith(SHARED_NETWORK_PREFIXES):
-        problem = "cannot share the network of another container"
-        advice = "write `network_mode: host` for both services, or exclude one with --without"
-        raise mode.error(f"{problem}; {advice}")
+        raise mode.error(_shared_network_problem(service, network.partition(":")[2]))
     if mode is not None and network in {"host", "none"}:
         yield ManifestField(("network",), network, mode)
-        for key in {"ports", "expose"} & service.fields.keys():
+        for key in sorted({"ports", "expose", "networks"} & service.fields.keys()):
             why = "all ports are open" if network == "host" else "the service has no network"
             yield IgnoredKey(key, service.fields[key], f"with network_mode {network} {why}")
         return
-    for text, entry in _served(service).items():
+    if mode is not None and network not in BRIDGE_MODES:
+        problem = f"network_mode {network} is not bridge, host or none, and is ignored"
+        advice = f"to join a network of this file, write `networks: [{network}]`"
+        yield Notice(f"warning: {problem}; {advice}", mode)
+    # These ports matter to callers in other deployments, and on devices that run 0.2.0.
+    for text, entry in [*_served(service).items()][:PORTS_MAX]:
         yield ManifestField.list_item("serves", int(text) if text.isdecimal() else text, entry)
     if len(service.project.workloads) > 1:
         yield ManifestField.list_item("serves", EXPOSED_PORTS_KEYWORD, service.at)
-        for name, entry in _aliases(service).items():
-            yield ManifestField.list_item("aliases", name, entry)
+    override = service.get("x-edge", "network")
+    is_bridged = override is None or override.text() == "bridge"
+    if is_bridged and not IP_LIKE_NAME_PATTERN.fullmatch(service.workload):
+        yield from networks.translate_networks(service)
+        yield from _translate_aliases(service)
+
+
+def _shared_network_problem(service: ComposeService, other: str) -> str:
+    return (
+        f"cannot share the network of {other}; remove `network_mode`, use the names {other} and "
+        f"{service.name} instead of localhost, and move this service's `ports` here. If {other} is "
+        f"a VPN, that bypasses it: use its proxy port, or deploy with --without {service.name}"
+    )
+
+
+def _translate_aliases(service: ComposeService) -> Iterator[Translation]:
+    aliases = _aliases(service)
+    kept = [name for name in aliases if _NAME.fullmatch(name)][:ALIASES_MAX]
+    for name in kept:
+        yield ManifestField.list_item("aliases", name, aliases[name])
+    if lost := [name for name in aliases if name not in kept]:
+        problem = f"cannot be called as {join_truncated(lost)}"
+        advice = f"write at most {ALIASES_MAX} aliases that are valid host names"
+        yield Notice(f"warning: {problem}; {advice}", aliases[lost[0]])
 
 
 def _hosts(service: ComposeService) -> Iterator[Translation]:
@@ -80,11 +110,11 @@ def _aliases(service: ComposeService) -> dict[str, YamlCursor]:
     at = service.fields.get("container_name")
     if at is not None and _NAME.fullmatch(at.text()):
         names[at.text()] = at
-    networks = service.fields.get("networks")
-    for network in networks.mapping_entries().values() if networks and networks.is_map else ():
-        aliases = network.get("aliases") if network.is_map else None
-        names |= {alias.text(): alias for alias in (aliases.items() if aliases else ())}
+    names |= networks.network_aliases(service)
     names |= service.project.link_aliases.get(service.name, {})
+    at = service.fields.get("hostname")
+    if at is not None and _NAME.fullmatch(at.text()):
+        names.setdefault(at.text(), at)
     taken = {*service.project.workloads.values(), "localhost"}
     return {name: at for name, at in names.items() if name not in taken}
 

@@ -64,8 +64,9 @@ def test_host_network_ignores_ports():
 
 
 def test_rejects_a_shared_network_namespace():
-    with pytest.raises(ManifestError, match="write `network_mode: host` for both"):
+    with pytest.raises(ManifestError, match="--without web") as result:
         service("network_mode: service:vpn")
+    assert str(result.value).startswith("compose.yaml:4: services.web.network_mode: ")
 
 
 def test_other_service_names_become_aliases():

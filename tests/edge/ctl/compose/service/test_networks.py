@@ -1,0 +1,127 @@
+"""Translation of Compose networks, and the names and policy that result from it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from edge.ctl.deploy import downgrade
+from edge.documents import schemas
+from edge.rollout import replacement
+from edge.services import explanations, policy
+from tests.support.compose_files import converted, parse
+
+STACK = """
+services:
+  proxy: {image: a.b/c, networks: [front]}
+  app: {image: a.b/c, networks: [front, back], hostname: shop}
+  db: {image: a.b/c, networks: {back: {aliases: [store]}}}
+  cache: {image: a.b/c, networks: {other: {aliases: [store]}}}
+  worker: {image: a.b/c, networks: [same]}
+  plain: {image: a.b/c}
+  agent: {image: a.b/c, network_mode: host}
+networks:
+  front:
+  back: {internal: true}
+  other: {name: shared}
+  same: {name: shared}
+"""
+
+
+def workloads(text):
+    return {each.name: each.template for each in parse(converted(text)).workloads}
+
+
+def fleet(text):
+    return {"shop": SimpleNamespace(workloads=tuple(workloads(text).values()))}
+
+
+def one_service(lines, networks="{}"):
+    return f"services:\n  web: {{image: a.b/c, {lines}}}\nnetworks: {networks}\n"
+
+
+@pytest.mark.parametrize(
+    ("caller", "names"),
+    [
+        ("proxy", "app proxy shop=app"),
+        ("app", "app db proxy shop=app store=db"),
+        ("db", "app db shop=app store=db"),
+        ("worker", "cache store=cache worker"),
+        ("plain", "plain"),
+        ("agent", "app cache db plain proxy shop=app store=cache worker"),
+    ],
+)
+def test_service_resolves_the_services_on_its_networks(caller, names):
+    records = [
+        e for e in policy.reachable_services(fleet(STACK), "shop", caller) if "." not in e.name
+    ]
+    pairs = (dict.fromkeys((each.name, each.service.workload)) for each in records)
+    assert " ".join(map("=".join, pairs)) == names
+    assert all(each.service.opens_all_ports_to("shop") for each in records)
+    assert not any(each.service.opens_all_ports_to("other") for each in records)
+
+
+def test_separate_networks_are_explained():
+    assert explanations.explain_denied_connection(fleet(STACK), "shop/proxy", "shop/db")
+    assert not explanations.explain_denied_connection(fleet(STACK), "shop/app", "shop/db")
+
+
+def test_service_is_internal_if_all_its_networks_are():
+    assert [name for name, each in workloads(STACK).items() if each.internal] == ["db"]
+    assert workloads(one_service("", "{default: {internal: true}}"))["web"].internal
+    assert not converted(STACK).notices
+
+
+@pytest.mark.parametrize(
+    ("lines", "networks", "line", "remedy"),
+    [
+        ("networks: [proxy]", "{proxy: {external: true}}", 3, "x-edge: {calls: [shop/web]}"),
+        ("", "{default: {external: {name: proxy}}}", 3, "x-edge: {calls: [shop/web]}"),
+        ("networks: [lan]", "{lan: {external: true, name: host}}", 3, "network_mode: host"),
+        ("networks: [lan]", "{lan: {driver: macvlan}}", 3, "network_mode: host"),
+        ("", "{default: {driver: ipvlan}}", 3, "network_mode: host"),
+        ("networks: {a: {ipv4_address: 10.0.0.2}}", "{a: }", 2, "10.0.0.2"),
+        ("network_mode: my_net", "{}", 2, "networks: [my_net]"),
+        ("networks: [typo]", "{}", 2, "`typo:`"),
+        ("ports: ['80:80']", "{default: {internal: true}}", 2, "`ports`"),
+        ("labels: [traefik.http.services.a.loadbalancer.server.port=81]", "{}", 2, "//web:81"),
+        ("deploy: {labels: {traefik.enable: true}}", "{}", 2, "//web:PORT"),
+        ("networks: {default: {aliases: ['*.a']}}", "{}", 2, "*.a"),
+    ],
+)
+def test_difference_is_a_warning_with_a_remedy(lines, networks, line, remedy):
+    result = converted(one_service(lines, networks))
+    parse(result)
+    (warning,) = (each for each in result.notices if each.startswith("warning:"))
+    assert f"compose.yaml:{line}:" in warning
+    assert remedy in warning
+
+
+@pytest.mark.parametrize(
+    ("lines", "networks"),
+    [
+        ("networks: a", "[a]"),
+        ("networks: [[a], '', {b: c}]", "x"),
+        ("networks: {a: [b]}", "{a: {internal: [x], external: [], name: {}}}"),
+        ("labels: x, container_name: '12'", "{default: 5}"),
+        ("x-edge: {network: host}", "{}"),
+    ],
+)
+def test_what_an_earlier_release_ignored_is_not_refused(lines, networks):
+    assert workloads(one_service(lines, networks))
+
+
+def test_downgrade_leaves_what_an_old_device_can_read():
+    aliases = [f"a{each}" for each in range(20)]
+    lines = f"expose: [80], networks: {{a: {{aliases: {aliases}}}}}"
+    web = workloads(one_service(lines, "{a: {internal: true}}"))["web"]
+    assert web.aliases == tuple(aliases)
+    (old,), losses = downgrade.downgrade_workloads([web])
+    assert schemas.required_schema(old)[0] < downgrade.COMPOSE_SCHEMA
+    assert (old.serves, old.aliases) == (web.serves, web.aliases[:16])
+    assert losses
+
+
+def test_changing_networks_keeps_the_container():
+    before = workloads(one_service(""))["web"]
+    after = workloads(one_service("networks: [a]", "{a: {internal: true}}"))["web"]
+    assert replacement.container_spec(before) == replacement.container_spec(after)
