@@ -24,6 +24,6 @@ def unmounted_volume_paths(workload: Workload, declared: Iterable[str]) -> tuple
     if workload.run or workload.disk:
         return ()
     covered = {each.target for each in workload.volumes}
-    covered |= {each.target for each in workload.tmpfs}
+    covered |= {each.target for each in workload.tmpfs} | workload.mounts.keys()
     mounted = {*map(normalize_volume_path, covered), "/"}
     return tuple(sorted(set(map(normalize_volume_path, declared)) - mounted))

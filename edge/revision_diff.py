@@ -14,7 +14,7 @@ import msgspec
 from edge import folders, units
 from edge.documents import Deployment
 from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
-from edge.model.folders import Folder
+from edge.model.folders import Folder, FolderEntry, Mount, Permissions
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import join_truncated, pluralise
 from edge.units import format_exact_duration
@@ -105,7 +105,23 @@ def format_volume(mount: Volume) -> str:
     """Format a volume mount in manifest syntax."""
     if mount.size:
         return f"{mount.source}:{units.format_exact_size(mount.size)}"
-    return f"{mount.source}:{mount.target}{':ro' if mount.read_only else ''}"
+    options = ",".join(["ro"] * mount.read_only + ["create"] * mount.create)
+    return f"{mount.source}:{mount.target}{options and ':'}{options}"
+
+
+def format_permissions(value: Permissions) -> str:
+    """Format a file's mode and owner: ``0440 1000:1000``."""
+    return f"{value.mode:04o} {value.uid}:{value.gid}"
+
+
+def format_file(entry: FolderEntry) -> str:
+    """Summarise a mounted file by its size and a hash prefix."""
+    if entry.is_folder:
+        return "folder"
+    digest = hashlib.sha256(entry.content).hexdigest()[:DIGEST_CHARS_SHOWN]
+    return (
+        f"{pluralise(len(entry.content), 'byte')}{', executable' * entry.is_executable} ({digest})"
+    )
 
 
 def format_tmpfs(mount: Tmpfs) -> str:
@@ -164,7 +180,11 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
     for name, child in _entries(value):
         path = f"{prefix}{name}"
         is_table = isinstance(child, msgspec.Struct | dict)
-        if is_table and type(child) not in FORMATTERS_BY_TYPE:
+        if isinstance(child, Mount):
+            entries = child.folder.entries if child.folder else ()
+            leaves |= {f"{path}.source": child.source, path: child.file}
+            leaves |= {f"{path}/{each.path}": each for each in entries}
+        elif is_table and type(child) not in FORMATTERS_BY_TYPE:
             leaves |= _flatten(child, f"{path}.")
         else:
             leaves[path] = child
@@ -211,6 +231,8 @@ KEY_VALUE_MANIFEST_TABLES = frozenset({"env", "require", "prefer", "secrets"})
 FORMATTERS_BY_TYPE: Mapping[type, Callable[[Any], str]] = {
     Image: format_image,
     Folder: folders.describe,
+    FolderEntry: format_file,
+    Permissions: format_permissions,
     Port: format_port,
     Serve: format_served_port,
     Volume: format_volume,

@@ -16,6 +16,7 @@ from edge.manifest.drafts import (
     port_error,
     resolve,
 )
+from edge.manifest.local_mounts import with_mounts
 from edge.manifest.parser import bound, parse
 from edge.manifest.plan_notes import notes, weakenings
 from edge.manifest.references import Reference, reference
@@ -37,5 +38,6 @@ __all__ = [
     "resolve",
     "weakenings",
     "with_files",
+    "with_mounts",
     "with_seeds",
 ]

@@ -39,7 +39,7 @@ def read_files(table: TomlTable) -> tuple[FileDraft, ...]:
 
 def read_reload_signal(table: TomlTable) -> str:
     """Return the signal that makes the workload reload its files and secret files, or ""."""
-    if "reload" in table and "files" not in table and "secrets" not in table:
+    if "reload" in table and not any(key in table for key in ("files", "secrets", "mounts")):
         problem = "cannot reload: `reload` is for `files` and `secrets`; this workload has neither"
         raise table.error("reload", problem)
     return table.read("reload", kernel.parse_signal, "")

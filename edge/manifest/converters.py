@@ -139,10 +139,13 @@ def parse_workload_ref(value: object) -> str:
 
 
 def parse_volume(value: object) -> Volume:
-    """Return a volume: ``"data:/var/lib/x"`` or ``"/path/on/device:/in:ro"``."""
+    """Return a volume: ``"data:/var/lib/x"`` or ``"/path/on/device:/in:ro,create"``."""
     text = scalars.parse_text(value)
     source, _, rest = text.partition(":")
     target, _, mode = rest.partition(":")
+    *options, last = mode.split(",")
+    is_created = last == "create" and source.startswith("/")
+    mode = ",".join(options) if is_created else mode
     if not target or mode not in _MODES:
         raise invalid_value_error(text, _VOLUME_ADVICE)
     if source.startswith((".", "~")):
@@ -153,6 +156,7 @@ def parse_volume(value: object) -> Volume:
         source=parse_path(source) if source.startswith("/") and source != "/" else source,
         target=parse_path(target),
         read_only=_MODES[mode],
+        create=is_created,
     )
 
 

@@ -43,6 +43,8 @@ class Draft:
     template: Workload
     files: tuple[FileDraft, ...] = ()
     """The config files to mount, whose content `edge.manifest.with_files` loads later."""
+    mounts: tuple[FileDraft, ...] = ()
+    """The read-only files and folders, whose contents `edge.manifest.with_mounts` loads later."""
     seeds: tuple[FileDraft, ...] = ()
     """The folders that fill new volumes, whose contents `edge.manifest.with_seeds` loads later."""
     line: int = field(default=0, compare=False)

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from edge import names
 from edge.manifest import converters, rollout, sections, workloads
+from edge.model.folders import MAX_USER_ID
 
 Schema = dict[str, object]
 
@@ -160,6 +161,11 @@ def _network_keys() -> dict[str, tuple[Schema, str]]:
 
 
 def _storage_keys() -> dict[str, tuple[Schema, str]]:
+    permissions = {
+        "mode": (TEXT, 'The permission bits. Default: "0444".'),
+        "uid": (_integer(0, MAX_USER_ID), "The owner. Default: 0."),
+        "gid": (_integer(0, MAX_USER_ID), "The group. Default: 0."),
+    }
     return {
         "volumes": (_list(VOLUME), 'Volumes and host folders: "data:/data", "/srv/x:/x:ro".'),
         "tmpfs": (_list(TEXT), 'In-memory folders: "/run", "/cache:size=64MiB".'),
@@ -167,6 +173,9 @@ def _storage_keys() -> dict[str, tuple[Schema, str]]:
         "devices": (_list(TEXT), 'Hardware to pass to the container, such as "/dev/video0".'),
         "files": (_map(TEXT), "Configuration files, as path in the container = local file."),
         "seeds": (_map(TEXT), "What new volumes start with, as volume name = local folder."),
+        "mounts": (_map(TEXT), "Read-only files and folders, as container path = local path."),
+        "permissions": (_map(_table(permissions)), "Mode and owner of secret and mounted files."),
+        "timezone": (_choice(workloads.TIMEZONE_CHOICES), "Use the device's time zone."),
         "reload": (TEXT, 'The signal that reloads `files` and secret files, such as "HUP".'),
         "secrets": (_map(TEXT), 'Secrets, as name = "/path/of/file" or name = "$VARIABLE".'),
     }

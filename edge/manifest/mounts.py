@@ -32,7 +32,8 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
         place = table.place.at("volumes", index)
         if target in targets[:index]:
             raise place.error(f"cannot mount two volumes at {target}")
-        if _is_kernel_path(target):
+        is_host_memory = target == SHM_PATH and mounts[index].source.startswith("/")
+        if is_kernel_path(target) and not is_host_memory:
             raise place.error(f"cannot mount over {target}: it holds the kernel's own files")
     return mounts
 
@@ -45,7 +46,7 @@ def read_tmpfs(table: TomlTable) -> tuple[Tmpfs, ...]:
         place = table.place.at("tmpfs", index)
         if mount.target == SHM_PATH:
             raise place.error(f"cannot mount over {SHM_PATH}: to set its size, write `shm_size`")
-        if _is_kernel_path(mount.target):
+        if is_kernel_path(mount.target):
             raise place.error(f"cannot mount over {mount.target}: it holds the kernel's own files")
         if mount.target in taken:
             raise place.error(f"cannot mount two things at {mount.target}: choose another path")
@@ -106,7 +107,7 @@ def _check_file(file: str, files: list[str], targets: list[str], place: Place) -
 
 def _check_folder(file: str, place: Place) -> None:
     folder = _folder(file)
-    if not folder or folder in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(folder):
+    if not folder or folder in CONTAINER_SYSTEM_FOLDERS or is_kernel_path(folder):
         problem = f"cannot keep a secret in {folder or '/'}: the mount would hide a system folder"
         raise place.error(f"{problem}; write a path such as /run/secrets/token")
 
@@ -134,8 +135,8 @@ def _is_inside(path: str, folder: str) -> bool:
 
 def is_system_path(path: str) -> bool:
     """Return whether mounting over ``path`` would break a container."""
-    return path in CONTAINER_SYSTEM_FOLDERS or _is_kernel_path(path)
+    return path in CONTAINER_SYSTEM_FOLDERS or is_kernel_path(path)
 
 
-def _is_kernel_path(path: str) -> bool:
+def is_kernel_path(path: str) -> bool:
     return any(path == folder or _is_inside(path, folder) for folder in KERNEL_FOLDERS)

@@ -6,6 +6,7 @@ health checks, or secrets in a system folder.
 """
 
 import re
+from typing import Literal
 
 import msgspec
 
@@ -14,6 +15,7 @@ from edge.manifest import (
     config_files,
     converters,
     kernel,
+    local_mounts,
     mounts,
     references,
     scalars,
@@ -43,6 +45,7 @@ early.
 FAILOVER_CHOICES: tuple[Failover, ...] = ("available", "strict", "none")
 REJOIN_CHOICES: tuple[Rejoin, ...] = ("keep_original", "keep_taker", "keep_longest")
 NETWORK_CHOICES: tuple[Network, ...] = ("bridge", "host", "none")
+TIMEZONE_CHOICES: tuple[Literal["local"], ...] = ("local",)
 RESERVED_ENV = {"EDGE_DEPLOYMENT", "EDGE_FENCE", "EDGE_NODE", "EDGE_REVISION", "EDGE_SLOT"}
 """Environment variables that the device sets in every container."""
 RESERVED_JOB_ENV = RESERVED_ENV | {"EDGE_ATTEMPT", "EDGE_RUN"}
@@ -115,6 +118,8 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         volumes=mounts.read_volumes(table),
         devices=table.read_list("devices", converters.parse_device_file_path),
         secrets=mounts.read_secrets(table),
+        permissions=local_mounts.read_permissions(table),
+        timezone=table.read("timezone", scalars.choice_parser(TIMEZONE_CHOICES), ""),
         resources=sections.read_resources(table),
         security=sections.read_security(table),
         health=sections.read_health_check(table),
@@ -149,6 +154,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         disk=disk,
         template=_round_trip(table, template),
         files=config_files.read_files(table),
+        mounts=local_mounts.read_mounts(table),
         seeds=seeds.read_seeds(table),
         line=table.place.at("qemu" if disk else "image").line,
         has_default_failover="failover" not in table,

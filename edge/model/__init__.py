@@ -14,7 +14,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model.folders import Folder
+from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions
 from edge.model.jobs import JobStatus
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
@@ -142,6 +142,8 @@ class Volume(Value, frozen=True):
     read_only: bool = False
     size: Annotated[Bytes, Since(9, called="disk")] = 0
     """For a virtual machine, the size of this data disk in bytes."""
+    create: Annotated[bool, Since(11)] = False
+    """Whether a missing host path is created as a folder."""
 
 
 class Tmpfs(Value, frozen=True):
@@ -397,6 +399,12 @@ class Workload(Value, frozen=True):
     """The autoscaling settings; if they are set, `replicas` is the minimum count."""
     disk: Annotated[Image | None, Since(9)] = None
     """A virtual machine's boot disk; `image` is then the QEMU image."""
+    mounts: Annotated[dict[Text, Mount], Meta(max_length=MAX_MOUNTS), Since(11)] = {}
+    """Path in the container → a read-only file or folder. Unlike `files`, it is no template."""
+    permissions: Annotated[dict[Text, Permissions], Meta(max_length=128), Since(11)] = {}
+    """Path of a secret file or a mounted file → its mode and owner."""
+    timezone: Annotated[Literal["", "local"], Since(11)] = ""
+    """``local`` gives the container a copy of the device's /etc/localtime."""
     seeds: Annotated[dict[Name, Folder], Meta(max_length=64), Since(11)] = {}
     """Volume name → its initial contents, whichever workload of the deployment creates it."""
 

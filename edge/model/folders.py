@@ -12,6 +12,8 @@ from edge.model.value import Value
 from edge.names import Short, Text
 
 MAX_FOLDER_ENTRIES = 4096
+MAX_MOUNTS = 64
+MAX_USER_ID = 2**32 - 2  # one more means "unchanged" to chown(2)
 
 
 class FolderEntry(Value, frozen=True):
@@ -39,8 +41,29 @@ class FolderEntry(Value, frozen=True):
         """Return the file's content; it is empty if a secret holds it."""
         return self.data or self.text.encode()
 
+    @property
+    def is_executable(self) -> bool:
+        return bool(self.mode & 0o100)
+
 
 class Folder(Value, frozen=True):
     """The files and subfolders of a folder, with each subfolder before its contents."""
 
     entries: Annotated[tuple[FolderEntry, ...], Meta(max_length=MAX_FOLDER_ENTRIES)] = ()
+
+
+class Mount(Value, frozen=True):
+    """A file or a folder that a container sees read-only; one of the two is set."""
+
+    source: Text
+    """The path as written in the manifest. Devices do not use it."""
+    file: FolderEntry | None = None
+    folder: Folder | None = None
+
+
+class Permissions(Value, frozen=True):
+    """The mode and owner of a file in a container."""
+
+    mode: Annotated[int, Meta(ge=0, le=0o777)] = 0o444
+    uid: Annotated[int, Meta(ge=0, le=MAX_USER_ID)] = 0
+    gid: Annotated[int, Meta(ge=0, le=MAX_USER_ID)] = 0

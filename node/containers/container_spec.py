@@ -70,9 +70,11 @@ TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
 DEFAULT_SHM_BYTES = 64 * MIB  # the default of Docker and Podman
 NEWEST_CAPABILITIES = ("BPF", "CHECKPOINT_RESTORE", "PERFMON")
 """Podman rejects these names before Linux 5.9. None of them is a default."""
+SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
 TELEMETRY_FOLDER = "/run/tutti"
 # With z, SELinux lets containers read them.
 SECRET_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "noexec", "z")
+EXECUTABLE_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
 JOB_MOUNT_OPTIONS = ("nosuid", "nodev", "z")
 # Without notmpcopyup, Podman copies the masked files into the tmpfs.
 MASKED_PATH_MOUNT_OPTIONS = ("ro", "nosuid", "nodev", "noexec", "notmpcopyup")
@@ -204,6 +206,7 @@ def build_podman_spec(
             *_secret_mounts(replica, host),
             *_telemetry_mount(replica, host),
             *_file_mounts(replica, host),
+            *_local_mounts(replica, host),
             *_run_mounts(replica, host),
         ],
         "volumes": _named_volumes(replica),
@@ -266,7 +269,7 @@ def _add_devices(
     """Add host devices to the spec, and the SELinux option needed for host access."""
     requested = devices if workload.disk else workload.devices
     hardware = passthrough.build_podman_device_fields(requested, devices)
-    if workload.security.read_only:
+    if workload.security.read_only and all(e.target != SHM_PATH for e in workload.volumes):
         hardware["mounts"].append(_shared_memory(spec))
     has_binds = any(each["Type"] == "bind" for each in hardware["mounts"])
     if _bind_mounts(workload) or has_binds or workload.telemetry:
@@ -283,7 +286,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
     """
     size = f"size={spec.get('shm_size') or DEFAULT_SHM_BYTES}"
     options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
-    return _tmpfs_mount("/dev/shm", options)  # noqa: S108 - the container's own
+    return _tmpfs_mount(SHM_PATH, options)
 
 
 def _environment(replica: Replica, host: HostSettings) -> dict[str, str]:
@@ -306,6 +309,7 @@ def _process_fields(workload: Workload, host: HostSettings) -> dict[str, Any]:
         "user": workload.user,
         "work_dir": workload.working_folder,
         "stop_signal": _signal_number(workload.stop_signal),
+        "timezone": workload.timezone,
         "shm_size": workload.shm_size,
         "groups": list(workload.groups),
         "sysctl": dict(workload.sysctls),
@@ -416,6 +420,12 @@ def _file_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     targets = replica.workload.files
     paths = config_mounts.config_file_host_paths(host.files, container_name(replica), targets)
     return [bind_mount(path, target, SECRET_MOUNT_OPTIONS) for target, path in paths.items()]
+
+
+def _local_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
+    targets = replica.workload.mounts
+    paths = config_mounts.mount_host_paths(host.files, container_name(replica), targets)
+    return [bind_mount(path, target, EXECUTABLE_MOUNT_OPTIONS) for target, path in paths.items()]
 
 
 def _run_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:

@@ -53,6 +53,8 @@ class PodmanReply(NamedTuple):
 
     status: int
     body: bytes
+    path_stat: str = ""
+    """For a file in a container, the header with its status: JSON in base64."""
 
     def json(self) -> Any:  # noqa: ANN401 - the JSON boundary
         """Return the decoded body; raise `RuntimeFailure` if it is not JSON."""
@@ -74,6 +76,8 @@ class PodmanRequest(NamedTuple):
     query: Mapping[str, str] = {}
     body: object = None
     within: float = REPLY_TIMEOUT
+    is_docker: bool = False
+    """Whether the request is for the Docker-compatible API instead."""
 
     def __str__(self) -> str:
         """Describe the request for the debug log, omitting all of the body but name and image."""
@@ -174,11 +178,13 @@ class PodmanApi:
             headers={"Connection": "close", "Content-Type": kind},
             timeout=(CONNECT_TIMEOUT, request.within),
             stream=True,
+            compatible=request.is_docker,
             **more,
         )
         debug("podman", "%s: %s", request, reply.status_code)
         try:
-            return PodmanReply(reply.status_code, _read(reply))
+            path_stat = reply.headers.get("X-Docker-Container-Path-Stat", "")
+            return PodmanReply(reply.status_code, _read(reply), path_stat)
         finally:
             reply.close()
 

@@ -167,7 +167,9 @@ class PodmanRuntime:
         if replica.workload.telemetry:
             folder = container_spec.telemetry_folder(replica, self._host)
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
-        if texts := replica.workload.files:
+        if any(each.create for each in replica.workload.volumes):
+            await run_in_thread(self._create_host_folders, replica)
+        if (texts := replica.workload.files) or replica.workload.mounts:
             name = container_spec.container_name(replica)
             await asyncio.to_thread(self._files.write, name, texts)
         if replica.attempt:
@@ -417,6 +419,20 @@ class PodmanRuntime:
                 # The first try made Podman notice the dead process; this one removes it.
                 self._api.delete(f"/containers/{container}", **query)
 
+    def _create_host_folders(self, replica: Replica) -> None:
+        from node.containers.host_folders import HostFolders  # noqa: PLC0415 - saves memory
+
+        image = container_spec.image_id(replica, self._host.architecture)
+        name, folders = (
+            container_spec.container_name(replica),
+            HostFolders(self._api, self._private),
+        )
+        try:
+            folders.create_missing(replica.workload, name, image.removeprefix("sha256:"))
+        except RuntimeFailure:
+            self._images.forget_cached_image(image)  # it may be gone, so check again next time
+            raise
+
     def _create_with_volumes(
         self, spec: dict[str, Any], replica: Replica, replaces: Collection[Container]
     ) -> tuple[str, ...]:
@@ -428,6 +444,12 @@ class PodmanRuntime:
         except RuntimeFailure:
             self._images.forget_cached_image(image_id)  # it may be gone, so check again next time
             raise
+        if replica.workload.timezone and not Path("/etc/localtime").exists():
+            spec = spec | {"timezone": ""}  # the device uses UTC, and Podman would fail
+        if replica.workload.mounts:
+            from node.containers.config import mounted_files  # noqa: PLC0415 - saves memory
+
+            mounted_files.write_mounts(self._host.files, replica.workload, spec, declared)
         with self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
 

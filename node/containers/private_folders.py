@@ -43,6 +43,10 @@ class PrivateFolders:
         names = self._all_paths()
         return host_access.check_protected_mounts(document, lambda path: _folder_of(path, names))
 
+    def protected_folder_of(self, path: str) -> str:
+        """Return the private folder that a path leads into, directly or through symlinks."""
+        return _folder_of(path, self._all_paths())
+
     def masked_paths_for_workload(self, workload: Workload) -> tuple[str, ...]:
         """Return the paths to mask in a workload's container."""
         if not _has_paths([workload]):

@@ -82,8 +82,12 @@ def folders_needing_file_mounts(
     ``in_image`` are the folders that the image has, ``mounts`` the destinations of the
     container's other mounts.
     """
-    volumes = {each.target for each in workload.volumes}
-    inside = {*mounts, *secret_files.singly_mounted_secret_paths(workload)}
+    volumes = {each.target for each in workload.volumes} | workload.mounts.keys()
+    inside = {
+        *mounts,
+        *executable_secret_paths(workload),
+        *secret_files.singly_mounted_secret_paths(workload),
+    }
     return frozenset(
         folder
         for folder in secret_folders(workload.secrets.values())
@@ -92,6 +96,12 @@ def folders_needing_file_mounts(
         or any(f"{each}/".startswith(f"{folder}/") for each in inside)
         or (_is_inside(folder, volumes) and not _is_runtime_folder(folder))
     )
+
+
+def executable_secret_paths(workload: Workload) -> set[str]:
+    """Return the secret files that may be executed. The other secrets are mounted ``noexec``."""
+    modes = workload.permissions.items()
+    return {path for path, each in modes if each.mode & 0o111} & {*workload.secrets.values()}
 
 
 def secret_env_var_names(targets: Iterable[str]) -> tuple[str, ...]:

@@ -14,11 +14,10 @@ from typing import Any
 
 from edge.errors import ConfigError, RuntimeFailure
 from node.containers import container_spec, device_shell, secret_mounts, vault
-from node.containers.container_spec import HostSettings
+from node.containers.container_spec import EXECUTABLE_MOUNT_OPTIONS, HostSettings
 from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
 from node.containers.replica import Replica
 
-SHELL_MOUNT_OPTIONS = ("rbind", "ro", "nosuid", "nodev", "exec", "z")
 MAX_CACHED_IMAGE_PATHS = 1024  # paths; a device has a few dozen
 
 
@@ -58,6 +57,7 @@ class SecretSetup:
         }
         others = [e["Destination"] for e in spec["mounts"] if e["Source"] not in folders]
         unmountable = secret_mounts.folders_needing_file_mounts(replica.workload, existing, others)
+        executable = secret_mounts.executable_secret_paths(replica.workload)
         mounts = []
         for mount in spec["mounts"]:
             folder = folders.get(mount["Source"])
@@ -66,7 +66,8 @@ class SecretSetup:
                 continue
             for path, source in secret_mounts.secret_files_in_folder(root, name, targets, folder):
                 vault.create_empty_secret_file(Path(source))
-                mounts.append(mount | {"Source": source, "Destination": path})
+                options = EXECUTABLE_MOUNT_OPTIONS if path in executable else mount["Options"]
+                mounts.append(container_spec.bind_mount(source, path, tuple(options)))
         return spec | {"mounts": mounts}
 
     def _with_variables(
@@ -97,7 +98,7 @@ class SecretSetup:
         with self._lock:
             device_shell.copy_host_shell(folder)
         mount = container_spec.bind_mount(
-            str(folder), secret_mounts.HOST_SHELL_PATH, SHELL_MOUNT_OPTIONS
+            str(folder), secret_mounts.HOST_SHELL_PATH, EXECUTABLE_MOUNT_OPTIONS
         )
         labels = spec["labels"] | {secret_mounts.HOST_SHELL_MOUNTED_LABEL: "device"}
         return spec | {"mounts": [*spec["mounts"], mount], "labels": labels}

@@ -1,7 +1,7 @@
 """Decrypted secrets, as files in a tmpfs that containers mount read-only.
 
 ``<root>/<container>/<folder>`` is mounted as a whole or file by file. A file has mode
-0400 and belongs to the container's user, unless it is meant for all users. In a mounted
+0400 and belongs to the container's user, unless the manifest says otherwise. In a mounted
 folder, a new value replaces the old one atomically; a file that is mounted alone is
 rewritten in place.
 
@@ -17,11 +17,13 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from types import MappingProxyType
 from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
 from edge.files import read_small_file_or_empty
 from edge.model import MIB
+from edge.model.folders import Permissions
 from node.containers import mountinfo, secret_mounts
 from node.containers.user_ids import ROOT_UID_GID, UserIds
 
@@ -49,6 +51,8 @@ class SecretAccess(NamedTuple):
     """The secret files that every user in the container may read."""
     mounted: frozenset[str] = frozenset()
     """The container's mount destinations. A secret file listed here has its own bind mount."""
+    permissions: Mapping[str, Permissions] = MappingProxyType({})
+    """The modes and owners that the manifest sets."""
 
 
 class Vault:
@@ -110,14 +114,16 @@ class Vault:
             self._check_size(container, sum(map(len, files.values())))
             # The old digest must not outlive the first new byte.
             self._digest(container).unlink(missing_ok=True)
-            if access.readable:
+            if access.readable or access.permissions:
                 (self.root / container).chmod(PRIVATE_MODE)
             for target, content in files.items():
                 path = Path(paths[target])
                 self._make(path.parent)
                 is_alone = secret_mounts.container_path(target) in access.mounted
                 write = _rewrite if is_alone and path.exists() else _write
-                if target in access.readable:
+                if given := access.permissions.get(target):
+                    write(path, content, UserIds(given.uid, given.gid), given.mode)
+                elif target in access.readable:
                     write(path, content, ROOT_UID_GID, WORLD_READABLE_MODE)
                 else:
                     write(path, content, access.owner, FILE_MODE)

@@ -32,6 +32,7 @@ async def perform_action(
                 owner=await runtime.process_owner(action.container),
                 readable=secret_files.world_readable_secret_paths(action.replica.workload),
                 mounted=await runtime.mount_points(action.container),
+                permissions=action.replica.workload.permissions,
             )
             files = {target: values[name] for name, target in secrets.items()}
             name, digest = action.container, action.replica.secrets

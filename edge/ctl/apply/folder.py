@@ -96,7 +96,7 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
         except ManifestError as error:
             failed[file] = str(error)
     # A file that a workload mounts is data, even if it looks like a Compose file.
-    mounted = {path / e.source for m in parsed for w in m.workloads for e in w.files}
+    mounted = {path / e.source for m in parsed for w in m.workloads for e in (*w.files, *w.mounts)}
     others += (file for file in composed if file in failed and file in mounted)
     errors = [why for file, why in failed.items() if file not in others]
     errors += _duplicate_names(parsed)

@@ -13,6 +13,7 @@ import msgspec
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
+from edge.model.folders import FolderEntry
 
 APPEND_TO_LIST_MARKER = -1
 """Ends a `ManifestField.path` to mean that the value is appended to the list at that path."""
@@ -30,6 +31,9 @@ class ProjectFiles(Protocol):
         For a file the result is ``{"": size}``, and for a missing path None. Raises
         `OSError`, or `PermissionError` for a path outside the Compose file's folder.
         """
+
+    def read_mount(self, name: str) -> FolderEntry | FolderContents:
+        """Return a file with its mode, or a folder's contents; raise `OSError`."""
 
     def read_folder(self, name: str) -> FolderContents:
         """Return a folder's contents; raise `OSError`, with `EFBIG` if it is too large."""

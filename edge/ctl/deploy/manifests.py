@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from msgspec.structs import replace
 
-from edge import envelope, manifest, trust
+from edge import envelope, folders, manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
     downgrade,
@@ -38,6 +38,7 @@ from edge.errors import ManifestError, TrustError
 from edge.folders import FolderContents
 from edge.manifest import Manifest
 from edge.model import Workload
+from edge.model.folders import FolderEntry
 from edge.names import workload_of
 from edge.secret_files import SECRET_FILES_FEATURE
 from edge.units import MIB
@@ -72,6 +73,7 @@ def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
     parsed = manifest.parse(text, file=file)
     if options.node:
         parsed = manifest.bound(parsed, options.node, text)
+    parsed = manifest.with_mounts(parsed, ProjectFolder(file).read_mount)
     parsed = manifest.with_seeds(parsed, ProjectFolder(file).read_folder)
     return manifest.with_files(parsed, ProjectFolder(file).read)
 
@@ -152,6 +154,14 @@ class ProjectFolder:
             return {"": status.st_size}
         files = islice(filter(Path.is_file, path.rglob("*")), MAX_LISTED_FILES)
         return {str(each.relative_to(path)): each.stat().st_size for each in files}
+
+    def read_mount(self, name: str) -> FolderEntry | FolderContents:
+        """Return a file with its mode, or a folder's contents; raise `OSError`."""
+        path = self._resolve(name)
+        if path.is_dir():
+            return self.read_folder(name)
+        content = self.read(name)
+        return folders.file_entry("file", path.stat().st_mode & 0o777, content)
 
     def read_folder(self, name: str) -> FolderContents:
         """Return a folder's contents; raise `OSError`, with `EFBIG` if it is too large."""

@@ -1,0 +1,95 @@
+"""Creates the missing host folders of a workload's volumes that have the option ``create``.
+
+The daemon's systemd unit cannot write outside its own folders. Podman's Docker-compatible API
+creates the missing source of a bind mount, so a temporary container is created and removed.
+
+Calls block; run them in a thread.
+"""
+
+import base64
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import PurePosixPath
+
+import msgspec
+
+from edge.errors import RuntimeFailure
+from edge.model import Workload
+from edge.trust.host_access import is_path_within_folder
+from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
+from node.containers.private_folders import PrivateFolders
+
+SANDBOXED_FOLDERS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
+"""The host folders that ProtectHome= and PrivateTmp= hide from the daemon."""
+WHOLE_HOST, ONE_FOLDER = "/tutti-host", "/tutti-folder"
+"""Mount points in the temporary container."""
+
+
+class HostFolders:
+    """Creates host folders through Podman, owned by root with mode 0755."""
+
+    def __init__(self, api: PodmanApi, private: PrivateFolders) -> None:
+        self._api = api
+        self._private = private
+
+    def create_missing(self, workload: Workload, container: str, image: str) -> None:
+        """Create a workload's missing host folders; raise `RuntimeFailure` if that is unsafe."""
+        helper = f"{container}-folders{HELPER_SUFFIX}"
+        for source in (each.source for each in workload.volumes if each.create):
+            path = os.path.realpath(source)
+            if os.path.lexists(path):
+                continue
+            if folder := self._private.protected_folder_of(source):
+                problem = f"cannot create {source}: it leads into {folder}"
+                raise RuntimeFailure(f"{problem}, which no container may mount; use another path")
+            hidden = next((e for e in SANDBOXED_FOLDERS if is_path_within_folder(path, e)), "")
+            if hidden and self._exists_in_hidden_folder(path, hidden, helper, image):
+                continue
+            with self._helper(helper, image, f"{path}:{ONE_FOLDER}:ro"):
+                pass
+
+    def _exists_in_hidden_folder(self, path: str, hidden: str, helper: str, image: str) -> bool:
+        """Return whether a path exists; raise if it would be created through a symlink.
+
+        Podman resolves a symlink inside the mount that contains it. A link that leaves ``hidden``
+        therefore gives different results in a mount of that folder and in a mount of the host.
+        """
+        with self._helper(helper, image, f"/:{WHOLE_HOST}:ro", f"{hidden}:{ONE_FOLDER}:ro"):
+            if self._stat(helper, WHOLE_HOST + path):
+                return True
+            for parent in PurePosixPath(path).relative_to(hidden).parents[:-1]:
+                actual = self._stat(helper, f"{WHOLE_HOST}{hidden}/{parent}")
+                if actual != self._stat(helper, f"{ONE_FOLDER}/{parent}"):
+                    problem = f"cannot create {path}: a parent folder is a symlink"
+                    raise RuntimeFailure(
+                        f"{problem}; create it on the device, or use its real path"
+                    )
+        return False
+
+    def _stat(self, helper: str, path: str) -> tuple[object, ...]:
+        """Return the mode and modification time of a path in a container, or () if missing."""
+        request = PodmanRequest("HEAD", f"/containers/{helper}/archive", {"path": path})
+        reply = self._api.send_request(request, missing_is_fine=True)
+        if reply.status == HTTP_NOT_FOUND:
+            return ()
+        status = msgspec.json.decode(base64.urlsafe_b64decode(reply.path_stat))
+        return status["mode"], status["mtime"]
+
+    @contextmanager
+    def _helper(self, name: str, image: str, *binds: str) -> Iterator[None]:
+        """Create a container that is never started, and remove it afterwards."""
+        url, removal = f"/containers/{name}", {"force": "true", "volumes": "true"}
+        self._api.delete(url, **removal)  # a crash may have left one
+        body = {
+            "Image": image,
+            "Entrypoint": ["/never-started"],
+            "Healthcheck": {"Test": ["NONE"]},
+            "HostConfig": {"NetworkMode": "none", "Binds": binds},
+        }
+        request = PodmanRequest("POST", "/containers/create", {"name": name}, body, is_docker=True)
+        self._api.send_request(request)
+        try:
+            yield
+        finally:
+            self._api.delete(url, **removal)
