@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import replace
 
 from edge import placement
+from edge.ctl.compose import privileges
 from edge.model import Workload
 from edge.placement import NodeView
 from edge.text_utils import join_truncated
@@ -53,6 +54,7 @@ def _without_internal(workload: Workload) -> tuple[Workload, str]:
 
 
 STEPS: tuple[Step, ...] = (
+    privileges.downgrade_capabilities,
     _without_networks,
     _without_internal,
     _without_new_health_settings,

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from edge import envelope, folders, manifest, trust
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
+    compose_fitting,
     downgrade,
     images,
     kubernetes,
@@ -25,7 +26,7 @@ from edge.ctl.deploy import (
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
-from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.deploy.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -210,6 +211,7 @@ def prepare_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
+    request, fitted = _fit_compose_to_fleet(opened, request, rows)
     request = _downgrade_for_old_machines(opened, request, rows)
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
@@ -218,7 +220,9 @@ def prepare_from_request(
     progress = rotation.rotation_progress(request.name, rows.replicas)
     is_stopped = progress.failed and not changed_secrets
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
-    plan = replace(draft.plan, warnings=(*replaced, *stopped, *draft.plan.warnings))
+    plan = replace(draft.plan, warnings=(*fitted, *replaced, *stopped, *draft.plan.warnings))
+    if request.is_compose:
+        plan = without_compose_defaults(plan, draft.before, draft.deployment)
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
 
 
@@ -244,6 +248,26 @@ def build_request(
         optional_secrets=parsed.optional_secrets,
         is_compose=parsed.section != "workload",
     )
+
+
+def _fit_compose_to_fleet(
+    opened: Fleet, request: DeployRequest, rows: FleetStatus
+) -> tuple[DeployRequest, tuple[str, ...]]:
+    """Return a Compose request without the defaults that the fleet cannot meet, and warnings."""
+    if not request.is_compose:
+        return request, ()
+    before = opened.ledger.deployments.get(request.name)
+    views = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    fleet = compose_fitting.FleetState(
+        nodes=device_rows.with_extra_labels(views, rows.labels),
+        scope=opened.local_operator.scope,
+        before={each.name: each for each in before.workloads} if before else {},
+        image_volumes=images.volumes_by_workload(
+            opened, request.workloads, request.declared_volumes
+        ),
+    )
+    workloads, warnings = compose_fitting.fit_workloads(request.workloads, fleet)
+    return replace(request, workloads=workloads), warnings
 
 
 def _downgrade_for_old_machines(

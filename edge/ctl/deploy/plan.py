@@ -14,6 +14,7 @@ from typing import Literal
 import msgspec
 
 from edge import manifest, placement, revision_diff
+from edge.ctl.compose import privileges
 from edge.ctl.deploy import overrides, wave_resolution
 from edge.documents import Deployment
 from edge.model import Workload
@@ -120,6 +121,22 @@ def make_deploy_plan(
         parts=revision_diff.diff_revisions(
             overrides.without_records(before) if before else None, overrides.without_records(after)
         ),
+    )
+
+
+def without_compose_defaults(
+    plan: DeployPlan, before: Deployment | None, after: Deployment
+) -> DeployPlan:
+    """Replace the security warnings about the defaults of Compose services with one note."""
+    old = map(privileges.without_defaults, before.workloads if before else ())
+    earlier = {each.name: set(manifest.weakenings(each)) for each in old}
+    new = tuple(map(privileges.without_defaults, after.workloads))
+    has_defaults = any(each.security.root_capabilities for each in after.workloads)
+    return msgspec.structs.replace(
+        plan,
+        weakenings=_grouped_by_text(new, manifest.weakenings),
+        new_weakenings=_grouped_by_text(new, lambda each: _new_weakenings(each, earlier)),
+        notes=(*plan.notes, privileges.DEFAULTS_NOTE) if has_defaults else plan.notes,
     )
 
 

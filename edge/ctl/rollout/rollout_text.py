@@ -56,6 +56,25 @@ HINTS_BY_LOG_PATTERN = (
         "the image has its own init: write `init = false`",
     ),
     (
+        re.compile(rf"(?<!-)\bexec\b.*operation not permitted|\bping: .*{_REFUSED}", re.IGNORECASE),
+        (
+            "the program needs a capability, such as NET_BIND_SERVICE, or NET_RAW for ping:"
+            " add it to `security.capabilities` (Compose: `cap_add`)"
+        ),
+    ),
+    (
+        re.compile(r"forwarding signal.*operation not permitted", re.IGNORECASE),
+        "the image's init cannot signal its program: add KILL to `security.capabilities`",
+    ),
+    (
+        re.compile(
+            r"(?:can't|cannot|unable to|failed to) (?:start|create) (?:new |native |OS )*thread"
+            r"|(?:fork|pthread_create).*resource temporarily unavailable",
+            re.IGNORECASE,
+        ),
+        "the container may be at its process limit: raise `resources.pids` (Compose: `pids_limit`)",
+    ),
+    (
         re.compile(r"shared memory|/dev/shm", re.IGNORECASE),
         "the container ran out of shared memory: raise `shm_size`",
     ),

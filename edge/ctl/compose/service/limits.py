@@ -4,23 +4,22 @@ Privileges that cannot be translated are dropped with a notice, and the service 
 without them.
 """
 
+import re
 from collections.abc import Iterator
 
+from edge.ctl.compose import privileges
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import read_key_value_pairs
+from edge.model import ROOT_CAPABILITIES
 
-DEFAULT_CAPABILITIES = ("CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID")
-"""The Linux capabilities that every Compose service gets.
-
-Most images need them to start as root, chown their data folder and switch to another user.
-"""
 ALL_CAPABILITIES = "ALL"
 PRIVILEGED_MODE_HINT = "list what the service needs under x-edge `devices` and `security`"
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
-"""The ``security_opt`` value that needs no translation, because every container has it."""
+SYSCTLS_MAX = 32  # `edge.model.Workload.sysctls`
+_RUNS_PING = re.compile(r"(?:^|[;&|(]|\b(?:while|until|do|if|exec) )\s*(?:/[\w/]+/)?ping(?: |$)")
 
 
 def translate_limits_and_devices(service: ComposeService) -> Iterator[Translation]:
@@ -41,13 +40,15 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
 
 def _sysctls(service: ComposeService) -> Iterator[Translation]:
     at = service.fields.get("sysctls")
-    mode = service.fields.get("network_mode")
-    if at is None:
-        return
+    mode = service.get("x-edge", "network") or service.fields.get("network_mode")
     if mode is not None and mode.text() == "host":
-        yield Notice("sysctls are ignored with host network: set them on the device", at)
+        if at is not None:
+            yield Notice("sysctls are ignored with host network: set them on the device", at)
         return
-    for name, each in read_key_value_pairs(at).items():
+    written = read_key_value_pairs(at) if at is not None else {}
+    if len(written) < SYSCTLS_MAX:
+        yield ManifestField(("sysctls", privileges.PING_SYSCTL), privileges.PING_GROUPS, service.at)
+    for name, each in written.items():
         yield ManifestField(("sysctls", name), each.text(), each)
 
 
@@ -62,8 +63,9 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField(("resources", "memory"), syntax.to_manifest_size(memory), memory)
     if cpus is not None and (count := cpus.as_float()):
         yield ManifestField(("resources", "cpus"), count, cpus)
-    if pids is not None and (max_pids := pids.as_int()) > 0:
-        yield ManifestField(("resources", "pids"), max_pids, pids)
+    max_pids = (pids.as_int() if pids is not None else 0) or privileges.DEFAULT_PIDS
+    max_pids = privileges.UNLIMITED_PIDS if max_pids < 0 else max_pids
+    yield ManifestField(("resources", "pids"), max_pids, pids or service.at)
     reserved = service.get("deploy", "resources", "reservations")
     if reserved is not None and reserved.get("devices") is not None:
         yield Notice(f"GPU reservations are ignored: {PRIVILEGED_MODE_HINT}", reserved)
@@ -80,16 +82,7 @@ def _replicas(service: ComposeService) -> Iterator[Translation]:
 
 def _security(service: ComposeService) -> Iterator[Translation]:
     fields = service.fields
-    added = {_capability(each): each for each in service.get_list("cap_add")}
-    dropped = {_capability(each) for each in service.get_list("cap_drop")}
-    granted = {} if ALL_CAPABILITIES in dropped else dict.fromkeys(DEFAULT_CAPABILITIES, service.at)
-    granted = {name: at for name, at in granted.items() if name not in dropped} | added
-    if ALL_CAPABILITIES in granted:
-        notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGED_MODE_HINT}"
-        yield Notice(notice, granted.pop(ALL_CAPABILITIES))
-        granted = dict.fromkeys(DEFAULT_CAPABILITIES, service.at) | granted
-    for name, at in sorted(granted.items()):
-        yield ManifestField.list_item("security.capabilities", name, at)
+    yield from _capabilities(service)
     if "read_only" in fields and (is_on := fields["read_only"].as_bool()):
         yield ManifestField(("security", "read_only"), is_on, fields["read_only"])
     if "privileged" in fields and fields["privileged"].as_bool():
@@ -99,6 +92,45 @@ def _security(service: ComposeService) -> Iterator[Translation]:
             yield ManifestField(("security", "seccomp"), "unconfined", each)
         elif not each.text().startswith(NO_NEW_PRIVILEGES):
             yield IgnoredKey(f"security_opt {each.text()}", each)
+
+
+def _capabilities(service: ComposeService) -> Iterator[Translation]:
+    """Yield the capabilities, and let set-uid programs and file capabilities use them."""
+    added = {_capability(each): each for each in service.get_list("cap_add")}
+    dropped = {_capability(each) for each in service.get_list("cap_drop")}
+    defaults = set() if ALL_CAPABILITIES in dropped else set(ROOT_CAPABILITIES) - dropped
+    if ALL_CAPABILITIES in added:
+        notice = f"cap_add ALL grants only the default capabilities: {PRIVILEGED_MODE_HINT}"
+        yield Notice(notice, added.pop(ALL_CAPABILITIES))
+        defaults = set(ROOT_CAPABILITIES) - dropped
+    security = service.get("x-edge", "security")
+    if security is not None and security.is_map and security.get("capabilities") is not None:
+        return  # that list is complete
+    for name, at in sorted(added.items()):
+        yield ManifestField.list_item("security.capabilities", name, at)
+    for name in sorted(defaults):
+        yield ManifestField.list_item("security.root_capabilities", name, service.at)
+    if (added or defaults) and not _has_no_new_privileges(service):
+        yield ManifestField(("security", "privileges"), value=True, at=service.at)
+    if "NET_RAW" not in {*added, *dropped} and defaults and (at := _ping_command(service)):
+        notice = "BusyBox's and Debian 12's ping need NET_RAW, which is not a default here"
+        yield Notice(f"{notice}: if ping fails, write `cap_add: [NET_RAW]`", at)
+
+
+def _has_no_new_privileges(service: ComposeService) -> bool:
+    options = (each.text().lower() for each in service.get_list("security_opt"))
+    return any(e.startswith(NO_NEW_PRIVILEGES) and not e.endswith(("false", "0")) for e in options)
+
+
+def _ping_command(service: ComposeService) -> YamlCursor | None:
+    """Return the command or health check that runs ping, if any."""
+    commands = (service.get("entrypoint"), service.get("command"))
+    for at in filter(None, (*commands, service.get("healthcheck", "test"))):
+        words = [each.text() for each in at.as_list()]
+        script = words[2:] if words[1:2] == ["-c"] else words
+        if _RUNS_PING.search(re.sub(r"^CMD(-SHELL)? ", "", " ".join(script))):
+            return at
+    return None
 
 
 def _capability(at: YamlCursor) -> str:

@@ -61,7 +61,7 @@ services:
     image: a.b/c
     environment: {DB_PASSWORD: "${PW}"}
     command: serve --password ${PW}
-    healthcheck: {test: "ping $$DB_PASSWORD"}
+    healthcheck: {test: "check $$DB_PASSWORD"}
 """
     (notices,) = converted(text, environment={"PW": "hunter2"}).notices
     assert "compose.yaml:6: web: the service's command shows db-password" in notices

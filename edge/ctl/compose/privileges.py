@@ -1,0 +1,89 @@
+"""The privileges that a Compose service has by default, and where a fleet cannot grant them."""
+
+from msgspec.structs import replace
+
+from edge.model import ROOT_CAPABILITIES, Resources, Workload
+
+DEFAULT_PIDS = 4096
+"""Enough for databases and JVMs, while a fork bomb cannot fill the device's process table."""
+UNLIMITED_PIDS = 2**22  # the kernel's PID_MAX_LIMIT
+PING_SYSCTL, PING_GROUPS = "net.ipv4.ping_group_range", "0 2147483647"
+"""Docker's setting, which lets every user ping without NET_RAW."""
+CAPABILITIES_OF_0_2 = frozenset({"CHOWN", "DAC_OVERRIDE", "FOWNER", "SETGID", "SETUID"})
+"""The default capabilities of Tutti 0.2.0, which gave them to every user."""
+DEFAULTS_NOTE = (
+    "Compose services have Docker's usual privileges inside their containers; to remove them,"
+    " write `cap_drop: [ALL]`"
+)
+
+
+def without_defaults(workload: Workload) -> Workload:
+    """Return a workload without Compose's defaults, which are not worth a security warning."""
+    security, resources = workload.security, workload.resources
+    has_capabilities = bool(security.capabilities or security.root_capabilities)
+    security = replace(
+        security,
+        capabilities=tuple(e for e in security.capabilities if e not in ROOT_CAPABILITIES),
+        root_capabilities=(),
+        privileges=security.privileges and not has_capabilities,
+    )
+    if resources.pids <= DEFAULT_PIDS:
+        resources = replace(resources, pids=Resources().pids)
+    return replace(workload, security=security, resources=resources, init=True)
+
+
+def fit_to_scoped_operator(workload: Workload) -> tuple[Workload, str]:
+    """Remove the newer defaults from a service that needed no host access in 0.2.0."""
+    security = workload.security
+    kept = security.root_capabilities
+    if not kept or security.capabilities or not CAPABILITIES_OF_0_2.isdisjoint(kept):
+        return workload, ""
+    confined = replace(security, root_capabilities=(), privileges=False)
+    warning = "runs without capabilities, because your key has no host access"
+    return replace(workload, security=confined), f"{warning}; write `cap_drop: [ALL]`"
+
+
+def fit_to_kernel_without_pids(workload: Workload) -> tuple[Workload, str]:
+    """Fall back to the one process limit that a device without the pids controller accepts."""
+    if workload.resources.pids not in {DEFAULT_PIDS, UNLIMITED_PIDS}:
+        return workload, ""
+    resources = replace(workload.resources, pids=Resources().pids)
+    warning = (
+        f"is limited to {resources.pids} processes where the kernel can enforce it, because some"
+        " devices lack CONFIG_CGROUP_PIDS; choose a device with --on"
+    )
+    return replace(workload, resources=resources), warning
+
+
+def without_ping_sysctl(workload: Workload) -> Workload:
+    """Remove the default sysctl, for a device that is too old to read any."""
+    is_default = workload.sysctls == {PING_SYSCTL: PING_GROUPS}
+    return replace(workload, sysctls={}) if is_default else workload
+
+
+def keep_volume_access(workload: Workload, before: Workload | None, *, has_data: bool) -> Workload:
+    """Let a user other than root keep writing to volumes that it could write to in 0.2.0.
+
+    That release gave DAC_OVERRIDE to every user, so such a volume may belong to root.
+    """
+    name, security = "DAC_OVERRIDE", workload.security
+    if before is None or not has_data or name not in security.root_capabilities:
+        return workload
+    if name not in before.security.capabilities or name in before.security.root_capabilities:
+        return workload
+    security = replace(
+        security,
+        capabilities=tuple(sorted({*security.capabilities, name})),
+        root_capabilities=tuple(each for each in security.root_capabilities if each != name),
+    )
+    return replace(workload, security=security)
+
+
+def downgrade_capabilities(workload: Workload) -> tuple[Workload, str]:
+    """Give root's capabilities to every user, which is all that a 0.2.0 device can do."""
+    security = workload.security
+    if not security.root_capabilities:
+        return workload, ""
+    merged = tuple(sorted({*security.capabilities, *security.root_capabilities}))
+    security = replace(security, capabilities=merged, root_capabilities=())
+    return replace(workload, security=security), "a user other than root has root's capabilities"

@@ -1,0 +1,71 @@
+"""Fits the converter's defaults to the fleet, the operator and the running revision.
+
+The converter sees only the file. What it adds by itself must not get a deploy refused.
+"""
+
+from collections.abc import Mapping, Sequence
+
+import msgspec
+
+from edge import placement
+from edge.ctl.compose import privileges
+from edge.documents import Scope
+from edge.model import Workload
+from edge.placement import NodeView, volumes
+from edge.text_utils import join_truncated
+from edge.trust import host_access
+
+SYSCTLS_SCHEMA = 8  # `edge.model.Workload.sysctls`
+
+
+class FleetState(msgspec.Struct, frozen=True, kw_only=True):
+    """What the converter cannot know about a deployment."""
+
+    nodes: Sequence[NodeView]
+    scope: Scope
+    """The permissions of the operator who deploys."""
+    before: Mapping[str, Workload] = {}
+    """The workloads of the previous revision, by name."""
+    image_volumes: Mapping[str, Sequence[str]] = {}
+    """Workload name → the `VOLUME` paths of its image."""
+
+    def eligible_devices(self, workload: Workload) -> list[NodeView]:
+        return [
+            node
+            for node in self.nodes
+            if placement.eligible(workload, site=node.site, labels=node.labels) is None
+        ]
+
+    def has_data(self, workload: Workload) -> bool:
+        """Return whether a workload stores data on its device."""
+        mounts = volumes.writable_mount_sources(workload)
+        return bool(mounts or self.image_volumes.get(workload.name))
+
+
+def fit_workloads(
+    workloads: Sequence[Workload], fleet: FleetState
+) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
+    """Return the workloads to deploy, and one ``web, db: …`` warning for each kind of change."""
+    fitted = []
+    names_by_warning: dict[str, list[str]] = {}
+    for original in workloads:
+        workload, warnings = _fit_privileges(original, fleet)
+        fitted.append(workload)
+        for warning in filter(None, warnings):
+            names_by_warning.setdefault(warning, []).append(workload.name)
+    lines = (f"{join_truncated(names)}: {text}" for text, names in names_by_warning.items())
+    return tuple(fitted), tuple(lines)
+
+
+def _fit_privileges(workload: Workload, fleet: FleetState) -> tuple[Workload, list[str]]:
+    scope_warning = pids_warning = ""
+    before = fleet.before.get(workload.name)
+    workload = privileges.keep_volume_access(workload, before, has_data=fleet.has_data(workload))
+    if not host_access.has_host_access(fleet.scope):
+        workload, scope_warning = privileges.fit_to_scoped_operator(workload)
+    devices = fleet.eligible_devices(workload)
+    if any(0 < node.schema < SYSCTLS_SCHEMA for node in devices):
+        workload = privileges.without_ping_sysctl(workload)
+    if any("pids" in node.unlimited for node in devices):
+        workload, pids_warning = privileges.fit_to_kernel_without_pids(workload)
+    return workload, [scope_warning, pids_warning]
