@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 import msgspec
 
@@ -15,20 +16,40 @@ from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import terminal, toml
+from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.manifest import Draft, Manifest
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
+from edge.trust import host_access
 
 GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
 """If a Compose file's name starts with one of these, its folder names the deployment."""
 SERVICES_KEY = "services"
+MISSING_FILE_ADVICE = "put the file next to the Compose file, or write `external: true`"
 
 
 def convert_and_validate(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> ConversionResult:
-    """Convert a Compose file and validate the result; raise `ManifestError`."""
+    """Convert a Compose file; raise `ManifestError` for all that `load_compose` would reject."""
+    result = _convert(text, file, files, options)
+    _to_manifest(result, file, files)
+    return result
+
+
+def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
+    """Return a Compose file as a manifest with its files, and print the notices."""
+    result = _convert(text, file, files, options)
+    parsed = _to_manifest(result, file, files)
+    for item in result.notices:
+        terminal.print_message(item)
+    return parsed
+
+
+def _convert(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> ConversionResult:
     stem = Path(file).name.partition(".")[0]
     name = Path(file).resolve().parent.name if stem.startswith(GENERIC_FILE_STEMS) else stem
     request = ConversionRequest(file=file, name=name, environment=dict(os.environ), options=options)
@@ -37,17 +58,14 @@ def convert_and_validate(
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
-        raise ManifestError(f"{problem} (limit: {MAX_MANIFEST_BYTES}); {advice}", file=file)
-    with _compose_errors(result):
-        manifest.parse(manifest_text, file=file)
+        tables = cast("dict[str, object]", result.content["workload"])
+        largest = result.origins["workload", max(tables, key=lambda name: len(str(tables[name])))]
+        raise largest.error(f"{problem} (limit: {MAX_MANIFEST_BYTES}); {advice}")
     return msgspec.structs.replace(result, notices=(*result.notices, *_override_notices(file)))
 
 
-def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
-    """Return a Compose file as a manifest with its files, and print the notices."""
-    result = convert_and_validate(text, file, files, options)
-    for item in result.notices:
-        terminal.print_message(item)
+def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Manifest:
+    """Parse a converted manifest, read its files and secrets, and check that it can be signed."""
     folder = Path(file).parent
 
     def read_file(name: str) -> bytes:
@@ -57,6 +75,7 @@ def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOpti
     with _compose_errors(result):
         parsed = manifest.parse(toml.format_manifest(result.content), file=file)
         parsed = manifest.with_files(parsed, read_file)
+    _check_signable(parsed, result)
     drafts = tuple(_with_compose_lines(item, result) for item in parsed.workloads)
     given = {item.name: _secret_value(item, files) for item in result.secrets}
     optional = frozenset(item.name for item in result.secrets if item.is_optional)
@@ -74,6 +93,23 @@ def _override_notices(file: str) -> Iterator[str]:
             yield f"{other} is ignored: merge its content into {path.name}"
 
 
+def _check_signable(parsed: Manifest, result: ConversionResult) -> None:
+    """Raise for a mount that every device refuses, or a deployment that is too large."""
+    for draft in parsed.workloads:
+        for index, volume in enumerate(draft.template.volumes):
+            is_host_path = host_access.is_host_path(volume.source)
+            if is_host_path and host_access.protected_folder_of(volume.source):
+                problem = f"cannot mount {volume.source}: it exposes Tutti's or Podman's own files"
+                path = f"workload.{draft.name}.volumes[{index}]"
+                error = ManifestError(f"{problem}; remove this volume", path=path)
+                raise result.map_error_to_compose_line(error)
+    sizes = {each.name: len(msgspec.json.encode(each.template)) for each in parsed.workloads}
+    if (size := sum(sizes.values())) > PAYLOAD_MAX:
+        problem = f"cannot deploy {size} bytes: a deployment holds at most {PAYLOAD_MAX}"
+        largest = result.origins["workload", max(sizes, key=sizes.__getitem__)]
+        raise largest.error(f"{problem}; put this service's mounted files into its image")
+
+
 def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
     """Return a secret's value, from its file or its inline text."""
     if not secret.file:
@@ -82,10 +118,10 @@ def _secret_value(secret: SecretSource, files: ProjectFiles) -> bytes:
         content = files.read(secret.file)
     except OSError as error:
         why = error.strerror or error
-        raise secret.at.error(f"cannot read {secret.file}: {why}") from error
+        raise secret.at.error(f"cannot read {secret.file}: {why}; {MISSING_FILE_ADVICE}") from error
     if len(content) > FILE_MAX:
         problem = f"cannot use {secret.file} as a secret: it has {len(content)} bytes"
-        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}")
+        raise secret.at.error(f"{problem}, and a secret holds at most {FILE_MAX}; split the file")
     return content
 
 
