@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 
-from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, IgnoredKey, Translation
+from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
+from edge.ctl.compose.models import ComposeService, IgnoredKey, Notice, Translation
 from edge.manifest.scalars import quote_value
 from edge.text_utils import closest_match
 
@@ -14,33 +14,76 @@ image init links mem_limit network_mode networks pids_limit ports privileged rea
 scale secrets security_opt shm_size stop_grace_period sysctls stop_signal tmpfs
 ulimits user volumes working_dir x-edge
 """
-_IGNORED = """
-annotations attach blkio_config cgroup cgroup_parent cpu_count cpu_percent cpu_period
-cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares cpuset develop device_cgroup_rules
-dns dns_opt dns_search domainname gpus ipc label_file labels logging mac_address
-mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj
-pid platform profiles pull_policy pull_refresh_after runtime stdin_open storage_opt
-tty userns_mode uts
+_HARMLESS = """
+annotations attach credential_spec develop isolation label_file labels
+pull_refresh_after
 """
+_TUNING = """
+blkio_config cgroup_parent cpu_count cpu_percent cpu_rt_period cpu_rt_runtime cpu_shares
+mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj
+"""
+_HOOK = "the hook does not run"
+_GPU = "the service gets no GPU; list the GPU's files under `devices`"
+_INTERACTIVE = "a program that reads its input may exit; give it a `command` that keeps running"
+_DEVICE_DNS = "containers use the device's DNS; configure it there, or write `extra_hosts`"
+DIFFERENCES = {
+    "cgroup": "the service sees only its own cgroup; mount /sys/fs/cgroup at another path",
+    "cpu_quota": "the service has no CPU limit; write `cpus`",
+    "cpu_period": "write `cpus` to limit CPU time",
+    "cpuset": "the service may use every core; write `cpus` to limit CPU time",
+    "device_cgroup_rules": "the service can open only the files under `devices`; list them there",
+    "dns": _DEVICE_DNS,
+    "dns_opt": _DEVICE_DNS,
+    "dns_search": _DEVICE_DNS,
+    "domainname": "write the full name in `hostname`",
+    "external_links": "these names do not resolve; write x-edge: { calls: [deployment/workload] }",
+    "gpus": _GPU,
+    "ipc": "shared memory is private to the service; write `shm_size` if it needs more",
+    "logging": "logs stay on the device; read them with `edgectl logs`",
+    "mac_address": "the LAN sees the device's MAC address; use that one",
+    "pid": "other processes are hidden; mount /proc:/host/proc:ro to monitor the device",
+    "post_start": f"{_HOOK}; run it in `command`",
+    "pre_stop": f"{_HOOK}; let the program do it when it receives `stop_signal`",
+    "pull_policy": "devices pull every image from its registry; push the image there",
+    "runtime": "the device's default runtime is used; for a GPU, list its files under `devices`",
+    "stdin_open": _INTERACTIVE,
+    "storage_opt": "write x-edge: { resources: { ephemeral_storage: 1GiB } } to limit disk use",
+    "tty": _INTERACTIVE,
+    "userns_mode": "user IDs are the device's own; write `user` to choose one",
+    "uts": "the service has its own host name; write `hostname`",
+}
+"""An ignored key that changes behaviour → what differs, and what to write instead."""
+EQUIVALENT_VALUES = {
+    "cgroup": {"private"},
+    "ipc": {"private", "shareable"},
+    "logging": {"json-file", "local", "journald", "none"},
+    "pull_policy": {"always", "missing", "if_not_present", "daily", "weekly", "refresh"},
+    "runtime": {"runc", "crun"},
+    "stdin_open": {"false"},
+    "tty": {"false"},
+    "userns_mode": {"host"},
+}
+"""A key of `DIFFERENCES` → the values for which ignoring it changes nothing."""
+HARMLESS_KEYS = frozenset(_HARMLESS.split())
+"""Keys that are ignored silently, because the program cannot notice."""
+IGNORED_KEY_REASONS = {
+    **dict.fromkeys(_TUNING.split(), ""),
+    "platform": "each device runs the image for its own architecture",
+}
+"""Keys that are listed as ignored, without a warning: programs run without them."""
 TRANSLATED_KEYS = frozenset(_TRANSLATED.split())
 """Compose service keys that are translated into manifest settings."""
-IGNORED_KEYS = frozenset(_IGNORED.split())
-"""Compose service keys that are ignored with a notice, because programs run without them."""
+IGNORED_KEYS = frozenset({*HARMLESS_KEYS, *IGNORED_KEY_REASONS, *DIFFERENCES, "profiles"})
+"""Compose service keys that are accepted but not translated."""
 UNSUPPORTED_KEYS = {
-    "credential_spec": "this key is only for Windows containers",
-    "isolation": "this key is only for Windows containers",
-    "external_links": "to reach another deployment, write x-edge: { calls: [deployment/workload] }",
     "models": "run the model as a service of its own",
-    "post_start": "run the hook in `command`, before the main program",
     "pre_start": "run the hook in `command`, before the main program",
-    "pre_stop": "let the program run the hook when it receives `stop_signal`",
     "provider": "provider services are not supported; use a service with an `image`",
     "use_api_socket": "devices run Podman and have no Docker socket",
     "volumes_from": "list the volumes under `volumes`",
 }
 TRANSLATED_DEPLOY_KEYS = frozenset({"mode", "replicas", "resources", "restart_policy"})
 """The keys under ``deploy`` that are translated."""
-IGNORED_KEY_REASONS = {"dns": "containers use the device's DNS, which resolves service names"}
 PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 """Compose service keys that are resolved earlier, when services are selected and merged."""
 
@@ -50,9 +93,11 @@ def check_and_list_ignored_keys(service: ComposeService) -> Iterator[Translation
     for key, at in service.fields.items():
         if key in TRANSLATED_KEYS or key in PREPROCESSED_KEYS or key.startswith("x-"):
             continue
-        if key in IGNORED_KEYS:
-            yield IgnoredKey(key, at, IGNORED_KEY_REASONS.get(key, ""))
-        else:
+        if key in IGNORED_KEY_REASONS:
+            yield IgnoredKey(key, at, IGNORED_KEY_REASONS[key])
+        elif key in DIFFERENCES and _changes_behaviour(key, at):
+            yield Notice(f"warning: {key} is ignored: {DIFFERENCES[key]}", at)
+        elif key not in IGNORED_KEYS:
             raise unsupported_key_error(key, at, UNSUPPORTED_KEYS, TRANSLATED_KEYS | IGNORED_KEYS)
     yield from _ignored_deploy_keys(service)
 
@@ -65,6 +110,13 @@ def _ignored_deploy_keys(service: ComposeService) -> Iterator[IgnoredKey]:
             yield IgnoredKey(f"deploy.{key}", at)
         elif key == "resources" and at.get("reservations") is not None:
             yield IgnoredKey("deploy.resources.reservations", at)
+
+
+def _changes_behaviour(key: str, at: YamlCursor) -> bool:
+    setting = at.get("driver") if key == "logging" and at.is_map else at
+    if setting is not None and isinstance(setting.node, ScalarNode):
+        return setting.node.text.lower() not in {"", *EQUIVALENT_VALUES.get(key, ())}
+    return setting is not None
 
 
 def unsupported_key_error(

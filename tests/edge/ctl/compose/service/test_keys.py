@@ -12,9 +12,17 @@ def test_key_tables_do_not_overlap():
     assert not keys.UNSUPPORTED_KEYS.keys() & (keys.TRANSLATED_KEYS | keys.IGNORED_KEYS)
 
 
-def test_ignored_keys_share_one_notice():
-    notices = conversion_notices("labels: {a: b}\ntty: true\nlogging: {driver: none}")
-    assert notices == "ignored: labels, logging, tty"
+def test_tuning_keys_share_one_notice():
+    notices = conversion_notices("cpu_shares: 2\noom_score_adj: 1")
+    assert notices == "ignored: cpu_shares, oom_score_adj"
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["labels: {a: b}", "tty: false", "logging: {options: {max-size: 1m}}", "pull_policy: always"],
+)
+def test_a_key_that_changes_nothing_is_not_reported(line):
+    assert not conversion_notices(line)
 
 
 def test_rejects_an_unknown_key_with_a_hint():
@@ -24,10 +32,21 @@ def test_rejects_an_unknown_key_with_a_hint():
         service("volumes_from: [db]")
 
 
-def test_ignores_dns_with_a_reason():
-    assert "ignored: dns (web): containers use the device's DNS" in conversion_notices(
-        "dns: 192.0.2.1"
-    )
+@pytest.mark.parametrize(
+    "line",
+    [
+        "dns: [192.0.2.1]",
+        "pid: host",
+        "tty: true",
+        "logging: {driver: loki}",
+        "pull_policy: never",
+        "external_links: [db]",
+        "post_start: [{command: a}]",
+    ],
+)
+def test_an_ignored_key_that_changes_behaviour_is_a_warning(line):
+    key = line.partition(":")[0]
+    assert conversion_notices(line).startswith(f"warning: compose.yaml:4: web: {key} ")
 
 
 def test_reports_ignored_parts_of_translated_keys():
