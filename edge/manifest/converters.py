@@ -31,7 +31,7 @@ _HTTP = rf"(?a)http://(?:{_HOST}|{_HOST}?:(?P<port>\d{{1,5}}))(?:/[!-~]*)?"
 _TCP = rf"(?a){_HOST}?:(?P<port>\d{{1,5}})"
 _DEVICE = r"/dev(?:/[A-Za-z0-9_.:+=@#,-]+)+"
 _USER = r"[A-Za-z0-9_][A-Za-z0-9_.-]*(?::[A-Za-z0-9_][A-Za-z0-9_.-]*)?"
-_VARIABLE = r"[A-Za-z_][A-Za-z0-9_.-]*"
+_VARIABLE = r"[A-Za-z0-9_][A-Za-z0-9_.:/@\[\]-]*"  # as in Logging:Level or hosts[0]
 _SHELL_VARIABLE = r"\$[A-Za-z_][A-Za-z0-9_]*"
 _OPTION = r"(?:size=[^,=]+|mode=[0-7]{3,4}|exec)"
 _TMPFS = rf"(?a)(?P<target>[^:]*)(?::(?P<options>{_OPTION}(?:,{_OPTION})*))?"
@@ -231,6 +231,11 @@ def parse_path(value: object) -> str:
     return text
 
 
+def parse_working_folder(value: object) -> str:
+    """Return a normalised absolute path, which may be ``/``."""
+    return "/" if value == "/" else parse_path(value)
+
+
 def parse_label(value: object) -> tuple[str, str]:
     """Parse a label such as ``"role=sensor"`` into key and value; ``fact.*`` is allowed."""
     key, equals, label_text = scalars.parse_text(value).partition("=")
@@ -264,7 +269,7 @@ def parse_env_name(value: object) -> str:
     """Validate the name of an environment variable."""
     text = scalars.parse_text(value, scalars.MAX_SHORT_TEXT_CHARS)
     if not re.fullmatch(_VARIABLE, text):
-        raise invalid_value_error(text, "use letters, digits and _, and do not start with a digit")
+        raise invalid_value_error(text, "use letters, digits and _")
     return text
 
 

@@ -153,7 +153,9 @@ def _check_colocation(drafts: list[Draft], top: Place) -> None:
         for other, _ in active[:index]:
             if conflict := _colocation_conflict(other, workload):
                 key, problem = conflict
-                raise place.at(key).error(f"{problem}, because `together` puts both on one device")
+                problem += ", because `together` puts both on one device"
+                advice = "use another host port" if key == "ports" else "give both the same value"
+                raise place.at(key).error(f"{problem}; {advice}")
 
 
 def _colocation_conflict(first: Workload, other: Workload) -> tuple[str, str] | None:

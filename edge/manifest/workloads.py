@@ -112,7 +112,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         values=config_files.placeholder_labels(env, table.place.at("env")),
         reload=config_files.read_reload_signal(table),
         user=table.read("user", converters.parse_user, ""),
-        working_folder=table.read("working_folder", converters.parse_path, ""),
+        working_folder=table.read("working_folder", converters.parse_working_folder, ""),
         network=table.read("network", scalars.choice_parser(NETWORK_CHOICES), "bridge"),
         ports=_ports(table),
         volumes=mounts.read_volumes(table),
@@ -356,7 +356,7 @@ def _ports(table: TomlTable) -> tuple[Port, ...]:
         for port in item:
             if any(ports.ports_conflict(port, other) for other in earlier):
                 problem = f"cannot publish port {ports.format_port(port)} of the device twice"
-                raise table.place.at("ports", index).error(problem)
+                raise table.place.at("ports", index).error(f"{problem}: use another host port")
             if ports.is_http_trigger_port(port, http) and port.host < ports.FUNCTION_PORT_MIN:
                 problem = f"cannot use privileged port {port.host} for a function's HTTP trigger"
                 usual = f'"{ports.SUGGESTED_PORT}:{http}"'

@@ -156,7 +156,7 @@ def test_unquoted_value_gets_advice_to_quote_it(value: object, advice: str) -> N
     assert f"write {advice}" in refusal(converters.parse_command_argument, value)
 
 
-@pytest.mark.parametrize("text", ["A=B", "1A", "", "A B"])
+@pytest.mark.parametrize("text", ["A=B", "-A", "", "A B"])
 def test_rejects_an_invalid_variable_name(text: str) -> None:
     assert "use letters, digits and _" in refusal(converters.parse_env_name, text)
 

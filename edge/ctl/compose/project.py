@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from edge.ctl.compose import diagnostics, loading, sealing
+from edge.ctl.compose import diagnostics, loading, mistakes, sealing
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.loading import ConversionRequest
@@ -29,6 +29,7 @@ from edge.ctl.compose.service import (
     keys,
     limits,
     network,
+    normalisation,
     passwords,
     ports,
     process,
@@ -101,7 +102,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         variables=loaded.variables,
         files=files,
     )
-    return _convert_services(project, services)
+    return _convert_services(project, services, top)
 
 
 def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
@@ -149,14 +150,16 @@ def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, Yam
 
 
 def _convert_services(
-    project: ComposeProject, services: Mapping[str, YamlCursor]
+    project: ComposeProject, services: Mapping[str, YamlCursor], top: YamlCursor
 ) -> ConversionResult:
     """Translate every service; report all errors at once."""
     problems = list(diagnostics.unset_variable_errors(services))
     outcomes: dict[str, list[Translation]] = {}
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
+        outcomes[project.workloads[name]] += mistakes.find_mistakes(top, at)
         problems += errors
+    outcomes = ports.assign_host_ports(outcomes, project.name)
     outcomes = passwords.disambiguate_secret_names(outcomes)
     outcomes = sealing.move_credentials_to_secrets(outcomes, project)
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
@@ -212,7 +215,7 @@ def _translate(
             outcomes += translator(service)
         except ManifestError as error:
             errors.append(error)
-    return outcomes, errors
+    return normalisation.normalise_settings(outcomes), errors
 
 
 def _top_level_extension(top: YamlCursor) -> dict[str, object]:

@@ -14,8 +14,9 @@ from edge.units import GIB, KIB, MIB
 _SIZE = re.compile(r"(\d{1,18}(?:\.\d{1,6})?) ?([bkmgt]?)(?:i?b)?", re.IGNORECASE)
 _UNITS = {"": 1, "b": 1, "k": KIB, "m": MIB, "g": GIB, "t": 1024 * GIB}
 _OUTPUT_UNITS = {"GiB": GIB, "MiB": MIB, "KiB": KIB, "GB": 10**9, "MB": 10**6}
-_SPAN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(us|µs|ms|s|m|h)")
-_SECONDS = {"us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+_SPAN = re.compile(r"(\d{1,9}(?:\.\d{1,9})?)(ns|us|µs|ms|s|m|h|d|w)")
+_SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0}
+_SECONDS |= {"h": 3600.0, "d": 86_400.0, "w": 604_800.0}
 _NO_NAME = re.compile(r"[^a-z0-9]+")
 
 
@@ -39,6 +40,8 @@ def to_manifest_size(at: YamlCursor) -> str:
 def to_manifest_duration(at: YamlCursor) -> str:
     """Convert a duration: ``1m30s`` → ``"90s"``."""
     text = at.text().strip()
+    if text == "0":
+        return "0s"
     parts = list(_SPAN.finditer(text))
     if "".join(part[0] for part in parts) != text or not parts:
         raise at.invalid_value_error('write a duration such as "30s" or "1m30s"')

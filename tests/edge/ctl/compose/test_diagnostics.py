@@ -9,7 +9,7 @@ from tests.support.compose_files import converted
 def test_reports_all_errors_at_once():
     text = """
 services:
-  web: {image: "a.b/c:${TAG}", environment: {A: "${KEY:?see the manual}"}, ports: [80]}
+  web: {image: "a.b/c:${TAG}", environment: {A: "${KEY:?see the manual}"}, ports: [a]}
   db: {image: a.b/c, labels: {a: "${NOT_NEEDED}"}, environment: {A: "$TAG"}}
 """
     with pytest.raises(ManifestError) as result:
@@ -18,7 +18,7 @@ services:
     assert len(lines) == 3
     assert "TAG is not set: add TAG=… to the .env file" in lines[0]
     assert "KEY is not set (see the manual)" in lines[1]
-    assert "cannot publish port 80" in lines[2]
+    assert "services.web.ports[0]" in lines[2]
 
 
 def test_counts_errors_beyond_the_first_ten():

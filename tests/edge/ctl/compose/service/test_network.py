@@ -1,47 +1,9 @@
-"""Translation of ports, aliases and extra hosts."""
+"""Translation of served ports, aliases and extra hosts."""
 
 import pytest
 
 from edge.errors import ManifestError
 from tests.support.compose_files import conversion_notices, converted, parse, service
-
-
-@pytest.mark.parametrize(
-    ("port", "published"),
-    [
-        ("8080:80", "8080:80"),
-        ("53:53/udp", "53:53/udp"),
-        ("127.0.0.1:80:80", "127.0.0.1:80:80"),
-        ("0.0.0.0:80:80", "80:80"),
-        ("'[::1]:80:80'", "[::1]:80:80"),
-        ("'::1:80:80'", "[::1]:80:80"),
-        ("8000-8002:9000-9002", "8000-8002:9000-9002"),
-        ("{target: 80, published: '8080', protocol: tcp, mode: host}", "8080:80"),
-        ("{target: 5, published: 5, protocol: udp, host_ip: 10.0.0.1}", "10.0.0.1:5:5/udp"),
-    ],
-)
-def test_translates_short_and_long_port_syntax(port, published):
-    assert service(f"ports: [{port}]")["ports"] == [published]
-
-
-@pytest.mark.parametrize(
-    ("port", "advice"),
-    [
-        ("80", 'write "80:80"'),
-        ("'127.0.0.1::80'", 'write "80:80"'),
-        ("':80'", 'write "80:80"'),
-        ("8000-9000:80", 'write one, "8000:80"'),
-        ("a:b", 'write "8080:80"'),
-        ("{published: 80}", "without `target`"),
-        ("80:80/sctp", "services.web.ports"),
-        ("99999:80", "a port must be from 1 to 65535"),
-    ],
-)
-def test_rejects_an_invalid_port_with_line_and_advice(port, advice):
-    with pytest.raises(ManifestError) as result:
-        service(f"ports:\n  - {port}")
-    assert str(result.value).startswith("compose.yaml:5: services.web.ports[0]: cannot")
-    assert advice in str(result.value)
 
 
 def test_serves_published_exposed_and_referenced_ports():
