@@ -27,6 +27,7 @@ from node.containers import private_folders
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
 from node.containers.podman_runtime import PodmanRuntime
+from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.desired.report import build_report
 from node.desired.volume_inventory import VolumeInventory
@@ -114,8 +115,8 @@ class _Daemon:
         self.custom_metrics = CustomMetricsServer(settings.state / endpoint.SOCKETS_FOLDER)
         private = private_folders.private_folders_from_settings(settings)
         self.agent.intake.local_check = private.check_deployment_mounts
-        self.runtime = PodmanRuntime(settings.podman, self.host, private)
-        self.volumes = VolumeInventory(settings.state, self.runtime.volumes, self._reset_init_jobs)
+        self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
+        self.volumes = VolumeInventory(settings.state, self._list_volumes, self._reset_init_jobs)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
         self.failover = FailoverService(
@@ -333,13 +334,17 @@ class _Daemon:
         )
         return await self.hub.send_report(structs.replace(report, volumes=stored))
 
+    async def _list_volumes(self) -> tuple[StoredVolume, ...]:
+        return await self.runtime.volumes(self.agent.ledger.deployments.values())
+
     async def _read_volumes(self) -> tuple[VolumeStatus, ...] | None:
         observed = self.agent.observed
+        secrets = self.agent.device.secret_versions()  # a seed may include secrets
         return await self.volumes.read(
             self.agent.ledger.deployments,
             self.agent.assigned,
             observed.containers,
-            activity=({each.id for each in observed.containers}, observed.statuses),
+            activity=({each.id for each in observed.containers}, observed.statuses, secrets),
             now=seconds_since_boot(),
         )
 

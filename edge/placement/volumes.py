@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from edge.model import VolumeStatus, Workload
+from edge.model.folders import Folder
 from edge.names import deployment_of
 from edge.placement.views import NodeView
 from edge.runs import dependencies
@@ -19,6 +20,11 @@ def named_volumes(workload: Workload) -> frozenset[str]:
     """Return the named volumes that a workload mounts, read-only ones included."""
     sources = (volume.source for volume in workload.volumes)
     return frozenset(source for source in sources if not source.startswith("/"))
+
+
+def seeds_by_volume(workloads: Iterable[Workload]) -> dict[str, Folder]:
+    """Return the initial contents of a deployment's seeded volumes."""
+    return {volume: folder for each in workloads for volume, folder in each.seeds.items()}
 
 
 def writable_mount_sources(workload: Workload) -> tuple[str, ...]:

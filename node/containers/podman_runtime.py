@@ -14,11 +14,12 @@ import os
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from threading import Thread
-from typing import Any, assert_never, cast
+from threading import Lock, Thread
+from typing import TYPE_CHECKING, Any, assert_never, cast
 
 import msgspec
 
+from edge.documents import Deployment
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
 from edge.trust import host_access
@@ -45,7 +46,7 @@ from node.containers.network.ipv6 import Ipv6Network
 from node.containers.network.veth_manager import VethManager
 from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest, run_in_thread
 from node.containers.private_folders import PrivateFolders
-from node.containers.replica import Container, Replica, RuntimeSnapshot
+from node.containers.replica import Container, DecryptNamedSecrets, Replica, RuntimeSnapshot
 from node.containers.runtime import ProxyPull
 from node.containers.secret_setup import SecretSetup
 from node.containers.stored_volumes import StoredVolume
@@ -53,6 +54,9 @@ from node.containers.user_ids import UserIds
 from node.containers.vm_spec import VM_DISK_IMAGE_LABEL
 from node.containers.volume_store import VolumeStore
 from node.device import devfs
+
+if TYPE_CHECKING:
+    from node.containers.volume_seeds import VolumeSeeder
 
 STOP_TIMEOUT_MARGIN = 30.0
 """Extra seconds, on top of a container's stop timeout, to wait for Podman to stop it."""
@@ -86,10 +90,17 @@ class _Listed(msgspec.Struct, frozen=True):
 class PodmanRuntime:
     """Runs one node's containers through a Podman socket."""
 
-    def __init__(self, url: str, host: HostSettings, private: PrivateFolders | None = None) -> None:
+    def __init__(
+        self,
+        url: str,
+        host: HostSettings,
+        private: PrivateFolders | None = None,
+        decrypt: DecryptNamedSecrets = lambda _deployment, _names: {},
+    ) -> None:
         """Set up the runtime; nothing is connected or imported before the first call.
 
-        ``private`` holds the host folders that containers must not see.
+        ``private`` holds the host folders that containers must not see. ``decrypt`` opens the
+        secrets in the seeds of volumes.
         """
         self._private = private or PrivateFolders()
         self._store: Path | None = None
@@ -104,6 +115,7 @@ class PodmanRuntime:
         self.logs = LogRotator(host.logs)
         self._files = ConfigFiles(host.files)
         self._secrets = SecretSetup(self._api, host)
+        self._decrypt, self._seed_lock = decrypt, Lock()
         self._running_commands: dict[str, str] = {}
         self._woken_at = float("-inf")
 
@@ -231,9 +243,23 @@ class PodmanRuntime:
                 await self.stop(container, is_immediate=False)
             await self.remove(container)
 
-    async def volumes(self) -> tuple[StoredVolume, ...]:
-        """Return all deployments' named volumes and volumes for `VOLUME` paths, without sizes."""
-        return (await run_in_thread(VolumeStore(self._api).list_volumes)).deployment_volumes()
+    async def volumes(self, deployments: Iterable[Deployment] = ()) -> tuple[StoredVolume, ...]:
+        """Return all deployments' named volumes and volumes for `VOLUME` paths, without sizes.
+
+        The volumes of ``deployments`` are compared with their seeds.
+        """
+        workloads = ((each.name, workload) for each in deployments for workload in each.workloads)
+        seeds = {(name, v): folder for name, e in workloads for v, folder in e.seeds.items()}
+        if not seeds:
+            listing = await run_in_thread(VolumeStore(self._api).list_volumes)
+            if not listing.seed_markers():
+                return listing.deployment_volumes()
+        return await run_in_thread(self._seeder().list_volumes, seeds)
+
+    def _seeder(self) -> "VolumeSeeder":
+        from node.containers.volume_seeds import VolumeSeeder  # noqa: PLC0415 - saves memory
+
+        return VolumeSeeder(self._api, self._decrypt, self._seed_lock)
 
     async def process_owner(self, container: str) -> UserIds:
         """Return the user and group of a container's process, running or not."""
@@ -439,6 +465,8 @@ class PodmanRuntime:
         image_id = image_store.with_sha256_prefix(spec["image"])
         try:
             declared = self._images.declared_volume_paths(image_id)
+            if replica.seeds:
+                self._seeder().seed_missing_volumes(replica, spec["image"])
             if replica.workload.secrets:
                 spec = self._secrets.add_secrets_to_spec(spec, replica)
         except RuntimeFailure:

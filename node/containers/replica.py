@@ -4,15 +4,18 @@ A `Container` is rebuilt from Podman's list and labels at every observation; no
 container state is stored elsewhere.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Literal
 
 from msgspec import Struct
 
 from edge.model import Port, Workload
+from edge.model.folders import Folder
 from edge.names import DeploymentName, Slot, WorkloadName
 
 HealthVerdict = Literal["starting", "healthy", "unhealthy"]
+DecryptNamedSecrets = Callable[[str, Iterable[str]], Mapping[str, bytes]]
+"""Returns the values of these secrets of a deployment, by short name."""
 
 STARTABLE_STATES = frozenset({"created", "configured", "initialized", "exited", "stopped"})
 BLUE_KEY_SUFFIX = " elder"
@@ -37,6 +40,17 @@ class TriggerMessage(Struct, frozen=True, kw_only=True):
     payload: bytes
     request: bytes = b""
     """For an HTTP request: the line ``METHOD TARGET``, then a ``name: value`` line per header."""
+
+
+class Seed(Struct, frozen=True, kw_only=True):
+    """What one of a replica's volumes is filled with if it does not exist yet."""
+
+    volume: str
+    folder: Folder
+    user: str = ""
+    """The owner of the files; "" for the user of the replica's image."""
+    is_shared: bool = False
+    """Whether another workload writes to the volume, maybe as another user."""
 
 
 class Replica(Struct, frozen=True, kw_only=True):
@@ -80,6 +94,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """
     issued_at: float = 0.0
     """When an operator signed this revision, in seconds since the epoch."""
+    seeds: tuple[Seed, ...] = ()
+    """The seeds of the replica's volumes. `workload` has neither them nor their secrets."""
 
     @property
     def key(self) -> str:

@@ -29,6 +29,9 @@ NAME_LABEL = f"{TUTTI_PREFIX}.volume"
 MOUNT_PATH_LABEL = f"{TUTTI_PREFIX}.path"
 DATA_LABEL = f"{TUTTI_PREFIX}.data"
 GENERATION_LABEL = f"{TUTTI_PREFIX}.generation"
+SEED_LABEL = f"{TUTTI_PREFIX}.seed"
+SEED_MARKER_SUFFIX = ".seeding"
+"""Ends the name of the empty volume that marks another one as incomplete."""
 MAX_REPLICA_NAME_CHARS, MAX_FOLDER_NAME_CHARS = 28, 16
 """Length limits for the parts of a generated volume name, to keep it under 64 characters."""
 
@@ -43,6 +46,8 @@ class StoredVolume(Struct, frozen=True):
     """The replica that owns this volume for a `VOLUME` path, or "" for a named volume."""
     adopted: str = ""
     """The anonymous Podman volume that holds the data, if an older release created it, or ""."""
+    seed: str = ""
+    """The digest of the seed that the volume was filled from, or ""."""
 
     @property
     def podman_volume_name(self) -> str:
@@ -134,8 +139,14 @@ class VolumeListing:
             prefix, _, rest = name.partition("-")
             deployment, _, volume = rest.partition("_")
             if prefix == TUTTI_PREFIX and names.is_name(deployment) and names.is_name(volume):
-                volumes.append(StoredVolume(deployment, volume))
+                seed = (self.podman[name].labels or {}).get(SEED_LABEL, "").partition(":")[0]
+                volumes.append(StoredVolume(deployment, volume, seed=seed))
         return tuple(sorted(volumes, key=lambda each: (each.deployment, each.volume)))
+
+    def seed_markers(self) -> list[str]:
+        """Return the marker of each volume whose seeding has begun and not finished."""
+        own = (name for name in self.podman if name.startswith(f"{TUTTI_PREFIX}-"))
+        return sorted(name for name in own if name.endswith(SEED_MARKER_SUFFIX))
 
     def find(self, deployment: str, volume: str) -> ImageVolume | None:
         """Return the volume for a `VOLUME` path that has this user-facing name, or None."""

@@ -5,18 +5,20 @@ worse than none. A running replica keeps running while a newer version of a secr
 """
 
 import hashlib
+import re
 from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 
 from msgspec.structs import replace
 
+from edge import secret_files
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import DeploymentName, Slot
 from edge.placement import substitution, volumes
 from edge.rollout import order
 from edge.runs import dependencies
-from node.containers.replica import Replica
+from node.containers.replica import Replica, Seed
 from node.rollout.limits import DeviceStatus, workload_of_replica
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
@@ -40,8 +42,9 @@ def build_replicas(
         workload = workload_of_replica(place, deployment) if deployment else None
         if deployment is None or workload is None:
             continue
+        missing = [e for e in secret_names(place.deployment, workload) if e not in secret_versions]
+        workload = secret_files.without_seeds(workload)
         names = secret_names(place.deployment, workload)
-        missing = [name for name in names if name not in secret_versions]
         seeding = volumes.volume_init_jobs(deployment.workloads) if workload.run else ()
         replica = Replica(
             slot=Slot(place.slot),
@@ -57,9 +60,28 @@ def build_replicas(
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
             inputs=_steps_before(workload, deployment),
+            seeds=_seeds(workload, deployment),
         )
         result.append(replica)
     return tuple(result)
+
+
+def _seeds(workload: Workload, deployment: Deployment) -> tuple[Seed, ...]:
+    """Return the seeds of a workload's volumes.
+
+    The files belong to the first writer whose `user` is a number other than 0, so that their owner
+    does not depend on which workload starts first. A name may be unknown in this workload's image.
+    """
+    seeds = []
+    for volume, folder in sorted(volumes.seeds_by_volume(deployment.workloads).items()):
+        if volume not in volumes.named_volumes(workload):
+            continue
+        writers = [e for e in deployment.workloads if volume in volumes.writable_mount_sources(e)]
+        numeric = (e.user for e in writers if re.fullmatch(r"[1-9][0-9]*(:[0-9]+)?", e.user))
+        user = next(numeric, workload.user)
+        is_shared = any(each.name != workload.name for each in writers)
+        seeds.append(Seed(volume=volume, folder=folder, user=user, is_shared=is_shared))
+    return tuple(seeds)
 
 
 def _steps_before(workload: Workload, deployment: Deployment) -> tuple[str, ...]:

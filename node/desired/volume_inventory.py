@@ -58,11 +58,17 @@ def volume_statuses(
                 # A manifest may mount an image's volume by its name.
                 from_image=bool(volume.slot) and not owners,
                 replaced=bool(siblings) and not is_mounted and not owners,
+                seed=volume.seed,
             )
         )
     # If they do not all fit, those of deleted deployments matter least.
     result.sort(key=lambda each: each.deployment not in deployments)
     return tuple(result[:REPORTED_VOLUMES_MAX])
+
+
+def _without_seeds(statuses: Iterable[VolumeStatus]) -> list[VolumeStatus]:
+    """Return statuses for the file, which release 0.2.0 could not read with `VolumeStatus.seed`."""
+    return [msgspec.structs.replace(each, seed="") for each in statuses]
 
 
 class VolumeInventory:
@@ -116,8 +122,8 @@ class VolumeInventory:
         for volume in before or ():
             if (volume.deployment, volume.volume) not in existing:
                 self._on_removed(volume)
-        if self._known != (before or ()):
+        if _without_seeds(self._known) != _without_seeds(before or ()):
             with suppress(StoreError):  # a full disk must not stop reports
-                content = msgspec.json.encode(self._known)
+                content = msgspec.json.encode(_without_seeds(self._known))
                 await asyncio.to_thread(checksum.write, self._path, content)
         return self._known
