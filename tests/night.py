@@ -64,7 +64,7 @@ PARTS = {
     "jobs": Part(
         15,
         "jobs and functions",
-        integration("runs runs_power update_order update_order_fleet functions"),
+        integration("runs runs_power update_order update_order_fleet functions compose_health"),
     ),
     "alerts": Part(15, "alerts and their notifications", integration("alerts")),
     "failover": Part(

@@ -52,6 +52,8 @@ class LabImageConfig:
     port: int = 0
     stop_signal: str = "SIGTERM"
     volumes: tuple[str, ...] = ()
+    health_test: tuple[str, ...] = ()
+    """The HEALTHCHECK's test, such as ``("CMD", "true")``."""
 
 
 def build_and_push(lab: LabLayout, folder: Path, name: str, settings: LabImageConfig) -> str:
@@ -134,5 +136,6 @@ def _oci_config(settings: LabImageConfig) -> dict[str, object]:
             "User": settings.user,
             **({"ExposedPorts": ports} if ports else {}),
             **({"Volumes": volumes} if volumes else {}),
+            **({"Healthcheck": {"Test": settings.health_test}} if settings.health_test else {}),
         },
     }
