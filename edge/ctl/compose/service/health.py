@@ -3,10 +3,12 @@
 from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
-from edge.ctl.compose.models import ComposeService, ManifestField, Translation
+from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
 from edge.ctl.compose.service import syntax
+from edge.errors import ManifestError
 
-DURATION_KEYS = {
+TIMING_KEYS = {
+    "retries": "fail_after",
     "interval": "every",
     "timeout": "timeout",
     "start_period": "start_period",
@@ -39,12 +41,18 @@ def translate_health_check(service: ComposeService) -> Iterator[Translation]:
     is_awaited = service.project.is_awaited(service.name, "service_healthy")
     if is_awaited:
         yield ManifestField(("health", "start_interval"), DEFAULT_START_INTERVAL, place)
-    for key, field in DURATION_KEYS.items():
-        duration = _read_duration(fields[key]) if key in fields else ""
-        if duration and (is_awaited or key != "start_interval"):
-            yield ManifestField(("health", field), duration, fields[key])
-    if "retries" in fields and (count := fields["retries"].as_int()):
-        yield ManifestField(("health", "fail_after"), count, fields["retries"])
+    for key, field in TIMING_KEYS.items():
+        if key not in fields or (key == "start_interval" and not is_awaited):
+            continue
+        try:
+            value = fields[key].as_int() if key == "retries" else _read_duration(fields[key])
+        except ManifestError as error:
+            if command and key != "start_interval":
+                raise
+            # Earlier releases did not read this value, and so accepted the file.
+            yield Notice(f"`{key}` is ignored: {error.problem}", fields[key])
+        else:
+            yield from [ManifestField(("health", field), value, fields[key])] if value else ()
 
 
 def _read_duration(at: YamlCursor) -> str:

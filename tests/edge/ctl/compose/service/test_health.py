@@ -56,6 +56,7 @@ def test_health_check_has_dockers_defaults_and_does_not_restart(check, changes):
         ("", INHERITED),
         ("test: []", INHERITED),
         ("interval: 0s", INHERITED),
+        ("interval: soon, retries: many", INHERITED),
         ("interval: 2s, disable: false", replace(INHERITED, every=2)),
         ("test: [CMD, a]", replace(DEFAULT, every=7, fail_after=5)),
         ("test: [NONE]", None),
