@@ -1,6 +1,6 @@
 """Translates a service's health check."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, ManifestField, Notice, Translation
@@ -41,13 +41,19 @@ def translate_health_check(service: ComposeService) -> Iterator[Translation]:
     is_awaited = service.project.is_awaited(service.name, "service_healthy")
     if is_awaited:
         yield ManifestField(("health", "start_interval"), DEFAULT_START_INTERVAL, place)
+    else:
+        fields.pop("start_interval", None)
+    yield from _timings(fields, has_test=bool(command))
+
+
+def _timings(fields: Mapping[str, YamlCursor], *, has_test: bool) -> Iterator[Translation]:
     for key, field in TIMING_KEYS.items():
-        if key not in fields or (key == "start_interval" and not is_awaited):
+        if key not in fields:
             continue
         try:
             value = fields[key].as_int() if key == "retries" else _read_duration(fields[key])
         except ManifestError as error:
-            if command and key != "start_interval":
+            if has_test and key != "start_interval":
                 raise
             # Earlier releases did not read this value, and so accepted the file.
             yield Notice(f"`{key}` is ignored: {error.problem}", fields[key])
