@@ -36,30 +36,36 @@ class InheritedBackends(Struct):
     ) -> frozenset[str]:
         """Return the names of the local backends, with those that await their first check.
 
-        A container that fails its checks is restarted, which changes its process key.
+        A container that fails its checks is either restarted, which changes its process key, or
+        is reported as running but not healthy.
         """
         if self._unchecked is None:
             self._unchecked = frozenset(
                 each.process_key for each, endpoint in running if self._was_used(endpoint, allowed)
             )
-        healthy = {each.slot for each in statuses if each.healthy}
-        kept = [e for e, _ in running if e.process_key in self._unchecked and e.slot not in healthy]
+        checked = {each.slot for each in statuses if each.healthy or each.state == "running"}
+        kept = [e for e, _ in running if e.process_key in self._unchecked and e.slot not in checked]
         self._unchecked = frozenset(each.process_key for each in kept)
         slots = {each.slot for each in kept}
         replaced = {each.name for each, _ in running if each.slot in slots}
         return selected - replaced | {each.name for each in kept}
 
-    def keep_remote_backends(self, desired: NftTable, announced: Collection[str]) -> NftTable:
+    def keep_remote_backends(
+        self, desired: NftTable, announced: Collection[str], unready: Collection[str] = ()
+    ) -> NftTable:
         """Fill in the inherited remote backends of the services and ports that have none.
 
         An address that has been ``announced`` since the start is no longer taken from there.
+        The local ``unready`` addresses are a last resort, and do not count as backends.
         """
         merged = {name: dict(elements) for name, elements in desired.items()}
         remaining: dict[str, dict[str, str]] = {}
         for name in ("replicas", "replicas_any", "shared_to"):
             for key, target in self.table.get(name, {}).items():
                 address = target.partition(" ")[0]
-                if address.startswith(veth.SUBNET) or address in announced or key in desired[name]:
+                current = desired[name].get(key, "").partition(" ")[0]
+                has_backend = bool(current) and current not in unready
+                if address.startswith(veth.SUBNET) or address in announced or has_backend:
                     continue
                 remaining.setdefault(name, {})[key] = merged[name][key] = target
                 if name == "shared_to":

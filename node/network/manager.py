@@ -262,7 +262,8 @@ class NetworkManager:
         connections, desired = self._connections, nft_table.build_table(state)
         backends = stale_connections.current_backends(state, connections.backends)
         if self._overlay is not None and self._overlay.is_starting and not backends.is_complete:
-            desired = self._inherited.keep_remote_backends(desired, backends.live)
+            unready = {each.address for each in state.published if each.name not in state.healthy}
+            desired = self._inherited.keep_remote_backends(desired, backends.live, unready)
         if not self._is_loaded:
             await asyncio.to_thread(self._firewall.replace_table, desired)
             connections.forget_table()

@@ -18,9 +18,9 @@ ALLOWED = {("a", "db"): [ServiceRecord(name="db", address=DB.address, service=DB
 EMPTY = nft_table.build_table(NetworkState())
 
 
-def is_kept(inherited, process="first", *, is_healthy=False, allowed=ALLOWED):
+def is_kept(inherited, process="first", *, is_healthy=False, allowed=ALLOWED, state="starting"):
     running = [(SimpleNamespace(name="db", slot=SLOT, process_key=process), ENDPOINT)]
-    statuses = [SimpleNamespace(slot=SLOT, healthy=is_healthy)]
+    statuses = [SimpleNamespace(slot=SLOT, healthy=is_healthy, state=state)]
     return "db" in inherited.keep_local_backends(frozenset(), running, statuses, allowed)
 
 
@@ -31,6 +31,21 @@ def test_local_backend_is_kept_until_it_is_checked_or_restarted():
     assert not is_kept(checked)
     assert is_kept(restarted)
     assert not is_kept(restarted, "second")
+
+
+def test_local_backend_that_runs_on_unhealthy_is_not_kept():
+    inherited = InheritedBackends({"replicas_any": {"k": ENDPOINT.address}})
+    assert is_kept(inherited)
+    assert not is_kept(inherited, state="running")
+
+
+def test_remote_backend_is_preferred_to_an_unready_local_one():
+    inherited = InheritedBackends({"replicas": {"k": REMOTE}})
+    desired = {**EMPTY, "replicas": {"k": LOCAL}}
+    assert (
+        inherited.keep_remote_backends(desired, (), {ENDPOINT.address})["replicas"]["k"] == REMOTE
+    )
+    assert inherited.keep_remote_backends(desired, ()) == desired
 
 
 def test_published_port_does_not_prove_that_a_service_was_healthy():

@@ -245,3 +245,27 @@ def test_only_its_own_name_reaches_a_replica_that_is_not_healthy_yet():
     assert not targets(member.slot, remote(owner="d-8")) | targets(
         member.slot, remote(state="dead")
     )
+
+
+def test_service_on_a_network_falls_back_to_replicas_that_are_not_healthy():
+    local = endpoint(3, "db")
+
+    def backends(*, is_on_network=True, **remote):
+        db = Service(
+            deployment=local.deployment,
+            workload="db",
+            address="241.0.0.1",
+            serves=(Serve(port=5),),
+            is_on_network=is_on_network,
+        )
+        state = NetworkState(
+            endpoints=[local],
+            published=[local],
+            allowed={(local.deployment, "db"): [ServiceRecord(name="db", address="", service=db)]},
+            remotes=[RemoteReplica(deployment=local.deployment, workload="db", **remote)],
+        )
+        return {each.split()[0] for each in nft_table.build_table(state)["replicas"].values()}
+
+    assert backends(unready="240.0.2.9") == {local.address, "240.0.2.9"}
+    assert backends(address="240.0.2.9") == {"240.0.2.9"}
+    assert not backends(unready="240.0.2.9", is_on_network=False)
