@@ -18,6 +18,8 @@ from edge.placement.ports import http_trigger_service_port
 from edge.services import addresses
 
 SERVICE_DOMAIN = "internal"
+ALL_PORTS = "all"
+"""Stands for every port in a list of a service's ports."""
 
 
 class Service(Struct, frozen=True, kw_only=True):
@@ -167,6 +169,16 @@ def allowed_callers(
         for name, caller in _workloads(deployments)
         if may_connect(name, caller, deployment, service)
     )
+
+
+def sibling_callers(deployments: Mapping[str, Deployment], service: Service) -> tuple[str, ...]:
+    """Return the other workloads of a service's deployment that may call it; ``*`` for all."""
+    own = deployments[service.deployment].workloads
+    (called,) = (each for each in own if each.name == service.workload)
+    if not any(are_separated(each, called) for each in own):
+        return ("*",)
+    others = (each for each in own if each is not called and each.network != "none")
+    return tuple(sorted(each.name for each in others if not are_separated(each, called)))
 
 
 def service_name_aliases(

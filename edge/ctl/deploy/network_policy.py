@@ -12,7 +12,6 @@ from edge import revision_diff
 from edge.ctl.deploy.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
 from edge.errors import EdgeError
-from edge.model import Serve
 from edge.names import deployment_of
 from edge.placement.ports import FUNCTION_PORT_MIN, SUGGESTED_PORT, http_trigger_host_ports
 from edge.services import explanations, policy
@@ -52,7 +51,8 @@ def format_connections(calls: tuple[NetworkPolicyChange, ...], name: str) -> tup
     """Format allowed connections for the user, grouping the clients of each service."""
     callers: dict[tuple[ReplicaChangeKind, str, str], list[str]] = {}
     for call in calls:
-        key = (call.kind, _short(call.service, name), join_truncated(call.ports))
+        ports = "all ports" if policy.ALL_PORTS in call.ports else join_truncated(call.ports)
+        key = (call.kind, _short(call.service, name), ports)
         callers.setdefault(key, []).append(_short(call.caller, name))
     return tuple(
         CONNECTION_MESSAGES[kind].format(who=join_truncated(names), service=service, ports=ports)
@@ -91,36 +91,43 @@ def check_address_conflicts(before: Deployments, deployment: Deployment) -> None
             raise EdgeError(f"cannot deploy {deployment.name}: {conflict}; rename one service")
 
 
-def _allowed_calls(deployments: Deployments, name: str) -> dict[tuple[str, str], tuple[Serve, ...]]:
+def _allowed_calls(deployments: Deployments, name: str) -> dict[tuple[str, str], tuple[str, ...]]:
     """Return (client, service) → allowed ports, for connections to or from deployment ``name``.
 
     A workload's connections to itself are left out.
     """
-    allowed: dict[tuple[str, str], tuple[Serve, ...]] = {}
+    allowed: dict[tuple[str, str], tuple[str, ...]] = {}
     for workload in deployments[name].workloads if name in deployments else ():
         own = f"{name}/{workload.name}"
-        for target in policy.reachable_services(deployments, name, workload.name):
-            service = target.service
-            caller = f"{name}/{ALL_WORKLOADS}" if service.deployment == name else own
+        records = policy.reachable_services(deployments, name, workload.name)
+        for service in {each.service for each in records}:
+            siblings = policy.sibling_callers(deployments, service)
+            is_all = service.deployment == name and ALL_WORKLOADS in siblings
+            caller = f"{name}/{ALL_WORKLOADS}" if is_all else own
+            wildcard = (policy.ALL_PORTS,) if service.opens_all_ports_to(name) else ()
             if service.name != own:
-                allowed[caller, service.name] = service.serves
+                ports = map(revision_diff.format_served_port, service.serves)
+                allowed[caller, service.name] = (*wildcard, *ports)
         for owner, other in policy.allowed_callers(deployments, name, workload.name):
             if owner != name:
-                allowed[f"{owner}/{other}", own] = policy.service_ports(workload)
+                ports = map(revision_diff.format_served_port, policy.service_ports(workload))
+                allowed[f"{owner}/{other}", own] = tuple(ports)
     return allowed
 
 
 def _compared(
-    old: tuple[Serve, ...], new: tuple[Serve, ...]
+    old: tuple[str, ...], new: tuple[str, ...]
 ) -> Iterator[tuple[ReplicaChangeKind, tuple[str, ...]]]:
-    parts: dict[ReplicaChangeKind, list[Serve]] = {
+    parts: dict[ReplicaChangeKind, list[str]] = {
         "unchanged": [each for each in new if each in old],
         "new": [each for each in new if each not in old],
-        "removed": [each for each in old if each not in new],
+        "removed": [each for each in old if each not in new and policy.ALL_PORTS not in new],
     }
+    if policy.ALL_PORTS in parts["new"]:  # it includes the unchanged ones
+        del parts["unchanged"]
     for kind, ports in parts.items():
         if ports:
-            yield kind, tuple(revision_diff.format_served_port(each) for each in ports)
+            yield kind, tuple(ports)
 
 
 def _function_notes(before: Deployment | None, after: Deployment) -> Iterator[str]:

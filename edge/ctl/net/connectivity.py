@@ -84,8 +84,9 @@ def _check_policy(deployments: DeploymentsByName, caller: str, service: str) -> 
     matches = [each for each in reached if each.service.name == service]
     names = " and ".join(each.name for each in matches)
     ports = join_truncated(map(revision_diff.format_served_port, matches[0].service.serves))
+    ports = "all ports" if matches[0].service.opens_all_ports_to(owner) else f"port {ports}"
     advice = f"`edgectl exec {caller} -- cat /etc/hosts` shows the container's host names"
-    yield passed_finding("names", f"{names}: {matches[0].address}, port {ports}", advice)
+    yield passed_finding("names", f"{names}: {matches[0].address}, {ports}", advice)
 
 
 def _check_service(deployments: DeploymentsByName, service: str, called: ReplicaRows) -> Finding:

@@ -26,7 +26,10 @@ RESPONSE_TIMEOUT = 15.0
 MAX_RESPONSE_BYTES = units.MIB
 """The size limit of a device's response. Results for 100 replicas take about 10 KiB."""
 CONNECTION_REFUSED = "refused"
-NO_TARGETS_MESSAGE = "nothing to test: the service has no reachable healthy replica or no TCP port"
+NO_TARGETS_MESSAGE = (
+    "nothing to test: the service has no reachable healthy replica, or no TCP port in `serves` "
+    "(`expose` in a Compose file)"
+)
 
 
 class PingResult(Struct, frozen=True, kw_only=True):

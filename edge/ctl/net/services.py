@@ -26,7 +26,10 @@ class ServiceRow(Struct, frozen=True, kw_only=True):
     """The service's full name, such as ``shop/db``."""
     address: str
     ports: tuple[str, ...]
-    """The service's ports as a manifest writes them, such as ``5432`` or ``53/udp``."""
+    """The service's ports as a manifest writes them, such as ``5432`` or ``53/udp``.
+
+    ``all`` comes first if the service's own deployment may call every port.
+    """
     healthy: int
     replicas: int
     nodes: tuple[str, ...]
@@ -44,8 +47,15 @@ def service_rows(
     copies: dict[str, list[ReplicaRow]] = {}
     for row in replicas:
         copies.setdefault(f"{row.deployment}/{row.workload}", []).append(row)
-    callers = _callers(deployments)
     services = {service.name: service for service in policy.list_services(deployments)}
+    others = _callers(deployments)
+    callers = {
+        name: (
+            *(f"{service.deployment}/{e}" for e in policy.sibling_callers(deployments, service)),
+            *sorted(others.get(name, ())),
+        )
+        for name, service in services.items()
+    }
     lan: dict[str, tuple[str, ...]] = {}
     for owner, deployment in deployments.items():
         for service in filter(ports.http_trigger_host_ports, deployment.workloads):
@@ -77,15 +87,15 @@ def _row(
     service: Service, copies: Collection[ReplicaRow], callers: Iterable[str], lan: tuple[str, ...]
 ) -> ServiceRow:
     healthy = [row for row in copies if row.healthy]
-    allowed = (service.deployment + ALL_WORKLOADS_SUFFIX, *sorted(callers))
+    wildcard = (policy.ALL_PORTS,) if service.is_on_network else ()
     return ServiceRow(
         service=service.name,
         address=service.address,
-        ports=tuple(map(revision_diff.format_served_port, service.serves)),
+        ports=(*wildcard, *map(revision_diff.format_served_port, service.serves)),
         healthy=len({row.slot for row in healthy}),
         replicas=len({row.slot for row in copies}),
         nodes=tuple(sorted({row.node for row in healthy})),
-        callers=allowed if service.serves else (),
+        callers=tuple(callers),
         lan=lan,
     )
 

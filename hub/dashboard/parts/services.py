@@ -69,11 +69,13 @@ def site_services(
             own = service.deployment
             callers = policy.allowed_callers(deployments, own, service.workload)
             others = [f"{owner}/{caller}" for owner, caller in callers if owner != own]
+            siblings = policy.sibling_callers(deployments, service)
+            inside = [f"all of {own}" if each == "*" else f"{own}/{each}" for each in siblings]
             badges = [each.badge for each in running]
             row = SiteService(
                 name=service.name,
                 deployment=own,
-                callers=join_truncated([f"all of {own}", *others]),
+                callers=join_truncated([*inside, *others]),
                 badge=min(badges, key=BADGES_HEALTHIEST_FIRST.index),
                 state=f"{badges.count('ok')} of {len(badges)} healthy",
             )

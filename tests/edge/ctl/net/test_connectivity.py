@@ -62,7 +62,7 @@ def test_denied_call_shows_the_missing_rule_and_other_problems():
 
 def test_call_within_a_deployment_needs_no_rule():
     _, text = check(endpoints=("shop/web", "shop/db"))
-    assert "every workload of shop may call the ports that [workload.db] of shop serves" in text
+    assert "both belong to shop" in text
 
 
 def test_reports_a_service_without_a_healthy_replica():

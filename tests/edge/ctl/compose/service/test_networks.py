@@ -4,7 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from edge.ctl.deploy import downgrade
+from edge.ctl.deploy import downgrade, network_policy
+from edge.ctl.net import services
 from edge.documents import schemas
 from edge.rollout import replacement
 from edge.services import explanations, policy
@@ -125,3 +126,27 @@ def test_changing_networks_keeps_the_container():
     before = workloads(one_service(""))["web"]
     after = workloads(one_service("networks: [a]", "{a: {internal: true}}"))["web"]
     assert replacement.container_spec(before) == replacement.container_spec(after)
+
+
+def test_net_and_plan_list_the_callers_on_each_network():
+    (db,) = (each for each in services.service_rows(fleet(STACK), ()) if each.service == "shop/db")
+    assert (db.ports, db.callers) == (("all",), ("shop/agent", "shop/app"))
+    changes = network_policy.diff_connections({}, fleet(STACK), "shop")
+    to_db = [(each.caller, each.ports) for each in changes if each.service == "shop/db"]
+    assert to_db == [("shop/agent", ("all",)), ("shop/app", ("all",))]
+
+
+def test_remedy_for_an_external_network_allows_the_call():
+    external = "{default: {external: true}}"
+    called = one_service("expose: [80], x-edge: {accepts: [front/web]}", external)
+    caller = one_service("x-edge: {calls: [shop/web]}", external)
+    both = fleet(called) | {"front": fleet(f"name: front\n{caller}")["shop"]}
+    assert ("front", "web") in policy.allowed_callers(both, "shop", "web")
+    assert not converted(called).notices
+
+
+def test_remedies_for_a_shared_network_namespace_work():
+    text = "services:\n  vpn: {image: a.b/c}\n  web: {image: a.b/c, network_mode: 'service:vpn'}\n"
+    assert [each.name for each in parse(converted(text, without={"web"})).workloads] == ["vpn"]
+    edited = fleet(text.replace(", network_mode: 'service:vpn'", ""))
+    assert ("shop", "web") in policy.allowed_callers(edited, "shop", "vpn")
