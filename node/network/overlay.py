@@ -220,7 +220,7 @@ class OverlayNetwork:
         self._http = peers.serverless_function_ports(deployments)
         inbound = peers.inbound_ports(served, self._shared, local)
         declared = peers.without_serverless_ports(inbound, self._http)
-        self._served = dict.fromkeys(self._on_network, ()) | declared
+        self._served = {**dict.fromkeys(self._on_network, ()), **declared}
         self._callable_functions = frozenset(
             each
             for each in local & self._http.keys()

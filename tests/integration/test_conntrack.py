@@ -206,5 +206,5 @@ def test_backends_are_read_back_from_the_kernel(device):
         listing = device.firewall.ensure_table_exists()
     device.firewall.monitor.close()
     table = nft_table.build_table(state)
-    names = ("replicas", "shared_to", "ports", "ports_at")
+    names = ("replicas", "replicas_any", "shared_to", "ports", "ports_at")
     assert inherited.parse_backend_maps(listing) == {name: table[name] for name in names}

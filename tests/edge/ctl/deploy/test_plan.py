@@ -116,6 +116,8 @@ NON_DEFAULTS = {
     "hours": Hours(opens="0 8 * * *", lasts=3600.0),
     "serves": (Serve(port=80),),
     "aliases": ("sql",),
+    "networks": ("back",),
+    "internal": True,
     "calls": ("shop/db",),
     "accepts": ("reports/daily",),
     "publish": "site",
