@@ -81,6 +81,7 @@ def _badge(row: ReplicaRow, states: Mapping[str, str]) -> Badge:
         return "ok"
     if row.state != "unknown":
         is_failing = row.state == "starting" and row.restarts > 0
+        is_failing |= row.is_marked_unhealthy
         return "down" if is_failing else REPLICA_BADGES.get(row.state, "offline")
     badge = DEVICE_BADGES.get(states.get(row.node, ""), "offline")
     return {"warning": "down", "ok": "offline", "new": "offline"}.get(badge, badge)  # type: ignore[return-value]
