@@ -147,6 +147,7 @@ def _network_keys() -> dict[str, tuple[Schema, str]]:
         "serves": (_list(SERVED_PORT), "Ports on which other workloads reach this one."),
         "aliases": (_list(TEXT), "Additional DNS names within the deployment."),
         "networks": (_list(TEXT), "Workloads that share a network reach each other on all ports."),
+        "network_from": (TEXT, "The workload whose network namespace this one joins."),
         "internal": (BOOLEAN, "Allow connections only to other workloads. Default: false."),
         "calls": (_list(TEXT), 'Workloads of other deployments that this one calls: "shop/db".'),
         "accepts": (_list(TEXT), "Workloads of other deployments that can connect to this one."),

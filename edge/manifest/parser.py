@@ -62,6 +62,9 @@ def parse(text: str, *, file: str = "") -> Manifest:
     is_together = root.read("together", scalars.parse_bool, default=False)
     if any(draft.template.needs for draft in drafts):
         drafts = _resolve_needs(drafts, root, is_together=is_together)
+    for draft in (each for each in drafts if each.template.network_from):
+        if problem := _shared_network_problem(draft.template, drafts, is_together=is_together):
+            raise place.at("workload", draft.name, "network_from").error(problem)
     if is_together:
         _check_colocation(drafts, place)
     _check_shared_disks(drafts, place, is_together=is_together)
@@ -132,6 +135,24 @@ def _broker_problem(function: Workload, drafts: list[Draft]) -> str:
         return f"{problem}: write serves = [{source.port}] in [workload.{host}]"
     advice = f'write calls = ["DEPLOYMENT/{host}"], or the address of the broker'
     return f"{problem}: {function.name} has no access to a workload of that name; {advice}"
+
+
+def _shared_network_problem(workload: Workload, drafts: list[Draft], *, is_together: bool) -> str:
+    """Return why a workload cannot join the network namespace in ``network_from``, or ""."""
+    name = workload.network_from
+    problem = f"cannot share the network of {name}"
+    owner = next((each.template for each in drafts if each.name == name), None)
+    if owner is None:
+        return f"{problem}: there is no such workload; name one of this deployment"
+    if workload.network != "none":
+        return f'{problem} and have another: write network = "none"'
+    if owner.network != "bridge":
+        return f"{problem}: it has none of its own; give both the same network setting"
+    if any(each.run or each.disk for each in (owner, workload)):
+        return f"{problem}: a job or a virtual machine cannot; make both long-running containers"
+    if owner.replicas > 1 or not is_together:
+        return f"{problem} from another device: write together = true, and one replica of each"
+    return ""
 
 
 def _check_colocation(drafts: list[Draft], top: Place) -> None:

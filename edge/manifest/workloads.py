@@ -201,6 +201,7 @@ def _with_service_fields(table: TomlTable, template: Workload, deployment: str) 
         serves=sections.read_service_ports(table, template.name),
         aliases=sections.read_dns_aliases(table, template.name),
         networks=sections.read_networks(table, template.name),
+        network_from=table.read("network_from", converters.parse_name, ""),
         internal=sections.read_internal(table),
         calls=sections.read_allowed_egress(table, deployment),
         accepts=sections.read_allowed_ingress(table, deployment),

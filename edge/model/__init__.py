@@ -365,6 +365,8 @@ class Workload(Value, frozen=True):
     """Additional DNS names of the workload, valid within its deployment."""
     networks: Annotated[tuple[Short, ...], Meta(max_length=256), Since(11)] = ()
     """The deployment's networks that the workload is on; see `edge.services.policy`."""
+    network_from: Annotated[Short, Since(11)] = ""
+    """The workload whose network namespace this one joins; `network` is then ``none``."""
     internal: Annotated[bool, Since(11)] = False
     """Whether the container may connect only to other workloads, and not to the outside."""
     calls: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(6)] = ()

@@ -146,6 +146,8 @@ def spec_digest(replica: Replica, host: HostSettings) -> str:
         identity += image_ids(replica, host.architecture)
     if secret_rotation.recreates_container(replica.workload):
         identity.append(replica.secrets)
+    if replica.network_owner:
+        identity.append(replica.network_owner.process_key)
     device = [host.fleet, host.node, host.secrets]
     parts = (SPEC_VERSION, shape, is_strict, fence, identity, device)
     return hashlib.sha256(msgspec.json.encode(parts, order="deterministic")).hexdigest()
@@ -218,7 +220,7 @@ def build_podman_spec(
     }
     spec |= _process_fields(workload, host) | _security_fields(workload)
     spec |= _restart_policy(replica)
-    network = network_spec.build_network_fields(replica, attachment)
+    network = network_spec.build_network_fields(replica, attachment, host.networks)
     merged = {key: _merge(spec.get(key), value) for key, value in network.items()}
     spec = _add_devices(spec | merged, workload, devices)
     if workload.disk:
@@ -362,7 +364,8 @@ def _merge(base: Any, extra: Any) -> Any:  # noqa: ANN401 - any part of a docume
 
 
 def _restart_policy(replica: Replica) -> dict[str, Any]:
-    if replica.is_at_most_once or replica.workload.run:
+    # Podman would rejoin a network by a process ID that may have been reused.
+    if replica.is_at_most_once or replica.workload.run or replica.workload.network_from:
         return {"restart_policy": "no"}
     return {"restart_policy": "on-failure", "restart_tries": PODMAN_RESTART_TRIES}
 

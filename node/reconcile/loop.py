@@ -40,7 +40,16 @@ from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
 from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
 from node.images.retention import ImageRemoval
-from node.reconcile import health, job_step, outcome, perform, planner, start_order, storage_limits
+from node.reconcile import (
+    health,
+    job_step,
+    outcome,
+    perform,
+    planner,
+    shared_networks,
+    start_order,
+    storage_limits,
+)
 from node.reconcile.health_checks import HealthChecker
 from node.reconcile.inflight import InFlightActions
 from node.reconcile.planner import ActionChain, PlannerInput, ReconcilePlan, RestartHistory
@@ -143,6 +152,8 @@ class Reconciler(Struct, kw_only=True):
         newer = self.runs.advance(newer, containers, self._flight.unsettled_replicas, self._history)
         self.runs.prune(self.agent.active_deployments())
         newer = self._in_hours(newer)
+        older = shared_networks.assign_network_owners(older, containers, self.host)
+        newer = shared_networks.assign_network_owners(newer, containers, self.host)
         newer = start_order.wait_for_dependencies(newer, self.statuses, containers, self.host)
         newer = start_order.wait_for_removed_workloads(newer, containers)
         # If blue and green share a container, green's health check wins.

@@ -55,6 +55,7 @@ WORKLOAD_FIELDS = _fields(
     log=_fields("keep size"),
     serves=_fields("port protocol"),
     networks=scrub.keep_plain_value,
+    network_from=scrub.keep_plain_value,
     internal=scrub.keep_plain_value,
     run=_fields(
         "at zone spread late called http retries timeout http_private "

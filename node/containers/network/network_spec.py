@@ -10,7 +10,7 @@ from edge.names import replica_of
 from edge.placement.ports import container_ports
 from node.containers.network import veth
 from node.containers.network.veth import ADDRESS_LABEL, NAME_LABEL, PORTS_LABEL, ContainerEndpoint
-from node.containers.replica import Replica
+from node.containers.replica import Container, Replica
 
 HOST_NAME_MAX = 63  # RFC 1035: a DNS label
 UNPRIVILEGED_PORT_SYSCTL = "net.ipv4.ip_unprivileged_port_start"
@@ -31,9 +31,16 @@ def host_name(replica: Replica) -> str:
     return replica.workload.hostname or name[:HOST_NAME_MAX].rstrip("-")
 
 
-def build_network_fields(replica: Replica, attachment: VethAttachment | None) -> dict[str, Any]:
-    """Return the spec's network fields; with ``attachment`` they use a veth pair."""
+def build_network_fields(
+    replica: Replica, attachment: VethAttachment | None, folder: str = ""
+) -> dict[str, Any]:
+    """Return the spec's network fields; with ``attachment`` they use a veth pair.
+
+    ``folder`` holds the hosts and resolv.conf files of all containers.
+    """
     workload = replica.workload
+    if replica.network_owner:
+        return _joined_network(replica.network_owner, workload, folder)
     network: dict[str, Any] = {"netns": {"nsmode": workload.network}}
     if workload.network == "host":
         # Without a hostname of its own, it uses the device's.
@@ -60,21 +67,36 @@ def build_network_fields(replica: Replica, attachment: VethAttachment | None) ->
     return network | fields
 
 
+def _joined_network(owner: Container, workload: Workload, folder: str) -> dict[str, Any]:
+    """Return the spec fields that share a container's network namespace, host name and resolver.
+
+    Podman's own ``container`` mode would forbid replacing the owner while this container exists.
+    """
+    network = {"netns": {"nsmode": "path", "value": f"/proc/{owner.pid}/ns/net"}}
+    if not owner.host_name:  # Podman writes the files
+        return network
+    return network | {"hostname": owner.host_name} | _etc_files(f"{folder}/{owner.name}", workload)
+
+
 def _managed_files(attachment: VethAttachment, workload: Workload) -> dict[str, Any]:
+    labels = {NAME_LABEL: attachment.endpoint.host_name}
+    return {"labels": labels} | _etc_files(attachment.folder, workload)
+
+
+def _etc_files(folder: str, workload: Workload) -> dict[str, Any]:
     """Return the spec fields that mount the daemon-managed hosts and resolv.conf files."""
     mounted = {each.target for each in workload.volumes}  # Podman rejects a second mount
     files = [name for name in ETC_FILES if f"/etc/{name}" not in mounted]
     return {
-        "labels": {NAME_LABEL: attachment.endpoint.host_name},
         "use_image_hosts": True,
         "use_image_resolve_conf": True,
-        "mounts": [_etc_file_mount(attachment, name) for name in files],
+        "mounts": [_etc_file_mount(folder, name) for name in files],
     }
 
 
-def _etc_file_mount(attachment: VethAttachment, name: str) -> dict[str, Any]:
+def _etc_file_mount(folder: str, name: str) -> dict[str, Any]:
     """Return the mount of a file in /etc, which is updated while the container runs."""
-    source = f"{attachment.folder}/{name}"
+    source = f"{folder}/{name}"
     options = ["rbind", "rw", "nosuid", "nodev", "noexec", "z"]
     return {"Type": "bind", "Source": source, "Destination": f"/etc/{name}", "Options": options}
 

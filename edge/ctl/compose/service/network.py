@@ -28,7 +28,8 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
     mode = service.fields.get("network_mode")
     network = "bridge" if mode is None else mode.text()
     if mode is not None and network.startswith(SHARED_NETWORK_PREFIXES):
-        raise mode.error(_shared_network_problem(service, network.partition(":")[2]))
+        yield from _shared_network(service, mode)
+        return
     if mode is not None and network in {"host", "none"}:
         yield ManifestField(("network",), network, mode)
         for key in sorted({"ports", "expose", "networks"} & service.fields.keys()):
@@ -51,12 +52,17 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
         yield from _translate_aliases(service)
 
 
-def _shared_network_problem(service: ComposeService, other: str) -> str:
-    return (
-        f"cannot share the network of {other}; remove `network_mode`, use the names {other} and "
-        f"{service.name} instead of localhost, and move this service's `ports` here. If {other} is "
-        f"a VPN, that bypasses it: use its proxy port, or deploy with --without {service.name}"
-    )
+def _shared_network(service: ComposeService, mode: YamlCursor) -> Iterator[Translation]:
+    """Translate ``service:NAME``, and ``container:NAME`` for a container of the same file."""
+    name = mode.text().partition(":")[2]
+    if name not in service.project.workloads:
+        problem = f"cannot share the network of {name}: it is not a service of this deployment"
+        advice = f"move {name} into this file and write `network_mode: service:{name}`"
+        raise mode.error(f"{problem}; {advice}, or deploy with --without {service.name}")
+    yield ManifestField(("network",), "none", mode)
+    yield ManifestField(("network_from",), service.project.workloads[name], mode)
+    for key in sorted({"ports", "extra_hosts", "hostname", "networks"} & service.fields.keys()):
+        yield Notice(f"warning: {key} is ignored; move it to {name}", service.fields[key])
 
 
 def _translate_aliases(service: ComposeService) -> Iterator[Translation]:

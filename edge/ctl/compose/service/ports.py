@@ -19,6 +19,7 @@ from edge.manifest.converters import PORTS_MAX
 _RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 _ADVICE = 'write "8080:80", with the host port first'
 WILDCARD_ADDRESSES = ("0.0.0.0", "::")  # noqa: S104 - only compared, never bound
+MODES_WITHOUT_PORTS = frozenset({"host", "none", "service", "container"})
 ASSIGNED_PORTS = range(30000, 32768)
 """The range that Swarm and Kubernetes assign from, below the ports of outgoing connections."""
 
@@ -60,7 +61,12 @@ class PortMapping(msgspec.Struct, frozen=True, kw_only=True):
 def translate_published_ports(service: ComposeService) -> Iterator[Translation]:
     """Yield the published ports; `assign_host_ports` must complete the result."""
     mode = service.fields.get("network_mode")
-    if mode is None or mode.text() not in {"host", "none"}:
+    if mode is None or mode.text().partition(":")[0] not in {
+        "host",
+        "none",
+        "service",
+        "container",
+    }:
         yield from _published(service)
 
 

@@ -25,10 +25,26 @@ def test_host_network_ignores_ports():
     assert "with network_mode host all ports are open" in conversion_notices(lines)
 
 
-def test_rejects_a_shared_network_namespace():
-    with pytest.raises(ManifestError, match="--without web") as result:
-        service("network_mode: service:vpn")
-    assert str(result.value).startswith("compose.yaml:4: services.web.network_mode: ")
+@pytest.mark.parametrize("mode", ["service:my_vpn", "container:my_vpn"])
+def test_a_service_joins_the_network_of_another(mode):
+    text = f"services: {{my_vpn: {{image: a.b/c}}, app: {{image: a.b/c, network_mode: '{mode}'}}}}"
+    app, _ = parse(converted(text)).workloads
+    assert (app.template.network, app.template.network_from) == ("none", "my-vpn")
+
+
+@pytest.mark.parametrize(
+    "owner",
+    [
+        "other: {image: a.b/c}",
+        "vpn: {image: a.b/c, network_mode: host}",
+        "vpn: {image: a.b/c, scale: 2}",
+        "vpn: {image: a.b/c, restart: 'no'}",
+    ],
+)
+def test_rejects_a_network_that_cannot_be_joined(owner):
+    text = f"services:\n  {owner}\n  app: {{image: a.b/c, network_mode: 'service:vpn'}}"
+    with pytest.raises(ManifestError, match=r"compose\.yaml:3: services\.app\.network_mode"):
+        parse(converted(text))
 
 
 def test_other_service_names_become_aliases():
