@@ -61,12 +61,7 @@ class PortMapping(msgspec.Struct, frozen=True, kw_only=True):
 def translate_published_ports(service: ComposeService) -> Iterator[Translation]:
     """Yield the published ports; `assign_host_ports` must complete the result."""
     mode = service.fields.get("network_mode")
-    if mode is None or mode.text().partition(":")[0] not in {
-        "host",
-        "none",
-        "service",
-        "container",
-    }:
+    if mode is None or mode.text().partition(":")[0] not in MODES_WITHOUT_PORTS:
         yield from _published(service)
 
 
