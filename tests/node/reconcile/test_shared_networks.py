@@ -9,7 +9,7 @@ from tests.support.replicas import HOST, a_container, a_replica, a_workload, exi
 APP = a_replica(workload=a_workload(network="none", network_from="vpn"))
 VPN = a_replica("web/vpn.1", workload=a_workload(name="vpn"))
 ON_HOST = a_replica("web/vpn.1", workload=a_workload(name="vpn", network="host"))
-FOREIGN = a_replica("other/vpn.1", workload=a_workload(name="vpn"), deployment="other")
+FOREIGN = a_replica("other/vpn.1", workload=a_workload(name="vpn"))
 
 
 def assigned(owner, container):
