@@ -1,46 +1,27 @@
 """A Docker Swarm for comparison, with one dockerd per simulated machine.
 
-Each dockerd has its own network, PID and mount namespaces, so its iptables rules, mounts and child
-processes disappear with it. The kernel kills it if the benchmark dies. Its writes to /etc, /opt
-and /run are redirected, so a Docker installation on the host is not affected.
-
 The lab's image is imported with ``docker load``. It is tagged with a registry that refuses
 connections immediately, because any other name costs Swarm seconds of lookups.
 """
 
 import json
-import os
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-from edge.lab import layout, power, processes
-from edge.lab.layout import LabLayout, LabMachine, NodeSpec
-from edge.lab.network import switch
-from tests.bench import measure
+from edge.lab.layout import LabLayout
+from tests.bench import dockerd, measure
 from tests.bench.measure import BenchFailed
 
 IMAGE = "127.0.0.1:5000/web:1"
-DOCKER = "/usr/bin/docker"  # Debian's, whatever else is on the PATH
-DOCKERD = "/usr/sbin/dockerd"
-ANSWERS_WITHIN = 30.0
 GONE_WITHIN = 60.0
 POLL_INTERVAL = 0.02
-ENDS_WITHIN = 10.0
 
-# $1 is the folder for changes to /etc; the other arguments are the daemon's command line.
-INSIDE = """
-mount -t overlay overlay -o "lowerdir=/etc,upperdir=$1/up,workdir=$1/work" /etc
-mount -t tmpfs tmpfs /run
-mount -t tmpfs tmpfs /opt
-shift
-exec docker-init -- "$@"
-"""
 # Docker publishes a port before the container has its address. A client that connects in between
 # waits for the next ARP request, a second later by default. Shortening that favours Swarm.
 FAST_ARP_RETRY = "echo 10 > /proc/sys/net/ipv4/neigh/docker0/retrans_time_ms"
@@ -70,16 +51,16 @@ class Swarm:
 
     def command(self, *argv: str, machine: int = 0) -> tuple[str, ...]:
         """Return a docker command line for one of the daemons."""
-        return (DOCKER, "--host", f"unix://{_socket(self.lab.nodes[machine])}", *argv)
+        return dockerd.command(self.lab.nodes[machine], *argv)
 
     def docker(self, *argv: str, machine: int = 0) -> str:
         """Run docker and return what it printed."""
-        return measure.run(self.command(*argv, machine=machine), env=_environment(self.lab))
+        return measure.run(self.command(*argv, machine=machine), env=dockerd.environment(self.lab))
 
     def spawn(self, *argv: str) -> "subprocess.Popen[bytes]":
         """Start docker on the manager without waiting for it."""
         return subprocess.Popen(
-            self.command(*argv), env=_environment(self.lab), stdout=subprocess.DEVNULL
+            self.command(*argv), env=dockerd.environment(self.lab), stdout=subprocess.DEVNULL
         )
 
     def create(self, name: str, replicas: int, *more: str) -> tuple[str, ...]:
@@ -135,25 +116,10 @@ def swarm(folder: Path, octet: int, machines: int, image: Path) -> Iterator[Swar
 
     ``image`` is an archive written by ``podman save``.
     """
-    if not Path(DOCKERD).exists():
-        raise BenchFailed("cannot run Swarm: run `./dev bench`, it installs docker.io")
-    nodes = tuple(NodeSpec(name=f"n{n}", site="swarm") for n in range(1, machines + 1))
-    lab = layout.build_lab_layout(f"s{octet}", f"10.{octet}.1.0/24", nodes, folder)
-    _clear(lab)
-    switch.create_switch(lab)
-    daemons: list[subprocess.Popen[bytes]] = []
-    try:
-        for machine in lab.nodes:
-            switch.attach_machine(lab, machine)
-            daemons.append(_start(lab, machine))
-        cluster = Swarm(lab=lab, daemons=tuple(daemons))
+    with dockerd.run_daemons(folder, octet, machines) as (lab, daemons):
+        cluster = Swarm(lab=lab, daemons=daemons)
         _join(cluster, image)
         yield cluster
-    finally:
-        for daemon in daemons:
-            daemon.kill()
-            daemon.wait()
-        _clear(lab)
 
 
 def pids(cluster: Swarm, machine: int) -> set[int]:
@@ -174,37 +140,8 @@ def first_inside(pid: int) -> int:
     return int(child)
 
 
-def _start(lab: LabLayout, machine: LabMachine) -> "subprocess.Popen[bytes]":
-    for folder in (machine.folder / "etc" / "up", machine.folder / "etc" / "work"):
-        folder.mkdir(parents=True)
-    log = (machine.folder / "log").open("wb")
-    return subprocess.Popen(
-        (
-            *("setpriv", "--pdeathsig", "KILL"),
-            *("nsenter", f"--net={machine.namespace_path}"),
-            *("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"),
-            *("sh", "-euc", INSIDE, "sh", str(machine.folder / "etc")),
-            *_daemon(lab, machine),
-        ),
-        env=_environment(lab),
-        stdin=subprocess.DEVNULL,
-        stdout=log,
-        stderr=log,
-    )
-
-
-def _daemon(lab: LabLayout, machine: LabMachine) -> Sequence[str]:
-    return (
-        *(DOCKERD, "--data-root", str(machine.folder / "data")),
-        *("--exec-root", "/run/docker", "--pidfile", "/run/docker.pid"),
-        *("--host", f"unix://{_socket(machine)}", "--log-level", "warn"),
-        *("--cgroup-parent", f"/{lab.name}-{machine.name}"),
-    )
-
-
 def _join(cluster: Swarm, image: Path) -> None:
-    for machine, daemon in enumerate(cluster.daemons):
-        _wait_ready(cluster, machine, daemon)
+    for machine in range(len(cluster.daemons)):
         inside = f"--net={cluster.lab.nodes[machine].namespace_path}"
         measure.run(("nsenter", inside, "sh", "-c", FAST_ARP_RETRY))
         output = cluster.docker("load", "--quiet", "--input", str(image), machine=machine)
@@ -216,57 +153,3 @@ def _join(cluster: Swarm, image: Path) -> None:
     for machine, address in enumerate(others, start=1):
         argv = ("--token", token, "--advertise-addr", address, f"{first}:2377")
         cluster.docker("swarm", "join", *argv, machine=machine)
-
-
-def _wait_ready(cluster: Swarm, machine: int, daemon: "subprocess.Popen[bytes]") -> None:
-    end = time.monotonic() + ANSWERS_WITHIN
-    while True:
-        with suppress(BenchFailed):
-            cluster.docker("version", machine=machine)
-            return
-        if daemon.poll() is not None or time.monotonic() > end:
-            log = (cluster.lab.nodes[machine].folder / "log").read_text()
-            raise BenchFailed(f"cannot start dockerd: {log[-1000:]}")
-        time.sleep(POLL_INTERVAL)
-
-
-def _clear(lab: LabLayout) -> None:
-    """Remove the Swarm's machines, including leftovers of a killed benchmark."""
-    for machine in lab.nodes:
-        namespace = processes.namespace_id(machine.namespace_path)
-        if namespace is not None:
-            processes.kill_matching_processes(processes.match_network_namespace(namespace))
-            switch.detach_machine(lab, machine)
-    switch.remove_switch(lab)
-    power.unmount(lab.folder)
-    _remove_cgroups(lab)
-
-
-def _remove_cgroups(lab: LabLayout) -> None:
-    """Remove the daemons' cgroups; a cgroup is busy until its last task is reaped."""
-    names = [f"{lab.name}-{machine.name}" for machine in lab.nodes]
-    end = time.monotonic() + ENDS_WITHIN
-    while cgroups := [
-        Path(path)
-        for name in names
-        for top in (*Path("/sys/fs/cgroup").glob(f"*/{name}"), _unified(name))
-        for path, _, _ in os.walk(top, topdown=False)
-    ]:
-        for path in cgroups:
-            with suppress(OSError):
-                path.rmdir()
-        if time.monotonic() > end:
-            raise BenchFailed(f"cannot remove cgroup {cgroups[0]}")
-
-
-def _unified(name: str) -> Path:
-    return Path("/sys/fs/cgroup", name)
-
-
-def _socket(machine: LabMachine) -> Path:
-    return machine.folder / "docker.sock"
-
-
-def _environment(lab: LabLayout) -> dict[str, str]:
-    path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-    return {"PATH": path, "HOME": str(lab.folder), "DOCKER_CONFIG": str(lab.folder)}
