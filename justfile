@@ -8,7 +8,7 @@ root := if `id -u` == "0" { "" } else {
 }
 
 # The folders of tests/ that need root or have a recipe of their own.
-not_unit := "--ignore=tests/integration --ignore=tests/bench --ignore=tests/chaos --ignore=tests/firmware --ignore=tests/interop --ignore=tests/stock"
+not_unit := "--ignore=tests/integration --ignore=tests/bench --ignore=tests/chaos --ignore=tests/compose --ignore=tests/firmware --ignore=tests/interop --ignore=tests/stock"
 
 # List the recipes
 [private]
@@ -85,6 +85,10 @@ integration-long +ARGS:
 # Test third-party programs against a lab, as root: `./dev interop -k prometheus`
 interop *ARGS:
     {{ root }} pytest -p no:cacheprovider {{ ARGS }} tests/interop
+
+# Run the same Compose files under Docker Compose and Tutti, as root: `./dev compose -k names`
+compose *ARGS:
+    {{ root }} pytest -p no:cacheprovider {{ ARGS }} tests/compose
 
 # Simulate fleets with new seeds, for three minutes and at least 300 runs
 sim *ARGS:

@@ -60,6 +60,7 @@ PARTS = {
         "Compose, autoscaling, VMs, the examples and the demo",
         integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
+    "compose": Part(10, "the same Compose files under Docker Compose and Tutti", ("compose",)),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
     "jobs": Part(
         15,

@@ -113,7 +113,7 @@ def test_every_long_test_belongs_to_a_part_of_the_night():
         for path in SOURCES
         if path.name.startswith("test_")
         and (
-            path.parent.name in {"chaos", "firmware", "interop", "stock"}
+            path.parent.name in {"chaos", "compose", "firmware", "interop", "stock"}
             or "mark.long" in path.read_text()
         )
     ]

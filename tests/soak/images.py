@@ -41,29 +41,29 @@ def push_all(registry: str, folder: Path) -> None:
 
 def _push_postgres(registry: str, root: Path) -> None:
     installed = max(INSTALL_DIR.glob("*/bin/postgres")).parents[1]
-    _copy(root, [installed / "bin/pg_dump"])
+    copy_with_libraries(root, [installed / "bin/pg_dump"])
     config = postgres_image.write_root(root)
     _push(registry, root, "postgres", config)
 
 
 def _push_api(registry: str, root: Path) -> None:
     modules = map(Path, run(PYTHON, "-IBc", LIST_MODULES, str(APP)).split())
-    _copy(root, [Path(PYTHON), *(path for path in modules if path.exists())])
+    copy_with_libraries(root, [Path(PYTHON), *(path for path in modules if path.exists())])
     shutil.copy(APP / "service.py", root)
     config = images.LabImageConfig(command=(PYTHON, "-I", "/service.py", "api"))
     _push(registry, root, "api", config, tags=(*API_VERSIONS, BAD_API_VERSION))
 
 
 def _push_nginx(registry: str, root: Path) -> None:
-    nginx = _find_program("nginx")
-    _copy(root, [nginx])
+    nginx = find_program("nginx")
+    copy_with_libraries(root, [nginx])
     command = (str(nginx), "-e", "stderr", "-c", "/etc/nginx.conf")
     _push(registry, root, "nginx", images.LabImageConfig(command=command, stop_signal="SIGQUIT"))
 
 
 def _push_mosquitto(registry: str, root: Path) -> None:
-    mosquitto = _find_program("mosquitto")
-    _copy(root, [mosquitto])
+    mosquitto = find_program("mosquitto")
+    copy_with_libraries(root, [mosquitto])
     (root / "data").mkdir()
     shutil.chown(root / "data", USER_ID, USER_ID)
     command = (str(mosquitto), "-c", "/etc/mosquitto.conf")
@@ -104,7 +104,7 @@ def _write_system(root: Path) -> None:
         shutil.chown(root / name, USER_ID, USER_ID)
 
 
-def _copy(root: Path, files: list[Path]) -> None:
+def copy_with_libraries(root: Path, files: list[Path]) -> None:
     """Copy files and the shared libraries that they load.
 
     Bytecode is marked as valid for any source, because a layer has no timestamps.
@@ -121,7 +121,7 @@ def _copy(root: Path, files: list[Path]) -> None:
                 bytecode.write(b"\1")  # PEP 552: unchecked
 
 
-def _find_program(name: str) -> Path:
+def find_program(name: str) -> Path:
     path = shutil.which(name) or shutil.which(name, path="/usr/sbin")
     assert path, f"{name} is not installed: run ./dev soak"
     return Path(path)

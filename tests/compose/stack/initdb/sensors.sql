@@ -1,0 +1,2 @@
+CREATE TABLE sensors (name text PRIMARY KEY);
+INSERT INTO sensors VALUES ('boiler'), ('cellar');

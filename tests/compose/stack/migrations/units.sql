@@ -1,0 +1,1 @@
+ALTER TABLE sensors ADD COLUMN IF NOT EXISTS unit text DEFAULT 'celsius';
