@@ -177,11 +177,26 @@ def global_options(
 
 
 def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the Compose options (``--profile``, ``--without``, ``--on``) to a click command.
+    """Add the Compose options (``-f``, ``--profile``, ``--on`` and others) to a click command.
 
     The command receives them as one argument, ``compose``.
     """
 
+    @click.option(
+        "-f",
+        "--file",
+        "compose_files",
+        multiple=True,
+        metavar="FILE",
+        help="A Compose file to merge onto the earlier ones; repeatable.",
+    )
+    @click.option(
+        "--env-file",
+        "env_files",
+        multiple=True,
+        metavar="FILE",
+        help="Read Compose variables from this file instead of .env; repeatable.",
+    )
     @click.option(
         "--profile", "profiles", multiple=True, help="Include a Compose profile; repeatable."
     )
@@ -198,12 +213,22 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
     )
     @functools.wraps(command)
     def run(
-        *args: object, profiles: Iterable[str], without: Iterable[str], node: str, **rest: object
+        *args: object,
+        compose_files: Iterable[str],
+        env_files: Iterable[str],
+        profiles: Iterable[str],
+        without: Iterable[str],
+        node: str,
+        **rest: object,
     ) -> object:
         from edge.ctl.compose.selection import ComposeOptions
 
         compose = ComposeOptions(
-            profiles=frozenset(profiles), without=frozenset(without), node=node
+            profiles=frozenset(profiles),
+            without=frozenset(without),
+            node=node,
+            more_files=tuple(compose_files),
+            env_files=tuple(env_files),
         )
         return command(*args, compose=compose, **rest)
 

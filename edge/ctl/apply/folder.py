@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from edge.ctl.apply import fleet_file, pins
 from edge.ctl.apply.fleet_file import FleetFile
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import kubernetes, manifests
 from edge.ctl.home import contexts
 from edge.errors import ManifestError
@@ -92,7 +93,7 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
     failed: dict[Path, str] = {}
     for file in paths:
         try:
-            parsed.append(manifests.load_manifest(file))
+            parsed.append(manifests.load_manifest(file, ComposeOptions(is_confined=True)))
         except ManifestError as error:
             failed[file] = str(error)
     # A file that a workload mounts is data, even if it looks like a Compose file.

@@ -6,22 +6,23 @@ from pathlib import Path
 import click
 
 from edge.ctl.compose.selection import ComposeOptions
-from edge.ctl.deploy import manifests
+from edge.ctl.deploy import default_file, manifests
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal, toml
 
 
 @click.command()
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=click.Path(path_type=Path), required=False)
 @compose_options
 @global_options
-def convert(opts: GlobalOptions, *, file: Path, compose: ComposeOptions) -> None:
+def convert(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> None:
     """Convert the Compose file FILE and print the manifest.
 
+    FILE defaults to the Compose file in the current folder, as for `edgectl deploy`.
     Ignored keys and differences in behaviour are reported on stderr. No fleet is
     needed.
     """
-    result = manifests.convert_compose(file, compose)
+    result = manifests.convert_compose(*default_file.choose(file, compose))
     if opts.is_json:
         terminal.print_data(opts.format_data(result.content))
     else:

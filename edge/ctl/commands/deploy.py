@@ -45,14 +45,15 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     """Deploy FILE, and watch until every replica is healthy.
 
     FILE is a manifest or a Compose file. It defaults to tutti.toml or the Compose file
-    in the current folder.
+    in the current folder. Only without FILE and -f, compose.override.yaml and the
+    COMPOSE_* variables are read too.
 
     Exit codes: 0 if all replicas are healthy, or a blue-green rollout is ready to
     promote; 6 if a replica failed or cannot be scheduled, or the rollout was rolled
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    file = file or default_file.find()
+    file, compose = default_file.choose(file, compose)
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 

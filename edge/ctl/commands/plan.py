@@ -42,7 +42,7 @@ def plan(
     If FILE is a folder, show this for each manifest that `edgectl apply` would deploy.
     """
     with errors_exit_as_failure(exit_code=exit_code):
-        file = file or default_file.find()
+        file, compose = default_file.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, manifests, plan_text
 
@@ -69,7 +69,7 @@ def diff(
     FILE defaults to tutti.toml or the Compose file in the current folder.
     """
     with errors_exit_as_failure(exit_code=exit_code):
-        file = file or default_file.find()
+        file, compose = default_file.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import plan_text
 

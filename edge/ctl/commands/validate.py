@@ -36,9 +36,13 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
 
     Use `edgectl plan` to also check images, secrets and placement.
     """
-    files = files or (default_file.find(),)
+    if not files:
+        file, compose = default_file.choose(None, compose)
+        files = (file,)
     if compose != ComposeOptions() and any(file.is_dir() for file in files):
-        raise click.UsageError("--profile, --without and --on need a file, not a folder")
+        raise click.UsageError(
+            "-f, --env-file, --profile, --without and --on need a file, not a folder"
+        )
     results: list[ValidationResult] = []
     codes = []
     for file in dict.fromkeys(files):

@@ -3,43 +3,21 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge import text_utils
-from edge.ctl.compose.document.nodes import ScalarNode, UnsetVariable, YamlCursor
 from edge.ctl.compose.models import IgnoredKey, Notice, Translation, VolumeMapping
-from edge.ctl.compose.service import keys
 from edge.errors import ManifestError
 from edge.manifest.fields import combined_error
 
-MAX_SCANNED_YAML_NODES = 10_000
 NOT_COLOCATED_NOTICE = (
     "the services differ in replicas or failover, so they may run on different"
     " devices: depends_on is ignored and volumes are not shared between devices;"
     " add `x-edge: { together: true }` at the top to keep them on one device"
 )
 IGNORED_COMPOSE_VARIABLES = {
-    "COMPOSE_FILE": "list additional Compose files under `include`",
+    "COMPOSE_FILE": "name each Compose file with -f",
     "COMPOSE_PROFILES": "choose profiles with --profile",
     "COMPOSE_PROJECT_NAME": "write `name: …` at the top of the Compose file",
 }
-"""``COMPOSE_*`` environment variables that Tutti ignores → what to use instead."""
-
-
-def unset_variable_errors(services: Mapping[str, YamlCursor]) -> Iterator[ManifestError]:
-    """Yield an error for each unset variable, located at its first use."""
-    seen: set[str] = set()
-    for at in services.values():
-        for key, field in at.mapping_entries().items() if at.is_map else ():
-            if key in keys.IGNORED_KEYS or key in keys.PREPROCESSED_KEYS:
-                continue
-            for node in field.walk_descendants(MAX_SCANNED_YAML_NODES):
-                unset = node.node.unset_variables if isinstance(node.node, ScalarNode) else ()
-                yield from (_unset_error(node, e) for e in unset if e.name not in seen)
-                seen |= {variable.name for variable in unset}
-
-
-def _unset_error(at: YamlCursor, variable: UnsetVariable) -> ManifestError:
-    message = f" ({variable.problem})" if variable.problem else ""
-    advice = f"add {variable.name}=… to the .env file next to the Compose file"
-    return at.error(f"variable {variable.name} is not set{message}: {advice}")
+"""``COMPOSE_*`` environment variables that are ignored if a file is named → what to use instead."""
 
 
 def volume_name_errors(volumes: Iterable[VolumeMapping]) -> Iterator[ManifestError]:
@@ -87,4 +65,4 @@ def ignored_variable_notices(values: Mapping[str, str]) -> Iterator[str]:
     """Yield a notice for each ``COMPOSE_*`` variable that is set but ignored."""
     for name, advice in IGNORED_COMPOSE_VARIABLES.items():
         if values.get(name):
-            yield f"ignored: {name}: {advice}"
+            yield f"ignored: {name}: {advice}, or run `edgectl deploy` without a file name"

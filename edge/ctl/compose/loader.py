@@ -61,7 +61,9 @@ def _convert(
         tables = cast("dict[str, object]", result.content["workload"])
         largest = result.origins["workload", max(tables, key=lambda name: len(str(tables[name])))]
         raise largest.error(f"{problem} (limit: {MAX_MANIFEST_BYTES}); {advice}")
-    return msgspec.structs.replace(result, notices=(*result.notices, *_override_notices(file)))
+    return msgspec.structs.replace(
+        result, notices=(*result.notices, *_override_notices(file, options))
+    )
 
 
 def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Manifest:
@@ -84,13 +86,16 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
     )
 
 
-def _override_notices(file: str) -> Iterator[str]:
+def _override_notices(file: str, options: ComposeOptions) -> Iterator[str]:
     """Yield a notice for an override file, which Compose would merge automatically."""
     path = Path(file)
     for suffix in (".yaml", ".yml") if path.suffix else ():
         other = path.with_name(f"{path.stem}.override{suffix}")
-        if os.path.lexists(other):
-            yield f"{other} is ignored: merge its content into {path.name}"
+        if os.path.lexists(other) and other not in map(Path, options.more_files):
+            advice = f"merge its content into {path.name}"
+            if not options.is_confined:
+                advice = f"to merge it, pass -f {path} -f {other}"
+            yield f"{other} is ignored: {advice}"
 
 
 def _check_signable(parsed: Manifest, result: ConversionResult) -> None:

@@ -1,23 +1,26 @@
 """Loads a Compose project: reads its files and variables, and selects its services."""
 
 import posixpath
+import re
 from collections.abc import Mapping
-from errno import EFBIG
 
 import msgspec
 
-from edge import text_utils
-from edge.ctl.compose import merging
-from edge.ctl.compose.document import interpolation, yaml_parser
-from edge.ctl.compose.document.nodes import MapNode, YamlCursor
+from edge.ctl.compose import merging, references, sources, unset_variables
+from edge.ctl.compose.document import interpolation
+from edge.ctl.compose.document.interpolation import MAX_PROJECT_LENGTH, Scope
+from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor, YamlNode
 from edge.ctl.compose.models import ProjectFiles
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, ComposeOptions
 from edge.ctl.compose.service import keys, syntax
+from edge.ctl.compose.sources import SourceFiles
 from edge.errors import ManifestError
 
 SERVICES_MAX = 64  # the limit on workloads in a manifest
-ENV_FILE = ".env"
-TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *merging.TOP_LEVEL_SECTIONS})
+TOP_LEVEL_KEYS = frozenset({"include", "models", "name", "version", *references.TOP_LEVEL_SECTIONS})
+PROJECT_NAME_VARIABLE = "COMPOSE_PROJECT_NAME"
+ALL_PROFILES = "*"
+_NOT_IN_PROJECT_NAME = re.compile(r"[^a-z0-9_-]")
 
 
 class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,65 +43,88 @@ class LoadedProject(msgspec.Struct, frozen=True, kw_only=True):
     services: Mapping[str, YamlCursor]
     """The selected services, each with its ``extends`` resolved."""
     variables: Mapping[str, str]
+    sources: SourceFiles
+    errors: tuple[ManifestError, ...]
+    """Problems to report together with those of the translation."""
 
 
 def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> LoadedProject:
     """Load the project whose main Compose file contains ``text``."""
-    folder = posixpath.dirname(request.file)
-    values = {**_read_env_file(folder, request, files), **request.environment}
-
-    def load(name: str, at: YamlCursor) -> MapNode:
-        try:
-            return _root(text_utils.decode_text(files.read(name)), name, values)
-        except (OSError, ValueError) as error:
-            why = getattr(error, "strerror", None) or error
-            raise at.error(f"cannot read {name}: {why}") from error
-
-    root = merging.resolve_includes(_root(text, request.file, values), load)
-    top = YamlCursor(node=root)
-    services = _select_services(top, request, load)
-    return LoadedProject(name=_name(top, request), top=top, services=services, variables=values)
-
-
-def _root(text: str, file: str, values: Mapping[str, str]) -> MapNode:
-    root = yaml_parser.parse_yaml(text, file)
-    if not isinstance(root, MapNode):
-        problem = "cannot read this as a Compose file: write `services:` at the top"
-        raise ManifestError(problem, file=file, line=root.line)
-    interpolated = interpolation.interpolate_tree(root, values)
-    assert isinstance(interpolated, MapNode)  # noqa: S101 - interpolation keeps the type
-    return interpolated
-
-
-def _read_env_file(folder: str, request: ConversionRequest, files: ProjectFiles) -> dict[str, str]:
-    """Return the variables of the ``.env`` file, if there is one."""
-    name = posixpath.join(folder, ENV_FILE)
-    try:
-        text = text_utils.decode_text(files.read(name))
-    except OSError as error:
-        if error.errno != EFBIG:  # missing, or a folder such as a Python venv
-            return {}
-        raise ManifestError(f"cannot read this file: {error.strerror}", file=name) from error
-    except ValueError as error:
-        raise ManifestError(f"cannot read this file: {error}", file=name) from error
-    entries = interpolation.parse_env_file(text, name, request.environment)
-    return {key: value for key, value in entries.items() if value is not None}
-
-
-def _name(top: YamlCursor, request: ConversionRequest) -> str:
-    """Return the deployment name: the Compose file's `name`, or else its file or folder name."""
-    explicit = top.get("name")
-    name = syntax.to_manifest_name(explicit.text() if explicit is not None else request.name)
-    if not name:
+    options, folder = request.options, posixpath.dirname(request.file)
+    named = (*options.more_files, *options.env_files)
+    reader = SourceFiles(files, is_confined=options.is_confined, named=named)
+    scope = reader.read_variables(Scope(request.environment), options.env_files, folder)
+    roots = [references.parse_root(text, request.file)]
+    roots += (_read_root(reader, name) for name in options.more_files)
+    name = options.project_name or _declared_name(roots, scope) or request.name
+    if not syntax.to_manifest_name(name):
         problem = "cannot deploy without a name: write `name: …` at the top"
         raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file)
-    return name
+    compose_name = _NOT_IN_PROJECT_NAME.sub("", name.lower()).lstrip("_-")
+    named_scope = Scope({PROJECT_NAME_VARIABLE: compose_name, **scope.values}, scope)
+    resolver = references.ReferenceResolver(reader)
+    root: YamlNode = resolver.resolve(roots[0], named_scope, folder, options.without)
+    for each in roots[1:]:
+        override = resolver.resolve(each, named_scope, folder, options.without)
+        root = resolver.merger.merge(root, override)
+    top = YamlCursor(node=merging.remove_resets(root))
+    services = _select_services(top, request)
+    _check_expanded_size(services)
+    errors, warnings = unset_variables.check(services, top)
+    for warning in warnings:
+        reader.warn(warning)
+    return LoadedProject(
+        name=syntax.to_manifest_name(name),
+        top=top,
+        services=services,
+        variables=scope.values,
+        sources=reader,
+        errors=tuple(errors),
+    )
 
 
-def _select_services(
-    top: YamlCursor, request: ConversionRequest, load: merging.ComposeLoader
-) -> dict[str, YamlCursor]:
-    """Return the selected services, each with its ``extends`` resolved."""
+def _read_root(reader: SourceFiles, name: str) -> MapNode:
+    try:
+        text = reader.read_text(name)
+    except (OSError, ValueError) as error:
+        problem = f"cannot read this file: {sources.explain(error)}"
+        raise ManifestError(problem, file=name) from error
+    return references.parse_root(text, name)
+
+
+def _declared_name(roots: list[MapNode], scope: Scope) -> str:
+    """Return the ``name`` of the last file that has one, or ""."""
+    for root in reversed(roots):
+        if "name" in root.entries:
+            node = interpolation.interpolate_tree(root.entries["name"], scope)
+            if name := YamlCursor(node=node, path=("name",)).text():
+                return name
+    return ""
+
+
+def _check_expanded_size(services: Mapping[str, YamlCursor]) -> None:
+    """Raise if aliases repeat so much text that the manifest would fill the memory."""
+    sizes: dict[YamlNode, int] = {}
+
+    def size(node: YamlNode) -> int:
+        if isinstance(node, MapNode) and node not in sizes:
+            entries = node.entries.items()
+            sizes[node] = sum(len(k) + size(e) for k, e in entries if not k.startswith("x-"))
+        elif isinstance(node, ListNode) and node not in sizes:
+            sizes[node] = sum(map(size, node.items))
+        return len(node.text) if isinstance(node, ScalarNode) else sizes[node]
+
+    total = 0
+    for at in services.values():
+        for key, field in at.mapping_entries().items() if at.is_map else ():
+            total += size(field.node) if key in unset_variables.STRICT_KEYS else 0
+            if total > MAX_PROJECT_LENGTH:
+                problem = f"aliases expand to more than {MAX_PROJECT_LENGTH} characters"
+                raise field.error(f"{problem}; mount large settings as files instead")
+
+
+def _select_services(top: YamlCursor, request: ConversionRequest) -> dict[str, YamlCursor]:
+    """Return the services that the profiles enable and that are not excluded."""
     fields = top.mapping_entries()
     for key, at in fields.items():
         if key not in TOP_LEVEL_KEYS and not key.startswith("x-"):
@@ -108,14 +134,13 @@ def _select_services(
     section = top.get("services")
     if section is None:
         raise top.error("cannot find a service: write `services:` at the top")
-    declared = section.mapping_entries(max_entries=yaml_parser.MAX_MERGED_ENTRIES)
+    declared = references.declared_services(top.node)
     unknown = sorted(request.options.without - declared.keys())
     if unknown:
         known = ", ".join(sorted(declared))
         problem = f"cannot exclude {unknown[0]!r}: there is no such service"
         raise section.error(f"{problem}; the services are {known}")
-    wanted = [name for name in declared if name not in request.options.without]
-    services = {name: merging.resolve_extends(declared, name, load) for name in wanted}
+    services = {name: at for name, at in declared.items() if name not in request.options.without}
     chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
     if not chosen:
         raise section.error("no service is enabled: select a profile with --profile")
@@ -126,7 +151,6 @@ def _select_services(
 
 def _is_enabled(at: YamlCursor, request: ConversionRequest) -> bool:
     """Return whether the active profiles enable a service."""
-    profiles = at.get("profiles")
-    if profiles is None:
-        return True
-    return bool(request.options.profiles & {each.text() for each in profiles.as_list()})
+    declared = at.get("profiles")
+    profiles = {each.text() for each in declared.as_list()} if declared is not None else set()
+    return not profiles or bool(request.options.profiles & {*profiles, ALL_PROFILES})

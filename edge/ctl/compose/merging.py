@@ -1,143 +1,190 @@
-"""Implements Compose's ``extends`` and ``include``, and its merge rules.
+"""Implements Compose's rules for merging files and services.
 
-Source: Compose specification, "extends", "Merge" and "Include".
+Source: Compose specification, "Merge" and "extends".
 """
 
 import posixpath
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor, YamlNode
-from edge.ctl.compose.service.environment import read_key_value_pairs, resolve_path
+from edge.ctl.compose.service.environment import read_key_value_pairs
+from edge.errors import ManifestError
 
-ComposeLoader = Callable[[str, YamlCursor], MapNode]
-"""A function that loads another Compose file. Its cursor argument is for error positions."""
-KEYS_REPLACED_ON_MERGE = frozenset({"command", "entrypoint", "test"})
-"""Compose keys whose list an override replaces as a whole, instead of appending to it."""
-NAME_VALUE_KEYS = frozenset({"environment", "labels", "annotations", "sysctls", "extra_hosts"})
-"""Compose keys whose mapping may also be written as a list of ``name=value``."""
-MOUNT_KEYS = frozenset({"volumes", "devices"})
-"""Compose keys whose list entries are merged by their mount path in the container."""
-TOP_LEVEL_SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
-MAX_INCLUDE_DEPTH = 50
+SERVICE = "services.*"
+"""The rule for a whole service. A rule is a key path, with ``*`` in place of the service."""
+MAX_MERGE_COST = 2_000_000  # in copied entries; a fraction of a second and about 50 MB
+COLLECTION_COST = 20
+RESET_TAG, OVERRIDE_TAG = "!reset", "!override"
 
 
-def resolve_extends(
-    services: Mapping[str, YamlCursor], name: str, load: ComposeLoader, trail: tuple[str, ...] = ()
-) -> YamlCursor:
-    """Return a Compose service merged with all the services that it ``extends``.
-
-    ``trail`` has the services visited so far, to detect cycles.
-    """
-    at = services[name]
-    extends = at.get("extends")
-    if extends is None or not isinstance(at.node, MapNode):
-        return at
-    base = extends if extends.is_scalar else extends.get("service")
-    if base is None:
-        raise extends.error("`extends` names no service: write `service: NAME`")
-    others, file = services, None if extends.is_scalar else extends.get("file")
-    if file is not None:
-        section = YamlCursor(node=load(resolve_path(file), file)).get("services")
-        others = section.mapping_entries() if section is not None else {}
-    if base.text() not in others:
-        known = ", ".join(sorted(others)) or "none"
-        raise base.error(f"cannot find service {base.text()!r}; known: {known}")
-    identity = f"{others[base.text()].node.file}: {base.text()}"
-    if identity in trail:
-        raise extends.error(f"cannot extend {base.text()}: the services extend each other")
-    parent = resolve_extends(others, base.text(), load, (*trail, identity))
-    return YamlCursor(node=merge_nodes(parent.node, at.node), path=at.path)
+def _rules(*keys: str) -> frozenset[str]:
+    return frozenset(f"{SERVICE}.{key}" for key in keys)
 
 
-def merge_nodes(base: YamlNode, override: YamlNode, key: str = "") -> YamlNode:
-    """Return ``override`` merged onto ``base``, by the rules for ``key``."""
-    if override.tag == "!reset":
-        empty = ScalarNode(text="", is_plain=True, file=override.file, line=override.line)
-        return replace(empty, tag=override.tag)
-    if override.tag == "!override" or key in KEYS_REPLACED_ON_MERGE:
+_REPLACED = _rules("command", "entrypoint", "healthcheck.test")
+_NAME_VALUE_LISTS = _rules("environment", "labels", "annotations", "sysctls", "deploy.labels")
+_NAME_LISTS = _rules("depends_on", "networks", "models")
+_TEXT_OR_LIST = _rules("env_file", "label_file", "tmpfs", "dns", "dns_opt", "dns_search")
+_PARENT_RULES = frozenset({SERVICE, *_rules("healthcheck", "deploy")})
+_HOST_SEPARATOR = re.compile("[=:]")
+
+
+class Merger:
+    """Merges YAML trees. Aliases can make a small tree huge, so the total work is limited."""
+
+    def __init__(self, warn: Callable[[ManifestError], None]) -> None:
+        self._warn = warn
+        self._cost = 0
+        self._done: dict[tuple[YamlNode, YamlNode, str, bool], YamlNode] = {}
+
+    def merge(
+        self, base: YamlNode, override: YamlNode, rule: str = "", *, is_extends: bool = False
+    ) -> YamlNode:
+        """Return ``override`` merged onto ``base``; the default rule is for whole files.
+
+        With ``is_extends``, values that version 0.2.0 did not check are marked as lenient.
+        """
+        if override.tag or base.tag == RESET_TAG or rule in _REPLACED:
+            return override
+        if _is_null(override) and rule != "value":
+            if not is_extends:
+                return base
+            if not _is_null(base):
+                problem = "this empty key removes the inherited value, which Docker Compose keeps"
+                advice = "delete the key, or write `!reset null`"
+                self._warn(YamlCursor(node=override).error(f"{problem}; {advice}"))
+            return override
+        key = (base, override, rule, is_extends)
+        if key not in self._done:
+            if not _is_null(base):
+                is_list = isinstance(base, ListNode) and isinstance(override, ListNode)
+                base = _normalise(base, rule, is_lenient=is_extends and not is_list)
+                override = _normalise(override, rule, is_lenient=False)
+            if is_extends and rule in _NAME_VALUE_LISTS:
+                base, override = _lenient_if_list(key[0], base), _lenient_if_list(key[1], override)
+            self._done[key] = self._merge_collections(base, override, rule, is_extends=is_extends)
+        return self._done[key]
+
+    def _merge_collections(
+        self, base: YamlNode, override: YamlNode, rule: str, *, is_extends: bool
+    ) -> YamlNode:
+        if isinstance(base, MapNode) and isinstance(override, MapNode):
+            self._spend(len(base.entries) + len(override.entries), override)
+            entries = {**base.entries, **override.entries}
+            for name, node in override.entries.items():
+                if name in base.entries:
+                    inner = _child_rule(rule, name)
+                    merged = self.merge(base.entries[name], node, inner, is_extends=is_extends)
+                    entries[name] = merged
+            return replace(override, entries=entries)
+        if isinstance(base, ListNode) and isinstance(override, ListNode):
+            self._spend(len(base.items) + len(override.items), override)
+            return replace(override, items=_merge_lists(base, override, rule))
         return override
-    if key in NAME_VALUE_KEYS:
-        base, override = _as_mapping(base), _as_mapping(override)
-    if isinstance(base, MapNode) and isinstance(override, MapNode):
-        entries = dict(base.entries)
-        for name, node in override.entries.items():
-            existing = entries.get(name)
-            entries[name] = node if existing is None else merge_nodes(existing, node, name)
-        return replace(override, entries=entries)
-    if isinstance(base, ListNode) and isinstance(override, ListNode):
-        return replace(override, items=_merge_lists(base.items, override.items, key))
-    return override
+
+    def _spend(self, entries: int, node: YamlNode) -> None:
+        self._cost += COLLECTION_COST + entries
+        if self._cost > MAX_MERGE_COST:
+            advice = "use fewer nested aliases, or a shorter chain of `extends`"
+            raise YamlCursor(node=node).error(f"cannot merge this many values: {advice}")
 
 
-def _as_mapping(node: YamlNode) -> YamlNode:
+def remove_resets(root: YamlNode) -> YamlNode:
+    """Return the tree without the values that are tagged ``!reset``."""
+    done: dict[YamlNode, YamlNode] = {}
+
+    def visit(node: YamlNode) -> YamlNode:
+        if isinstance(node, MapNode) and node not in done:
+            entries = {k: visit(e) for k, e in node.entries.items() if e.tag != RESET_TAG}
+            done[node] = replace(node, entries=entries)
+        elif isinstance(node, ListNode) and node not in done:
+            items = tuple(visit(each) for each in node.items if each.tag != RESET_TAG)
+            done[node] = replace(node, items=items)
+        return done.get(node, node)
+
+    return visit(root)
+
+
+def _is_null(node: YamlNode) -> bool:
+    return isinstance(node, ScalarNode) and node.is_empty and not node.variables
+
+
+def _child_rule(rule: str, name: str) -> str:
+    """Return the rule for an entry of a mapping; "other" has no special cases."""
+    if not rule:
+        return name if name == "services" else "other"
+    if rule == "services":
+        return SERVICE
+    if rule in _NAME_VALUE_LISTS:
+        return "value"
+    return f"{rule}.{name}" if rule in _PARENT_RULES else "other"
+
+
+def _normalise(node: YamlNode, rule: str, *, is_lenient: bool) -> YamlNode:
+    """Convert a value that Compose allows in two forms to the form that can be merged."""
+    if rule in _TEXT_OR_LIST and not isinstance(node, ListNode):
+        node = ListNode(items=(node,), file=node.file, line=node.line)
     if not isinstance(node, ListNode):
         return node
-    entries = {key: each.node for key, each in read_key_value_pairs(YamlCursor(node=node)).items()}
+    if rule in _TEXT_OR_LIST and is_lenient:
+        return replace(node, items=tuple(replace(each, is_lenient=True) for each in node.items))
+    at = YamlCursor(node=node)
+    entries: dict[str, YamlNode]
+    if rule in _NAME_VALUE_LISTS:
+        entries = {name: each.node for name, each in read_key_value_pairs(at).items()}
+    elif rule in _NAME_LISTS:
+        entries = {each.text(): _default_entry(each.node, rule) for each in at.items()}
+    elif rule == f"{SERVICE}.extra_hosts":
+        pairs = ((each.node, *_HOST_SEPARATOR.split(each.text(), 1), "") for each in at.items())
+        entries = {host: replace(item, text=address) for item, host, address, *_ in pairs}
+    else:
+        return node
     return MapNode(entries=entries, file=node.file, line=node.line)
 
 
-def _merge_lists(
-    base: tuple[YamlNode, ...], override: tuple[YamlNode, ...], key: str
-) -> tuple[YamlNode, ...]:
+def _default_entry(item: YamlNode, rule: str) -> MapNode:
+    """Return the mapping that a bare name under ``depends_on`` or ``networks`` stands for."""
+    defaults = {"condition": "service_started"} if rule.endswith("depends_on") else {}
+    entries = {key: replace(item, text=text) for key, text in defaults.items()}
+    return MapNode(entries=entries, file=item.file, line=item.line)
+
+
+def _lenient_if_list(original: YamlNode, node: YamlNode) -> YamlNode:
+    if not isinstance(original, ListNode) or not isinstance(node, MapNode):
+        return node
+    return replace(node, entries={k: replace(e, is_lenient=True) for k, e in node.entries.items()})
+
+
+def _merge_lists(base: ListNode, override: ListNode, rule: str) -> tuple[YamlNode, ...]:
     """Concatenate two lists, dropping base entries that the override repeats."""
-    replaced = {_identity(each, key) for each in override}
-    return (*(each for each in base if _identity(each, key) not in replaced), *override)
+    key = rule.removeprefix(f"{SERVICE}.")
+    if key == "env_file":  # the order matters: a repeated file keeps its first position
+        return tuple({_identity(e, key): e for e in (*base.items, *override.items)}.values())
+    replaced = {_identity(each, key) for each in override.items}
+    return (*(e for e in base.items if _identity(e, key) not in replaced), *override.items)
 
 
 def _identity(node: YamlNode, key: str) -> object:
-    """Return the value by which two list entries count as the same entry."""
-    if isinstance(node, ScalarNode):
-        parts = node.text.split(":")
-        return parts[1] if key in MOUNT_KEYS and len(parts) > 1 else node.text
-    if isinstance(node, MapNode) and key in MOUNT_KEYS:
-        target = node.entries.get("target")
-        return target.text if isinstance(target, ScalarNode) else id(node)
-    return id(node)
-
-
-def resolve_includes(root: MapNode, load: ComposeLoader) -> MapNode:
-    """Return a Compose document merged with the files that it includes."""
-    return _resolve_includes(root, load, [])
-
-
-def _resolve_includes(root: MapNode, load: ComposeLoader, trail: list[str]) -> MapNode:
-    include = YamlCursor(node=root).get("include")
-    if include is None:
-        return root
-    entries = {key: node for key, node in root.entries.items() if key != "include"}
-    for entry in include.as_list():
-        paths = entry if entry.is_scalar else entry.get("path")
-        if paths is None:
-            raise entry.error("this `include` entry names no file: write `path: FILE`")
-        other: YamlNode | None = None
-        for path in paths.as_list():
-            name = resolve_path(path)
-            if name in trail or len(trail) > MAX_INCLUDE_DEPTH:
-                raise path.error(f"cannot include {posixpath.basename(name)} twice")
-            trail.append(name)
-            included_root = _resolve_includes(load(name, path), load, trail)
-            other = included_root if other is None else merge_nodes(other, included_root)
-        if isinstance(other, MapNode):
-            entries = _merge_sections(entries, other, entry)
-    return replace(root, entries=entries)
-
-
-def _merge_sections(
-    entries: Mapping[str, YamlNode], other: MapNode, at: YamlCursor
-) -> dict[str, YamlNode]:
-    """Add an included file's sections to ``entries``; reject duplicate services."""
-    result = dict(entries)
-    for section in TOP_LEVEL_SECTIONS:
-        theirs, ours = other.entries.get(section), result.get(section)
-        if not isinstance(theirs, MapNode):
-            continue
-        if not isinstance(ours, MapNode):
-            result[section] = theirs
-            continue
-        duplicates = sorted(ours.entries.keys() & theirs.entries.keys())
-        if duplicates and section == "services":
-            raise at.error(f"cannot include a second service {duplicates[0]!r}: rename one")
-        result[section] = replace(ours, entries={**theirs.entries, **ours.entries})
-    return result
+    """Return the value by which two entries of the list under ``key`` count as the same."""
+    entries = node.entries if isinstance(node, MapNode) else {}
+    fields = {name: each.text for name, each in entries.items() if isinstance(each, ScalarNode)}
+    text = node.text if isinstance(node, ScalarNode) else ""
+    match key:
+        case "volumes" | "devices":
+            target = fields.get("target") or text.split(":")[:2][-1]
+            text = posixpath.normpath(target) if target else ""
+        case "secrets" | "configs":
+            name = fields.get("target") or fields.get("source") or text
+            text = name and posixpath.join("/run/secrets" if key == "secrets" else "/", name)
+        case "ports":
+            parts = [fields[name] for name in ("host_ip", "published", "target") if name in fields]
+            text = text or f"{':'.join(parts)}/{fields.get('protocol', 'tcp')}"
+            text = text.removesuffix("/tcp").removeprefix("0.0.0.0:")
+        case "env_file":
+            text = posixpath.normpath(posixpath.join(node.folder, fields.get("path", text)))
+        case "tmpfs":
+            text = text.partition(":")[0]
+    return text or node

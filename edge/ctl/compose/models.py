@@ -11,6 +11,7 @@ from typing import Protocol, Self
 import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.sources import SourceFiles
 from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
 from edge.model.folders import FolderEntry
@@ -24,6 +25,9 @@ class ProjectFiles(Protocol):
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
+
+    def read_outside(self, name: str) -> bytes:
+        """Like `read`, but the file may be outside the Compose file's folder."""
 
     def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the size of every file in a folder, recursively.
@@ -134,6 +138,7 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     variables: Mapping[str, str]
     """The environment and ``.env`` variables that ``${NAME}`` can refer to."""
     files: ProjectFiles
+    sources: SourceFiles
 
     def is_awaited(self, name: str, condition: str) -> bool:
         """Return whether any service depends on the named one with this condition."""

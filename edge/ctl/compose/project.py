@@ -101,8 +101,13 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         extension=_top_level_extension(top),
         variables=loaded.variables,
         files=files,
+        sources=loaded.sources,
     )
-    return _convert_services(project, services, top)
+    result = _convert_services(project, loaded)
+    notices = (*loaded.sources.notices, *result.notices)
+    if not request.options.is_discovered:
+        notices += (*diagnostics.ignored_variable_notices(loaded.variables),)
+    return msgspec.structs.replace(result, notices=notices)
 
 
 def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:
@@ -149,11 +154,10 @@ def _link_aliases(services: Mapping[str, YamlCursor]) -> dict[str, dict[str, Yam
     return aliases
 
 
-def _convert_services(
-    project: ComposeProject, services: Mapping[str, YamlCursor], top: YamlCursor
-) -> ConversionResult:
+def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) -> ConversionResult:
     """Translate every service; report all errors at once."""
-    problems = list(diagnostics.unset_variable_errors(services))
+    top, services = loaded.top, loaded.services
+    problems = list(loaded.errors)
     outcomes: dict[str, list[Translation]] = {}
     for name, at in services.items():
         outcomes[project.workloads[name]], errors = _translate(name, at, project)
@@ -189,7 +193,7 @@ def _convert_services(
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
-        notices=(*notices, *diagnostics.ignored_variable_notices(project.variables)),
+        notices=tuple(notices),
         secrets=tuple(secrets),
         files=_inline_files([item for _, item in tagged]),
     )

@@ -1,15 +1,25 @@
-"""Command-line options that select Compose services and their target device."""
+"""Command-line options that select Compose files, services and their target device."""
 
 import msgspec
 
 
 class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The ``--profile``, ``--without`` and ``--node`` options for a Compose file."""
+    """The options that say how to read a Compose file, and where to run its services."""
 
     profiles: frozenset[str] = frozenset()
     without: frozenset[str] = frozenset()
     node: str = ""
     """The device to run all services on, "" for any."""
+    more_files: tuple[str, ...] = ()
+    """Compose files to merge onto the main one, in order."""
+    env_files: tuple[str, ...] = ()
+    """Files to read instead of ``.env``."""
+    project_name: str = ""
+    """A name that takes precedence over the file's ``name``."""
+    is_discovered: bool = False
+    """Whether the override file and the ``COMPOSE_*`` variables have been applied."""
+    is_confined: bool = False
+    """Whether to refuse env files and Compose files outside the main file's folder."""
 
 
 DEFAULT_COMPOSE_OPTIONS = ComposeOptions()

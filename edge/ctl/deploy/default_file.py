@@ -3,6 +3,9 @@
 import os
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 
@@ -19,14 +22,35 @@ def existing_names() -> list[str]:
     return [name for name in (MANIFEST_NAME, *COMPOSE_NAMES) if os.path.lexists(name)]
 
 
-def find() -> Path:
-    """Return the preferred file in the current folder, and print which one it is."""
+def choose(file: Path | None, options: ComposeOptions) -> tuple[Path, ComposeOptions]:
+    """Return the main file and the options to read it with.
+
+    That is ``file``, or else the first ``-f``, or else the default, which is then printed.
+    """
+    if file is None and options.more_files:
+        file = Path(options.more_files[0])
+        options = replace(options, more_files=options.more_files[1:])
+    if file is None:
+        return _find(options)
+    if (options.more_files or options.env_files) and file.is_dir():
+        raise CommandExit(ExitCode.USAGE, "-f and --env-file need a Compose file, not a folder")
+    return file, options
+
+
+def _find(options: ComposeOptions) -> tuple[Path, ComposeOptions]:
     names = existing_names()
-    if not names:
+    chosen, variables = "".join(names[:1]), list[str]()
+    if chosen != MANIFEST_NAME:
+        from edge.ctl.compose import discovery  # manifests do not need it
+        from edge.ctl.deploy.manifests import ProjectFolder
+
+        chosen, options, variables = discovery.discover(chosen, options, ProjectFolder(""))
+    if not chosen:
         problem = f"cannot find {MANIFEST_NAME} or a Compose file such as compose.yaml"
         advice = "name a file, or create one with `edgectl init`"
         raise CommandExit(ExitCode.USAGE, f"{problem} in the current folder; {advice}")
-    chosen, *others = names
+    used = (chosen, *options.more_files)
+    others = [name for name in names if name not in used]
     ignored = f" (ignoring {', '.join(others)})" if others else ""
-    terminal.print_message(f"using {chosen}{ignored}")
-    return Path(chosen)
+    terminal.print_message(f"using {', '.join((*used, *variables))}{ignored}")
+    return Path(chosen), options

@@ -65,10 +65,12 @@ def load_manifest(path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS)
 
 
 def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
-    if is_compose(file, text):
+    if is_compose(file, text) or options.is_discovered:
         from edge.ctl.compose import loader  # imports the YAML parser: 50 ms
 
         return loader.load_compose(text, file, ProjectFolder(file, Path()), options)
+    if options.more_files or options.env_files:
+        raise ManifestError("several -f and --env-file are for Compose files only", file=file)
     if options.profiles or options.without:
         raise ManifestError("--profile and --without are for Compose files only", file=file)
     parsed = manifest.parse(text, file=file)
@@ -143,6 +145,10 @@ class ProjectFolder:
         if len(content) > MAX_PROJECT_FILE_BYTES:
             raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
         return content
+
+    def read_outside(self, name: str) -> bytes:
+        """Like `read`, but the file may be in any folder."""
+        return ProjectFolder("/", self._start).read(name)
 
     def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""

@@ -1,182 +1,205 @@
-"""Variable interpolation (``${NAME}``) and ``.env`` files.
+"""Variable interpolation (``${NAME}``).
 
-This follows Compose with one exception: an unset variable does not silently become an
-empty string. It is recorded on its node, so that all unset variables that matter can be
-reported at once. Source: Compose specification, "Interpolation" and "Env_file format".
+An unset variable becomes an empty string and is recorded on its node;
+`edge.ctl.compose.unset_variables` decides whether that is a warning or an error.
+Source: Compose specification, "Interpolation", and fuzzing against ``docker compose config``.
 """
 
 import re
-from collections.abc import Mapping
+from collections import ChainMap
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from msgspec.structs import replace
 
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, UnsetVariable, YamlNode
-from edge.errors import ManifestError
 from edge.manifest.scalars import quote_value
+from edge.units import KIB, MIB
 
-Variables = Mapping[str, str]
 MAX_VARIABLE_NESTING = 20
+MAX_SUBSTITUTED_LENGTH = 64 * KIB  # in one value; a manifest or a mounted file holds no more
+MAX_PROJECT_LENGTH = 16 * MIB  # 64 services with four large env files each
 VARIABLE_NAME_PATTERN = r"[A-Za-z_][A-Za-z0-9_]*"
-_MARK = re.compile(rf"\$(?:\$|(?P<name>{VARIABLE_NAME_PATTERN})|(?P<brace>\{{)|)", re.ASCII)
+_MARK = re.compile(rf"\$(?:\$|(?P<name>{VARIABLE_NAME_PATTERN})|(?P<brace>\{{))", re.ASCII)
 _REFERENCE = re.compile(rf"\$\$|\$\{{?({VARIABLE_NAME_PATTERN})", re.ASCII)
 _EXPRESSION = re.compile(
-    rf"(?P<name>{VARIABLE_NAME_PATTERN})(?P<rule>:?[-?+])?(?P<word>.*)", re.ASCII | re.DOTALL
+    rf"(?P<name>{VARIABLE_NAME_PATTERN})(?:(?P<rule>:?[-?+])(?P<word>.*))?", re.ASCII | re.DOTALL
 )
-_BRACE = re.compile(r"\$\{|\}")
-_LINE = re.compile(
-    r"[ \t]*(?:export[ \t]+)?(?P<name>[^\s=:#'\"]+)[ \t]*(?:[=:][ \t]*(?P<value>"
-    r"'(?:\\.|[^'\\])*'|\"(?:\\.|[^\"\\])*\"|[^\n]*))?(?P<rest>[^\n]*)(?:\n|\Z)"
-)
-_BLANK_LINE = re.compile(r"[ \t]*(?:#[^\n]*)?(?:\n|\Z)")
-_COMMENT = re.compile(r"(?:^|[ \t]+)#.*")
-_ESCAPE = re.compile(r"\\(.)", re.DOTALL)
-_ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "\n": ""}
+_ANY_BRACE = re.compile(r"\{.?|\}|\n|\Z")
+_VARIABLE_BRACE = re.compile(r"\$\{|\}")
 
 
-class _VariableError(ValueError):
-    """A ``$`` is not followed by a valid variable reference, or a ``.env`` line is invalid."""
+class InterpolationError(ValueError):
+    """A ``${`` does not start a valid variable reference, or its result is too large."""
 
 
-def interpolate_tree(node: YamlNode, values: Variables) -> YamlNode:
-    """Return the tree with variables substituted; aliased nodes stay shared."""
-    return _interpolate(node, values, {})
+class TooLargeError(InterpolationError):
+    """Variables expand to more text than a deployment can hold."""
 
 
-def _interpolate(node: YamlNode, values: Variables, done: dict[int, YamlNode]) -> YamlNode:
-    if id(node) not in done:
-        if isinstance(node, ScalarNode):
-            result: YamlNode = _scalar(node, values) if "$" in node.text else node
-        elif isinstance(node, MapNode):
-            entries = node.entries.items()
-            children = {key: _interpolate(each, values, done) for key, each in entries}
-            result = replace(node, entries=children)
-        else:
-            assert isinstance(node, ListNode)  # noqa: S101 - there are three kinds
-            items = tuple(_interpolate(each, values, done) for each in node.items)
-            result = replace(node, items=items)
-        done[id(node)] = result
-    return done[id(node)]
+class Budget:
+    """Limits the text that one project can produce, because variables can double each other."""
+
+    def __init__(self) -> None:
+        self._left = MAX_PROJECT_LENGTH
+
+    def spend(self, length: int) -> None:
+        """Count ``length`` characters; raise `TooLargeError` if the budget is used up."""
+        self._left -= length
+        if self._left < 0:
+            problem = f"the project's variables add up to more than {MAX_PROJECT_LENGTH} characters"
+            raise TooLargeError(f"{problem}; mount large settings as files instead")
 
 
-def _scalar(node: ScalarNode, values: Variables) -> ScalarNode:
-    unset: list[UnsetVariable] = []
+class Scope:
+    """The variables that ``${NAME}`` can refer to."""
+
+    def __init__(self, values: Mapping[str, str], parent: "Scope | None" = None) -> None:
+        """Create a scope that inherits everything but the values from ``parent``."""
+        self.values = values
+        self.budget: Budget = parent.budget if parent else Budget()
+        self.incomplete: ChainMap[str, UnsetVariable] = ChainMap()
+        """Variable from an env file → an unset variable that its value refers to."""
+        self.too_large: ChainMap[str, None] = ChainMap()
+        """Variables from env files that cannot be used, because of their size."""
+        if parent:
+            self.incomplete = parent.incomplete.new_child()
+            self.too_large = parent.too_large.new_child()
+
+
+def interpolate_tree(node: YamlNode, scope: Scope, folder: str | None = None) -> YamlNode:
+    """Return the tree with variables substituted; aliased nodes stay shared.
+
+    ``folder`` becomes the `YamlNode.project_folder` of every node.
+    """
+    done: dict[int, YamlNode] = {}
+
+    def visit(node: YamlNode) -> YamlNode:
+        if id(node) not in done:
+            result = node
+            if isinstance(node, MapNode):
+                result = replace(node, entries={k: visit(e) for k, e in node.entries.items()})
+            elif isinstance(node, ListNode):
+                result = replace(node, items=tuple(map(visit, node.items)))
+            elif isinstance(node, ScalarNode) and "$" in node.text:
+                result = _interpolate_scalar(node, scope)
+            done[id(node)] = replace(result, project_folder=folder)
+        return done[id(node)]
+
+    return visit(node)
+
+
+def _interpolate_scalar(node: ScalarNode, scope: Scope) -> ScalarNode:
     try:
-        text = interpolate_text(node.text, values, unset)
-    except _VariableError as error:
+        text, unset = interpolate_text(node.text, scope)
+    except InterpolationError as error:
         return replace(node, interpolation_error=str(error))
     names = tuple(name for name in _REFERENCE.findall(node.text) if name)
-    return replace(node, text=text, variables=names, unset_variables=tuple(dict.fromkeys(unset)))
+    return replace(node, text=text, variables=names, unset_variables=unset)
 
 
-def interpolate_text(
-    text: str, values: Variables, unset: list[UnsetVariable], depth: int = 0
-) -> str:
-    """Return ``text`` with variables substituted; append unset ones to ``unset``.
+def interpolate_text(text: str, scope: Scope) -> tuple[str, tuple[UnsetVariable, ...]]:
+    """Return ``text`` with variables substituted, and the variables that are not set.
 
-    Raises `ValueError` for a dollar sign that starts no valid reference.
+    A ``$`` that starts no variable stays as it is. Raises `InterpolationError`.
     """
-    if depth > MAX_VARIABLE_NESTING:
-        raise _VariableError(f"cannot read more than {MAX_VARIABLE_NESTING} nested variables")
-    parts, at = [], 0
-    while mark := _MARK.search(text, at):
-        parts.append(text[at : mark.start()])
-        at = mark.end()
-        if mark["brace"]:
-            end = _closing_brace(text, at)
-            parts.append(_evaluate(text[at:end], values, unset, depth))
-            at = end + 1
-        elif mark["name"]:
-            parts.append(_value(mark["name"], values, unset))
-        elif mark[0] == "$$":
-            parts.append("$")
+    if "$" not in text:
+        return text, ()
+    with suppress(InterpolationError):
+        return _Expansion(scope, _closing_brace).run(text)
+    # Compose rejects some defaults that Tutti has always accepted, such as those of several lines.
+    return _Expansion(scope, _closing_variable_brace).run(text)
+
+
+class _Expansion:
+    """Substitutes the variables of one value."""
+
+    def __init__(self, scope: Scope, find_end: Callable[[str, int], int]) -> None:
+        self._scope = scope
+        self._find_end = find_end
+        self._parts: list[str] = []
+        self._length = 0
+        self._substituted = 0
+        self._unset: list[UnsetVariable] = []
+
+    def run(self, text: str) -> tuple[str, tuple[UnsetVariable, ...]]:
+        self._expand(text, 0)
+        self._scope.budget.spend(self._substituted)
+        return "".join(self._parts), tuple(dict.fromkeys(self._unset))
+
+    def _append(self, text: str) -> None:
+        self._parts.append(text)
+        self._length += len(text)
+
+    def _expand(self, text: str, depth: int) -> None:
+        if depth > MAX_VARIABLE_NESTING:
+            problem = f"cannot read more than {MAX_VARIABLE_NESTING} nested variables"
+            raise InterpolationError(problem)
+        at = 0
+        while mark := _MARK.search(text, at):
+            self._append(text[at : mark.start()])
+            at = mark.end()
+            if mark["brace"]:
+                end = self._find_end(text, at)
+                if end < 0:
+                    problem = f"cannot find the end of {quote_value('${' + text[at : at + 20])}"
+                    advice = "close it with }, or write $$ for a dollar sign"
+                    raise InterpolationError(f"{problem}: {advice}")
+                self._evaluate(text[at:end], depth)
+                at = end + 1
+            elif mark["name"]:
+                self._evaluate(mark["name"], depth)
+            else:
+                self._append("$")
+        self._append(text[at:])
+
+    def _evaluate(self, expression: str, depth: int) -> None:
+        """Append the result of ``NAME``, ``NAME:-default``, ``NAME?message`` and similar."""
+        match = _EXPRESSION.fullmatch(expression)
+        if match is None:
+            problem = f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
+            advice = 'write "${NAME}" or "${NAME:-default}", or $$ for a dollar sign'
+            raise InterpolationError(f"{problem}; {advice}")
+        name, rule, word = match["name"], match["rule"] or "", match["word"]
+        value = self._scope.values.get(name)
+        self._substituted += len(value or "") if "+" not in rule else 0
+        if self._substituted > MAX_SUBSTITUTED_LENGTH or name in self._scope.too_large:
+            problem = f"cannot substitute {name}: the result exceeds {MAX_SUBSTITUTED_LENGTH}"
+            raise TooLargeError(f"{problem} characters; mount large settings as files instead")
+        is_set = bool(value) if ":" in rule else value is not None
+        if "+" in rule:
+            self._expand(word if is_set else "", depth + 1)
+        elif value is not None and is_set:
+            if cause := self._scope.incomplete.get(name):
+                self._unset.append(replace(cause, offset=self._length + cause.offset))
+            self._append(value)
+        elif "-" in rule:
+            self._expand(word, depth + 1)
         else:
-            problem = f"cannot read {quote_value(text[mark.start() :][:20])} as a variable"
-            raise _VariableError(f"{problem}; write $$ for a dollar sign")
-    return "".join([*parts, text[at:]])
+            self._unset.append(UnsetVariable(name, word or "", bool(rule), self._length))
 
 
 def _closing_brace(text: str, at: int) -> int:
-    """Return the index of the brace that closes the one opened before ``at``."""
+    """Return the index of the brace that closes the one before ``at``, or -1.
+
+    Like Compose, this ignores the character after each ``{``, and takes the last ``}`` of the
+    line if the braces are not balanced.
+    """
     depth = 1
-    for brace in _BRACE.finditer(text, at):
-        depth += 1 if brace[0] == "${" else -1
+    for brace in _ANY_BRACE.finditer(text, at):
+        if brace[0] in {"\n", ""}:
+            return text.rfind("}", at, brace.start())
+        depth += -1 if brace[0] == "}" else 1
         if not depth:
             return brace.start()
-    problem = f"cannot find the end of variable {quote_value('${' + text[at:][:20])}"
-    raise _VariableError(f"{problem}: close it with }}, or write $$ for a dollar sign")
+    return -1
 
 
-def _evaluate(expression: str, values: Variables, unset: list[UnsetVariable], depth: int) -> str:
-    """Evaluate ``NAME:-default``, ``NAME?message`` and similar expressions."""
-    match = _EXPRESSION.fullmatch(expression)
-    if match is None or (match["word"] and not match["rule"]):
-        problem = f"cannot read {quote_value('${' + expression[:20] + '}')} as a variable"
-        raise _VariableError(f'{problem}; write "${{NAME}}" or "${{NAME:-default}}"')
-    name, rule, word = match["name"], match["rule"] or "", match["word"]
-    is_set = bool(values.get(name)) if ":" in rule else name in values
-    match rule[-1:]:
-        case "-" if not is_set:
-            return interpolate_text(word, values, unset, depth + 1)
-        case "+":
-            return interpolate_text(word, values, unset, depth + 1) if is_set else ""
-        case "?" if not is_set:
-            unset.append(UnsetVariable(name, interpolate_text(word, values, [], depth + 1)))
-            return ""
-    return _value(name, values, unset)
-
-
-def _value(name: str, values: Variables, unset: list[UnsetVariable]) -> str:
-    if name not in values:
-        unset.append(UnsetVariable(name))
-    return values.get(name, "")
-
-
-def parse_env_file(
-    text: str, file: str, values: Variables, *, is_raw: bool = False
-) -> dict[str, str | None]:
-    """Return the variables of a ``.env`` file; a name without ``=`` maps to None.
-
-    A line may refer to earlier lines and to ``values``, which take precedence. With
-    ``is_raw``, values are not unquoted or interpolated.
-    """
-    variables: dict[str, str | None] = {}
-    known = dict(values)
-    text = text.replace("\r\n", "\n")
-    at = 0
-    while at < len(text):
-        if blank := _BLANK_LINE.match(text, at):
-            at = blank.end()
-            continue
-        match = _LINE.match(text, at)
-        try:
-            if match is None:
-                raise _VariableError("cannot parse this line: write NAME=value")
-            name, raw = match["name"], match["value"]
-            if raw is None and match["rest"].strip():
-                raise _VariableError(f"cannot parse {quote_value(name)}: write NAME=value")
-            variables[name] = raw if is_raw or raw is None else _unquoted(raw, known)
-        except ValueError as error:
-            raise ManifestError(str(error), file=file, line=text.count("\n", 0, at) + 1) from error
-        known[name] = values.get(name, variables[name] or "")
-        at = match.end()
-    return variables
-
-
-def _unquoted(raw: str, values: Variables) -> str:
-    """Return a value with quotes and comment removed and variables substituted."""
-    if raw.startswith("'") and len(raw) > 1 and raw.endswith("'"):
-        return raw[1:-1].replace("\\'", "'")
-    if raw.startswith('"') and len(raw) > 1 and raw.endswith('"'):
-        text = _interpolate_strictly(raw[1:-1], values)
-        return _ESCAPE.sub(lambda sign: _ESCAPED.get(sign[1], sign[1]), text)
-    return _interpolate_strictly(_COMMENT.sub("", raw).strip(), values)
-
-
-def _interpolate_strictly(text: str, values: Variables) -> str:
-    """Substitute variables, and raise for an unset one, which is often a ``$`` in a password."""
-    unset: list[UnsetVariable] = []
-    result = interpolate_text(text, values, unset)
-    if unset:
-        problem = f"cannot substitute {unset[0].name}, which is not set"
-        raise _VariableError(f"{problem}; to keep a literal $, put the value in single quotes")
-    return result
+def _closing_variable_brace(text: str, at: int) -> int:
+    """Return the index of the closing brace, or -1, counting only the braces of variables."""
+    depth = 1
+    for brace in _VARIABLE_BRACE.finditer(text, at):
+        depth += -1 if brace[0] == "}" else 1
+        if not depth:
+            return brace.start()
+    return -1

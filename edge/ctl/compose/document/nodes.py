@@ -5,6 +5,7 @@ number is needed, by the YAML 1.2 core schema. An alias shares its anchor's node
 costs no memory; a `YamlCursor` records the path by which a node was reached.
 """
 
+import posixpath
 import re
 from collections.abc import Iterator, Mapping
 
@@ -36,6 +37,12 @@ class UnsetVariable(msgspec.Struct, frozen=True, gc=False):
 
     name: str
     problem: str = ""
+    is_required: bool = False
+    """Whether it is written as ``${NAME:?}`` or ``${NAME?}``."""
+    offset: int = 0
+    """The index in the interpolated text at which its value is missing."""
+    is_indirect: bool = False
+    """Whether it is missing from the value of another variable, which an env file defines."""
 
 
 class YamlNode(msgspec.Struct, frozen=True, kw_only=True, eq=False):
@@ -45,6 +52,15 @@ class YamlNode(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     line: int = 0
     tag: str = ""
     """The Compose merge tag ``!reset`` or ``!override``, or "" for none."""
+    project_folder: str | None = None
+    """The folder that paths are relative to; None for the folder of ``file``."""
+    is_lenient: bool = False
+    """Whether version 0.2.0 did not check this value, so that a mistake in it is only a warning."""
+
+    @property
+    def folder(self) -> str:
+        """Return the folder that a path in this node is relative to."""
+        return posixpath.dirname(self.file) if self.project_folder is None else self.project_folder
 
 
 class ScalarNode(YamlNode, frozen=True, kw_only=True, eq=False):
@@ -90,6 +106,9 @@ class YamlCursor(msgspec.Struct, frozen=True, kw_only=True):
     def error(self, problem: str) -> ManifestError:
         """Return a `ManifestError` located at this node."""
         path = format_path(self.path)
+        unset = self.node.unset_variables if isinstance(self.node, ScalarNode) else ()
+        if unset and "is not set" not in problem:
+            problem += f" (not set: {', '.join(dict.fromkeys(each.name for each in unset))})"
         return ManifestError(problem, path=path, file=self.node.file, line=self.node.line)
 
     def invalid_value_error(self, advice: str) -> ManifestError:

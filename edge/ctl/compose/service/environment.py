@@ -1,11 +1,16 @@
 """Translates a service's ``environment`` and ``env_file``."""
 
 import posixpath
+from collections import ChainMap
 from collections.abc import Iterator, Mapping
-from errno import EFBIG
+from errno import EFBIG, ENOENT, ENOTDIR
+
+from msgspec.structs import replace
 
 from edge import text_utils
-from edge.ctl.compose.document import interpolation
+from edge.ctl.compose import sources
+from edge.ctl.compose.document.env_file import EnvFileParser
+from edge.ctl.compose.document.interpolation import Scope
 from edge.ctl.compose.document.nodes import (
     YAML_FALSE_LITERALS,
     YAML_TRUE_LITERALS,
@@ -18,20 +23,17 @@ from edge.ctl.compose.service import passwords, syntax
 
 def translate_environment(service: ComposeService) -> Iterator[Translation]:
     """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
-    env: dict[str, tuple[str, YamlCursor]] = {}
-    for at in _files(service):
-        env |= {name: (text, at) for name, text in _read_env_file(service, at).items()}
+    own: dict[str, tuple[str, YamlCursor]] = {}
     unset: dict[str, YamlCursor] = {}
     table = service.fields.get("environment")
     for name, entry in read_key_value_pairs(table).items() if table is not None else ():
-        if entry.node.tag == "!reset":
-            continue
-        value = _value(name, entry, service.project.variables)
+        value = _value(name, entry, service.project.sources.scopes[entry.node.file].values)
         if value is None:
-            env.pop(name, None)
             unset[name] = entry
         else:
-            env[name] = (value, entry)
+            own[name] = (value, entry)
+    env = _read_env_files(service, {name: text for name, (text, _) in own.items()}) | own
+    env = {name: entry for name, entry in env.items() if name not in unset}
     if unset:  # one notice for all: hundreds of them would bury the other notices
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
@@ -56,6 +58,10 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
             text=text,
             is_plain=not equals,
             variables=interpolated_names(item) if equals else (),
+            unset_variables=tuple(
+                replace(each, offset=max(0, each.offset - len(name) - 1))
+                for each in (item.node.unset_variables if isinstance(item.node, ScalarNode) else ())
+            ),
             file=item.node.file,
             line=item.node.line,
         )
@@ -90,28 +96,48 @@ def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
     return (at,) if at.is_map else at.as_list()
 
 
-def _read_env_file(service: ComposeService, at: YamlCursor) -> Mapping[str, str]:
+def _read_env_files(
+    service: ComposeService, own: Mapping[str, str]
+) -> dict[str, tuple[str, YamlCursor]]:
+    """Return the variables of a service's env files, each with the entry that names its file.
+
+    A line can refer to the project's variables, to ``environment`` (``own``) and to earlier lines,
+    in that order of precedence.
+    """
+    project = service.project.sources.scopes[service.at.node.file]
+    parser = EnvFileParser(Scope(ChainMap(project.values, own), project))  # type: ignore[arg-type]
+    origins: dict[str, YamlCursor] = {}
+    for at in _files(service):
+        _read_env_file(service.project.sources, at, parser)
+        if parser.scope.too_large.maps[0]:
+            name = next(iter(parser.scope.too_large.maps[0]))
+            raise at.error(f"the value of {name} is too large: mount large settings as files")
+        origins |= dict.fromkeys(parser.assigned, at)
+    for warning in parser.warnings:
+        service.project.sources.warn(warning)
+    return {name: (text, origins[name]) for name, text in parser.variables.items()}
+
+
+def _read_env_file(files: sources.SourceFiles, at: YamlCursor, parser: EnvFileParser) -> None:
     fields = at.mapping_entries() if at.is_map else {"path": at}
     if "path" not in fields:
         raise at.error("this env_file entry names no file: write `path: …`")
     is_raw = "format" in fields and fields["format"].text() == "raw"
+    is_optional = "required" in fields and not fields["required"].as_bool()
     name = resolve_path(fields["path"])
     try:
-        content = service.project.files.read(name)
-    except OSError as error:
-        is_optional = "required" in fields and not fields["required"].as_bool()
-        if is_optional and error.errno != EFBIG:
-            return {}
-        why = error.strerror or error
-        raise fields["path"].error(f"cannot read {name}: {why}") from error
-    try:
-        text = text_utils.decode_text(content)
-    except ValueError as error:
-        raise fields["path"].error(f"cannot read {name}: {error}") from error
-    entries = interpolation.parse_env_file(text, name, service.project.variables, is_raw=is_raw)
-    return {key: value for key, value in entries.items() if value is not None}
+        text = files.read_text(name)
+    except (OSError, ValueError) as error:
+        code = getattr(error, "errno", None)
+        problem = fields["path"].error(f"cannot read {name}: {sources.explain(error)}")
+        if not at.node.is_lenient and not (is_optional and code not in {None, EFBIG}):
+            raise problem from error
+        if not is_optional or code not in {ENOENT, ENOTDIR}:
+            files.warn(problem)
+        return
+    parser.parse(text, name, is_raw=is_raw, is_lenient=at.node.is_lenient)
 
 
 def resolve_path(at: YamlCursor) -> str:
-    """Return a path from a Compose file, joined to that file's folder."""
-    return posixpath.normpath(posixpath.join(posixpath.dirname(at.node.file), at.text()))
+    """Return a path from a Compose file, joined to the folder that it is relative to."""
+    return posixpath.normpath(posixpath.join(at.node.folder, at.text()))

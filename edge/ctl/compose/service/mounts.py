@@ -42,7 +42,7 @@ def bind_mounts(services: Mapping[str, YamlCursor]) -> Iterator[tuple[str, Compo
 
 def local_path(mount: ComposeMount) -> str:
     """Return the path of a relative source, including the Compose file's folder."""
-    folder = posixpath.dirname(mount.at.node.file)
+    folder = mount.at.node.folder
     return posixpath.normpath(posixpath.join(folder, mount.source))
 
 

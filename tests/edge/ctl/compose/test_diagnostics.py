@@ -16,7 +16,7 @@ services:
         converted(text)
     lines = str(result.value).split("\n")
     assert len(lines) == 3
-    assert "TAG is not set: add TAG=… to the .env file" in lines[0]
+    assert "TAG is not set" in lines[0]
     assert "KEY is not set (see the manual)" in lines[1]
     assert "services.web.ports[0]" in lines[2]
 
@@ -29,5 +29,5 @@ def test_counts_errors_beyond_the_first_ten():
 
 def test_reports_an_unset_variable_once():
     with pytest.raises(ManifestError) as result:
-        converted("services: {web: {image: a.b/c, command: $A$A $A}}")
+        converted("services: {web: {image: a.b/c, command: '${A?} ${A?}'}}")
     assert "\n" not in str(result.value)

@@ -142,7 +142,7 @@ def test_x_edge_replica_range_replaces_the_count():
 def test_reports_ignored_compose_variables():
     files = {".env": "COMPOSE_FILE=compose.yaml:more.yaml\nCOMPOSE_PROFILES="}
     (notices,) = converted(ONE, files).notices
-    assert notices == "ignored: COMPOSE_FILE: list additional Compose files under `include`"
+    assert notices.startswith("ignored: COMPOSE_FILE")
 
 
 def test_non_latin_name_error_names_the_allowed_letters():

@@ -64,3 +64,10 @@ services:
 """
     result = converted(text, environment={"HOME": "/home/operator"})
     assert result.content["workload"]["web"]["env"] == {"A": "b"}
+
+
+def test_an_env_file_can_use_earlier_files_the_environment_key_and_the_shell():
+    files = {"a.env": "A=1", "b.env": "B=${A:-none}${C:-none}\nHOME\n"}
+    lines = "env_file: [a.env, b.env]\nenvironment: {C: 3}"
+    result = service(lines, files, environment={"HOME": "/h"})
+    assert result["env"] == {"A": "1", "B": "13", "C": "3", "HOME": "/h"}

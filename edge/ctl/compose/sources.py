@@ -1,0 +1,81 @@
+"""Reads the Compose files and env files of a project, and collects the warnings about them."""
+
+import posixpath
+from collections.abc import Sequence
+from errno import EACCES, EFBIG
+from typing import TYPE_CHECKING
+
+from edge import text_utils
+from edge.ctl.compose.document.env_file import EnvFileParser
+from edge.ctl.compose.document.interpolation import Scope
+from edge.errors import ManifestError
+
+if TYPE_CHECKING:
+    from edge.ctl.compose.models import ProjectFiles
+
+DEFAULT_ENV_FILE = ".env"
+EMPTY_FILE = "/dev/null"
+"""The usual way to name an env file that is empty."""
+
+
+class SourceFiles:
+    """The files that define a project, as opposed to those that its services mount."""
+
+    def __init__(self, files: "ProjectFiles", *, is_confined: bool, named: Sequence[str]) -> None:
+        """Files outside the project's folder are refused if ``is_confined``, and else reported.
+
+        ``named`` are the files from the command line, which need no report.
+        """
+        self._files = files
+        self._is_confined = is_confined
+        self._named = named
+        self.notices: dict[str, None] = {}
+        self.scopes: dict[str, Scope] = {}
+        """Compose file → the variables that it was interpolated with."""
+
+    def warn(self, problem: ManifestError) -> None:
+        """Record a problem as a warning."""
+        self.notices[f"warning: {problem}"] = None
+
+    def read_text(self, name: str) -> str:
+        """Return a file's text; raise `OSError`, or `ValueError` if it is not text."""
+        if name == EMPTY_FILE:
+            return ""
+        try:
+            content = self._files.read(name)
+        except PermissionError as error:
+            if self._is_confined:
+                advice = "`apply` reads only readable files inside the folder that it applies"
+                raise OSError(EACCES, f"{error.strerror}; {advice}") from error
+            content = self._files.read_outside(name)
+            if name not in self._named:
+                self.notices[f"reading {name}, which is outside the project's folder"] = None
+        return text_utils.decode_text(content)
+
+    def read_variables(
+        self, outer: Scope, names: Sequence[str], folder: str, *, is_lenient: bool = False
+    ) -> Scope:
+        """Return ``outer`` with the variables of the named env files, or else of ``.env``.
+
+        With ``is_lenient``, a missing or invalid file is a warning.
+        """
+        parser = EnvFileParser(outer)
+        for name in names or (posixpath.join(folder, DEFAULT_ENV_FILE),):
+            try:
+                parser.parse(self.read_text(name), name, is_lenient=is_lenient)
+            except (OSError, ValueError) as error:
+                code = getattr(error, "errno", EFBIG)
+                if not names and code not in {EFBIG, EACCES}:  # missing, or a Python venv
+                    continue
+                problem = ManifestError(f"cannot read this file: {explain(error)}", file=name)
+                if not is_lenient and (names or code != EACCES):
+                    raise problem from error
+                self.warn(problem)
+        for warning in parser.warnings:
+            self.warn(warning)
+        return Scope({**parser.variables, **outer.values}, parser.scope)
+
+
+def explain(error: OSError | ValueError) -> str:
+    """Return why `SourceFiles.read_text` failed."""
+    return str(getattr(error, "strerror", None) or error)

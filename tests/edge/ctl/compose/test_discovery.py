@@ -1,0 +1,103 @@
+"""Which files and ``COMPOSE_*`` variables the commands read."""
+
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from edge.ctl import main
+
+
+@pytest.fixture
+def edgectl(tmp_path, monkeypatch, capsys):
+    """Run a command in a project with an override file; return its JSON and its messages."""
+    (tmp_path / "shop/sub").mkdir(parents=True)
+    monkeypatch.chdir(tmp_path / "shop")
+    monkeypatch.setenv("EDGE_HOME", str(tmp_path / "home"))
+    for name in [each for each in os.environ if each.startswith("COMPOSE_")]:
+        monkeypatch.delenv(name)
+    services = "{web: {image: 'a.b/c:${TAG:-1}'}, tool: {image: a.b/c, profiles: [tools]}}"
+    Path("compose.yaml").write_text(f"services: {services}")
+    Path("compose.override.yaml").write_text("services: {web: {command: [override]}}")
+    Path("sub/prod.yaml").write_text("services: {web: {command: [prod]}}")
+
+    def run(*words, code=0):
+        words = (*words, "-o", "json")
+        result = main.run(lambda: main.cli.main(words, "edgectl", standalone_mode=False))
+        output = capsys.readouterr()
+        assert result == code, output.err
+        return json.loads(output.out or "null"), output.err
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("words", "command"),
+    [
+        ("", ["override"]),
+        ("compose.yaml", None),
+        ("-f compose.yaml", None),
+        ("-f compose.yaml -f compose.override.yaml -f sub/prod.yaml", ["prod"]),
+        ("compose.yaml -f compose.override.yaml", ["override"]),
+    ],
+)
+def test_the_override_file_is_merged_only_without_a_file_name(edgectl, words, command):
+    content, messages = edgectl("convert", *words.split())
+    assert content["workload"]["web"].get("command") == command
+    assert ("is ignored" in messages) == (command is None)
+
+
+def test_compose_variables_apply_only_without_a_file_name(edgectl, monkeypatch):
+    Path(".env").write_text("COMPOSE_FILE=compose.yaml:sub/prod.yaml\nCOMPOSE_PROFILES=a,tools")
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "Other")
+    content, messages = edgectl("convert")
+    assert (content["name"], list(content["workload"])) == ("other", ["web", "tool"])
+    assert content["workload"]["web"]["command"] == ["prod"]
+    assert all(each in messages for each in ("prod.yaml", "COMPOSE_PROFILES", "=Other"))
+    for words in (["compose.yaml"], ["."]):
+        Path("compose.override.yaml").unlink(missing_ok=True)
+        (result,), _ = edgectl("validate", *words)
+        assert (result["name"], result["workloads"]) == ("shop", ["web"])
+
+
+@pytest.mark.parametrize("command", ["deploy", "plan", "diff"])
+def test_deploy_and_its_previews_choose_the_same_files(edgectl, command):
+    _, messages = edgectl(command, code=1)  # there is no fleet
+    assert "compose.yaml, compose.override.yaml" in messages
+
+
+def test_env_files_can_be_chosen_and_switched_off(edgectl, monkeypatch):
+    Path(".env").write_text("TAG=2")
+    Path("../prod.env").write_text("TAG=3")
+
+    def tag(*words):
+        return edgectl("convert", *words)[0]["workload"]["web"]["image"][-1]
+
+    assert (tag(), tag("--env-file", "../prod.env"), tag("--env-file", "/dev/null")) == (*"231",)
+    monkeypatch.setenv("COMPOSE_DISABLE_ENV_FILE", "true")
+    assert (tag(), tag("compose.yaml")) == ("1", "2")
+    monkeypatch.setenv("COMPOSE_ENV_FILES", "../prod.env")
+    assert tag() == "3"
+
+
+def test_an_env_file_outside_the_folder_is_reported_and_refused_for_apply(edgectl):
+    """`apply` runs unattended, so a commit must not be able to read the operator's files."""
+    Path("../shared.env").write_text("A=1")
+    Path("compose.yaml").write_text("services: {web: {image: a.b/c, env_file: ../shared.env}}")
+    content, messages = edgectl("convert", "compose.yaml")
+    assert content["workload"]["web"]["env"] == {"A": "1"}
+    assert "../shared.env" in messages
+    edgectl("validate", ".", code=1)
+
+
+def test_a_pipe_as_env_file_is_refused(edgectl):
+    os.mkfifo("../pipe")
+    edgectl("convert", "--env-file", "../pipe", code=1)
+
+
+def test_the_options_are_refused_for_a_manifest_or_a_folder(edgectl):
+    Path("a.toml").write_text('name = "a"\n[workload.a]\nimage = "a.b/c:1"')
+    edgectl("validate", "-f", "a.toml")
+    edgectl("validate", "a.toml", "--env-file", "x", code=1)
+    edgectl("plan", ".", "-f", "compose.yaml", code=2)
