@@ -182,7 +182,7 @@ def _flatten(value: object, prefix: str = "") -> dict[str, object]:
         is_table = isinstance(child, msgspec.Struct | dict)
         if isinstance(child, Mount):
             entries = child.folder.entries if child.folder else ()
-            leaves |= {f"{path}.source": child.source, path: child.file}
+            leaves |= _flatten(child, f"{path}.")
             leaves |= {f"{path}/{each.path}": each for each in entries}
         elif is_table and type(child) not in FORMATTERS_BY_TYPE:
             leaves |= _flatten(child, f"{path}.")

@@ -98,7 +98,7 @@ PARTS = {
     "runtime": Part(
         10,
         "container hardening, secret files and mDNS",
-        integration("hardening secret_files peers"),
+        integration("hardening mounts secret_files peers"),
     ),
     "hubs": Part(20, "leader election among several hubs", integration("hubs_lab")),
     "operator": Part(

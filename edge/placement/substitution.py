@@ -34,6 +34,11 @@ def substitute_labels(text: str, values: Mapping[str, str]) -> str:
     return LABEL_PLACEHOLDER_PATTERN.sub(value, text)
 
 
+def escape_placeholders(text: str) -> str:
+    """Return a template that `substitute_labels` turns into ``text``."""
+    return LABEL_PLACEHOLDER_PATTERN.sub(lambda mark: f"@{mark[0]}", text)
+
+
 def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
     """Return the first label that a workload refers to and a device lacks, or ""."""
     required = (each for each in workload.values if each not in {SITE_LABEL, NODE_LABEL})

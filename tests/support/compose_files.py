@@ -2,12 +2,13 @@
 
 import posixpath
 
-from edge import manifest
+from edge import folders, manifest
 from edge.ctl.compose import project
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import toml
 from edge.errors import ManifestError
+from edge.model.folders import Folder as SignedFolder
 
 
 class Folder:
@@ -20,6 +21,16 @@ class Folder:
         if name not in self.files:
             raise FileNotFoundError(2, "No such file or directory")
         return self.files[name]
+
+    def read_mount(self, name):
+        if name in self.files:
+            return folders.file_entry("file", 0o644, self.files[name])
+        return self.read_folder(name)
+
+    def read_folder(self, name):
+        paths = sorted(self.list_file_sizes(name) or self.read(name))
+        entries = (folders.file_entry(e, 0o644, self.files[f"{name}/{e}"]) for e in paths)
+        return folders.FolderContents(SignedFolder(entries=tuple(entries)))
 
     def list_file_sizes(self, name):
         if name in self.files:

@@ -9,7 +9,7 @@ from typing import cast
 
 import msgspec
 
-from edge import manifest
+from edge import folders, manifest
 from edge.ctl.compose import project
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
@@ -18,9 +18,11 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.output import terminal, toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
+from edge.folders import FolderContents
 from edge.manifest import Draft, Manifest
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
+from edge.model.folders import FolderEntry
 from edge.trust import host_access
 
 GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
@@ -74,9 +76,16 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
         known = result.files.get(name)
         return files.read(str(folder / name)) if known is None else known.encode()
 
+    def read_mount(name: str) -> FolderEntry | FolderContents:
+        if name in result.files:
+            return folders.file_entry("file", 0o644, read_file(name))
+        contents = files.read_mount(str(folder / name))
+        # The conversion has warned of skipped entries.
+        return contents if isinstance(contents, FolderEntry) else FolderContents(contents.folder)
+
     with _compose_errors(result):
         parsed = manifest.parse(toml.format_manifest(result.content), file=file)
-        parsed = manifest.with_files(parsed, read_file)
+        parsed = manifest.with_mounts(manifest.with_files(parsed, read_file), read_mount)
     _check_signable(parsed, result)
     drafts = tuple(_with_compose_lines(item, result) for item in parsed.workloads)
     given = {item.name: _secret_value(item, files) for item in result.secrets}

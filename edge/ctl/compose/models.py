@@ -14,7 +14,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.sources import SourceFiles
 from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
-from edge.model.folders import FolderEntry
+from edge.model.folders import Folder, FolderEntry
 
 APPEND_TO_LIST_MARKER = -1
 """Ends a `ManifestField.path` to mean that the value is appended to the list at that path."""
@@ -54,6 +54,14 @@ class ManifestField(msgspec.Struct, frozen=True):
     def list_item(cls, key: str, value: object, at: YamlCursor) -> Self:
         """Return a setting that appends ``value`` to a list; ``key`` may be a dotted path."""
         return cls((*key.split("."), APPEND_TO_LIST_MARKER), value, at)
+
+
+class FolderMount(ManifestField, frozen=True):
+    """An entry of the manifest's `mounts` for a read-only folder."""
+
+    folder: Folder
+    fallback: "tuple[Translation, ...]"
+    """The volume that replaces the entry if the folder does not fit in the deployment."""
 
 
 class IgnoredKey(msgspec.Struct, frozen=True):

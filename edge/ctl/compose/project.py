@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from edge.ctl.compose import diagnostics, loading, mistakes, sealing
+from edge.ctl.compose import diagnostics, loading, mistakes, mounted_files, sealing
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.loading import ConversionRequest
@@ -165,7 +165,9 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         problems += errors
     outcomes = ports.assign_host_ports(outcomes, project.name)
     outcomes = passwords.disambiguate_secret_names(outcomes)
+    outcomes = mounted_files.fit_folders(outcomes, project)
     outcomes = sealing.move_credentials_to_secrets(outcomes, project)
+    outcomes = {name: [*mounted_files.choose_keys(own, project)] for name, own in outcomes.items()}
     tagged = [(name, item) for name, own in outcomes.items() for item in own]
     secrets = [item for _, item in tagged if isinstance(item, SecretSource)]
     tagged += ((project.workloads[name], e) for name, e in storage.nested_mount_notices(services))
@@ -201,7 +203,8 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
 
 def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
     """Return the texts of the inline configs that were not turned into secrets."""
-    used = [e.value for e in outcomes if isinstance(e, ManifestField) and e.path[0] == "files"]
+    fields = (each for each in outcomes if isinstance(each, ManifestField))
+    used = [each.value for each in fields if each.path[0] in {"files", "mounts"}]
     inline = (each for each in outcomes if isinstance(each, InlineConfig))
     return {each.name: each.text for each in inline if each.name in used}
 

@@ -13,10 +13,11 @@ from itertools import count
 import msgspec
 from msgspec.structs import replace
 
-from edge.ctl.compose import credentials
+from edge.ctl.compose import credentials, mounted_files
 from edge.ctl.compose.document.nodes import MAX_COLLECTION_ENTRIES, YamlCursor
 from edge.ctl.compose.models import (
     ComposeProject,
+    FolderMount,
     InlineConfig,
     ManifestField,
     Notice,
@@ -29,7 +30,7 @@ from edge.errors import ManifestError
 from edge.manifest import workloads
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import FILE_MAX
-from edge.placement import substitution
+from edge.model.folders import FolderEntry
 from edge.secret_files import WORLD_READABLE_PREFIX
 from edge.text_utils import join_truncated
 
@@ -37,6 +38,7 @@ COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
+KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
 PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
 
 
@@ -48,6 +50,10 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     file: str = ""
     """The local file that ``text`` was read from, if any."""
+    is_binary: bool = False
+    is_executable: bool = False
+    size: int = 0
+    """The file's size in bytes."""
     origin: YamlCursor
     """The position of ``text`` in the Compose file."""
 
@@ -98,6 +104,7 @@ def _entries(
     """Yield a workload's environment variables and mounted files; the last duplicate wins."""
     inline = {each.name: each for each in outcomes if isinstance(each, InlineConfig)}
     latest = {each.path: each for each in _fields(outcomes)}
+    covered = [each.value for path, each in latest.items() if path[0] == "secrets"]
     for path, field in latest.items():
         if not isinstance(field.value, str):
             continue
@@ -108,10 +115,27 @@ def _entries(
             origin = project.configs[field.value].get("content") or field.at
             text = inline[field.value].text
             yield replace(entry, text=text, origin=origin)
-        elif path[:-1] == ("files",):
-            file = posixpath.normpath(posixpath.join(project.folder, field.value))
-            text = _read_text(file, project)
-            yield replace(entry, text=text, file=file)
+        elif isinstance(field, FolderMount):
+            for each in field.folder.entries:
+                target = f"{path[1]}/{each.path}"
+                if not each.is_folder and target not in covered:
+                    inner = ManifestField(("files", target), f"{field.value}/{each.path}", field.at)
+                    yield _with_content(replace(entry, field=inner), each, project)
+        elif file := mounted_files.read_file(field, outcomes, project):
+            yield _with_content(entry, file, project)
+
+
+def _with_content(
+    entry: PlaintextEntry, file: FolderEntry, project: ComposeProject
+) -> PlaintextEntry:
+    return replace(
+        entry,
+        file=posixpath.normpath(posixpath.join(project.folder, str(entry.field.value))),
+        text=file.content.decode(errors="replace"),
+        is_binary=bool(file.data),
+        is_executable=file.is_executable,
+        size=len(file.content),
+    )
 
 
 def _read_text(file: str, project: ComposeProject) -> str:
@@ -147,6 +171,10 @@ def _holds_credential(
         return False
     if entry.is_file:
         is_named = any(map(credentials.is_credential_file, (entry.target, entry.file)))
+        is_named |= entry.file.endswith(KEY_STORE_SUFFIXES)
+        if "\0" in entry.text:  # the patterns would match binary data by chance
+            is_key = "PRIVATE KEY" in entry.text
+            return is_named or is_key or credentials.contains_secret_value(entry.text, known)
     else:
         is_named = credentials.is_credential(entry.target, entry.text)
     return is_named or _contains_secret(entry.text, entry.origin, known, project)
@@ -185,10 +213,12 @@ def _seal_or_warn(
     at, path = entry.field.at, entry.field.path
     target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
-    source = SecretSource(name=name, text=entry.text, at=at, is_optional=True)
+    source = SecretSource(name=name, text=entry.text, at=at, is_optional=not entry.is_binary)
     if entry.file:
         source = replace(source, file=entry.file, text="")
     sealed = [*others, ManifestField(("secrets", name), target, at), source]
+    if entry.is_executable:  # first, so that a config's own mode replaces it
+        sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         return sealed
@@ -201,8 +231,8 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     as_file = "pass it as a file under `secrets`"
     if "x-edge" in entry.field.at.path:
         return "x-edge values are not encrypted; move the value to `environment` or `volumes`"
-    if entry.is_file and substitution.LABEL_PLACEHOLDER_PATTERN.search(entry.text):
-        return f"a secret cannot use @{{label}} placeholders; separate the credential and {as_file}"
+    if entry.size > FILE_MAX:
+        return f"a secret has at most {FILE_MAX} bytes; separate the credential and {as_file}"
     if not entry.is_file and not passwords.is_shell_variable_name(entry.target):
         rule = "the name of a secret variable may contain only letters, digits and _"
         return f"{rule}; use such a name if the program accepts one, or {as_file}"
@@ -216,7 +246,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
 
 def _rejection(workload: str, outcomes: Sequence[Translation], project: ComposeProject) -> str:
     """Return why the manifest parser rejects a workload, or ""."""
-    table, _ = build_workload_table(_fields(outcomes))
+    table, _ = build_workload_table(_fields([*mounted_files.choose_keys(outcomes, project)]))
     place = Place(source=Source(text=""))
     try:
         workloads.read_workload(workload, TomlTable(content=table, place=place), project.name)

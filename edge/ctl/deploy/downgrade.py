@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edge import placement
 from edge.ctl.compose import privileges
+from edge.ctl.deploy import mount_downgrade
 from edge.model import Workload
 from edge.placement import NodeView
 from edge.text_utils import join_truncated
@@ -59,6 +60,10 @@ STEPS: tuple[Step, ...] = (
     _without_internal,
     _without_new_health_settings,
     _without_start_conditions,
+    mount_downgrade.without_mounts,
+    mount_downgrade.without_permissions,
+    mount_downgrade.without_created_folders,
+    mount_downgrade.without_timezone,
 )
 
 

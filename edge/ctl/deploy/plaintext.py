@@ -15,6 +15,7 @@ from edge import placement
 from edge.documents import Deployment
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
+from edge.model.folders import FolderEntry, Mount
 from edge.names import Slot, workload_of
 from edge.placement import Held, NodeView, substitution
 from edge.text_utils import join_truncated
@@ -76,14 +77,18 @@ def _new_secrets(workload: Workload, optional: Collection[str], old: Workload | 
 def _unsealed(workload: Workload, names: Collection[str], content: DeployContent) -> Workload:
     """Return a workload with the named secrets turned into plain-text variables and files."""
     env, files, secrets = dict(workload.env), dict(workload.files), {**workload.secrets}
+    mounts = dict(workload.mounts)
     for name in names:
         target, text = secrets.pop(name), content.given[name].decode()
         if target.startswith(SECRET_VARIABLE_PREFIX):
             env[target.removeprefix(SECRET_VARIABLE_PREFIX)] = text.replace("@{", "@@{")
+        elif target in workload.permissions:
+            mounts[target] = Mount(source=name, file=FolderEntry(path="file", text=text))
         else:
-            files[target] = text
-    labels = tuple(sorted({*workload.values, *substitution.referenced_labels(env.values())}))
-    return replace(workload, env=env, files=files, secrets=secrets, values=labels)
+            files[target] = substitution.escape_placeholders(text)
+    used = substitution.referenced_labels((*env.values(), *files.values()))
+    labels = tuple(sorted({*workload.values, *used}))
+    return replace(workload, env=env, files=files, mounts=mounts, secrets=secrets, values=labels)
 
 
 def _hosts(plain: DeployContent, targets: SecretSupport) -> dict[str, set[str]]:

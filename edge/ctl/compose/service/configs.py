@@ -1,10 +1,13 @@
 """Translates a service's ``configs`` and ``secrets``."""
 
 import posixpath
+import stat
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 
-from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import (
+    ComposeProject,
     ComposeService,
     InlineConfig,
     ManifestField,
@@ -14,8 +17,11 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
+from edge.model.folders import MAX_USER_ID, FolderEntry
 
 SECRETS_DIR = "/run/secrets"
+DEFAULT_MODE = "0444"  # Compose specification, "secrets" and "configs"
+PERMISSION_BITS = 0o777
 
 
 def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translation]:
@@ -24,11 +30,17 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
     for name, target, at in _references(service, "configs"):
         source = _definition(project.configs, name, at)
         path = target if target.startswith("/") else f"/{target}"
-        if (content := source.get("content")) is not None:
+        content, file = source.get("content"), source.get("file")
+        # With permissions, a config is no longer one of the `files` that can be reloaded.
+        yield from _permissions(path, at, has_default=not (file or service.get("x-edge", "reload")))
+        if content is not None:
             yield ManifestField(("files", path), name, at)
             yield InlineConfig(name, content.text())
-        elif (file := source.get("file")) is not None:
+        elif file is not None:
             yield ManifestField(("files", path), project.relative_path(resolve_path(file)), at)
+        elif (variable := source.get("environment")) is not None:
+            yield ManifestField(("files", path), name, at)
+            yield InlineConfig(name, _variable(project, variable))
         else:
             raise source.error("this config has no source: write `file: …` or `content: …`")
     for name, target, at in _references(service, "secrets"):
@@ -36,16 +48,65 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         path = posixpath.join(SECRETS_DIR, target)
         secret = syntax.to_manifest_name(name)
         yield ManifestField(("secrets", secret), path, at)
-        if (file := source.get("file")) is not None:
+        file = source.get("file")
+        yield from _permissions(path, at, has_default=not (file and _is_private(project, file)))
+        if file is not None:
             yield SecretSource(name=secret, file=resolve_path(file), at=at)
         elif (variable := source.get("environment")) is not None:
-            text = project.variables.get(variable.text())
-            if text is None:
-                raise variable.error(f"cannot read {variable.text()}: it is not set")
-            yield SecretSource(name=secret, text=text, at=at)
+            yield SecretSource(name=secret, text=_variable(project, variable), at=at)
         else:
             full_name = f"{project.name}/{secret}"
             yield Notice(f"set this secret's value with: edgectl secret set {full_name}", at)
+
+
+def _variable(project: ComposeProject, name: YamlCursor) -> str:
+    text = project.variables.get(name.text())
+    if text is None:
+        raise name.error(f"cannot read {name.text()}: it is not set")
+    return text
+
+
+def _is_private(project: ComposeProject, file: YamlCursor) -> bool:
+    """Return whether only a file's owner and group may read it.
+
+    Docker keeps that mode, and programs such as ssh refuse a key that everyone may read.
+    """
+    with suppress(OSError):  # reading the secret reports it
+        entry = project.files.read_mount(resolve_path(file))
+        return isinstance(entry, FolderEntry) and not entry.mode & stat.S_IROTH
+    return False
+
+
+def _permissions(path: str, at: YamlCursor, *, has_default: bool) -> Iterator[Translation]:
+    """Yield the ``mode``, ``uid`` and ``gid`` of a config or secret, or Compose's defaults."""
+    table: dict[str, object] = {}
+    for key in ("mode", "uid", "gid") if at.is_map else ():
+        if (value := at.get(key)) is None:
+            continue
+        number = _number(value, is_mode=key == "mode")
+        if number is None:
+            example = "0440" if key == "mode" else "1000"
+            yield Notice(f"warning: {key} is ignored: write a number such as {example}", value)
+        elif key != "mode":
+            table[key] = number
+        else:
+            table[key] = f"{number & PERMISSION_BITS:04o}"
+            if number > PERMISSION_BITS:
+                yield Notice(f"{path} gets no set-uid, set-gid or sticky bit", value)
+    if table or has_default:
+        yield ManifestField(("permissions", path), {"mode": DEFAULT_MODE} | table, at)
+
+
+def _number(at: YamlCursor, *, is_mode: bool) -> int | None:
+    """Parse an ID or a mode. As in Compose, a mode is octal unless it is a bare decimal number."""
+    if not isinstance(at.node, ScalarNode):
+        return None
+    text = at.node.text
+    is_text = not at.node.is_plain or bool(at.node.variables)
+    with suppress(ValueError):
+        number = int(text, 8 if is_mode and (is_text or text.startswith("0")) else 10)
+        return number if 0 <= number <= MAX_USER_ID else None
+    return None
 
 
 def _references(service: ComposeService, key: str) -> Iterator[tuple[str, str, YamlCursor]]:

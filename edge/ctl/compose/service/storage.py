@@ -1,14 +1,8 @@
-"""Translates a service's volumes, bind mounts and tmpfs mounts.
-
-The Compose file's folder does not exist on devices. A writable local folder becomes an
-empty volume. Small read-only text files are signed with the manifest as `files`.
-"""
+"""Translates a service's volumes and tmpfs mounts, and dispatches its bind mounts."""
 
 import posixpath
-import re
 import shlex
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 
 from msgspec.structs import replace
 
@@ -21,17 +15,11 @@ from edge.ctl.compose.models import (
     Translation,
     VolumeMapping,
 )
-from edge.ctl.compose.service import folders, mounts, syntax
+from edge.ctl.compose.service import host_paths, local_paths, mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.mounts import KERNEL_FOLDERS
-from edge.model import FILE_MAX, FILES_MAX
 
-MAX_MOUNTED_FOLDER_FILES = 32
-"""A bind-mounted folder with more files becomes a volume instead of embedded config files."""
-DOCKER_DAEMON_PATHS = ("/var/run/docker.sock", "/run/docker.sock", "/var/lib/docker")
-TIME_ZONE_FILES = ("/etc/localtime", "/etc/timezone")
 DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
-_SUFFIX = re.compile(r"\.[A-Za-z][A-Za-z0-9]{1,9}\Z")
 
 
 def translate_mounts(service: ComposeService) -> Iterator[Translation]:
@@ -98,47 +86,21 @@ def _parents(folder: str) -> Iterator[tuple[str, str]]:
 
 def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
     """Translate one mount according to the kind of its source."""
-    source, at = mount.source, mount.at
-    if source.startswith(DOCKER_DAEMON_PATHS):
-        problem = "cannot mount Docker's files: devices do not run Docker"
-        raise at.error(f"{problem}; exclude the service with --without {service.name}")
-    if source in TIME_ZONE_FILES or mount.target in TIME_ZONE_FILES:
-        yield IgnoredKey(source, at, "set the time zone with the TZ variable")
-    elif mount.target in KERNEL_FOLDERS or mount.target.startswith("/sys/"):
-        yield IgnoredKey(source, at, f"every container has its own {mount.target}")
-    elif source.startswith("/dev/"):
-        name = source if source == mount.target else f"{source}:{mount.target}"
-        yield ManifestField.list_item("devices", name, at)
-    elif source.startswith("/"):
-        yield from _host_path(mount, source)
+    match = host_paths.DOCKER_VOLUME_PATTERN.fullmatch(posixpath.normpath(mount.source))
+    if match and not match[2]:
+        name = match[1].removeprefix(f"{service.project.name}_")
+        yield from _volume(service, replace(mount, source=name))
+        yield Notice(f"{mount.source} becomes this deployment's volume {name}", mount.at)
+    elif mount.source.startswith("/"):
+        yield from host_paths.translate_host_path(service, mount)
+    elif mount.target in (*KERNEL_FOLDERS, *host_paths.TIME_ZONE_FILES):
+        yield IgnoredKey(mount.source, mount.at, f"every container has its own {mount.target}")
+    elif mount.target.startswith("/sys/"):
+        yield IgnoredKey(mount.source, mount.at, "every container has its own /sys")
     elif mount.has_host_path_source:
-        yield from _local_mount(service, mount)
+        yield from local_paths.translate_local_path(service, mount)
     else:
         yield from _volume(service, mount)
-
-
-def _host_path(mount: ComposeMount, path: str) -> Iterator[Translation]:
-    path = posixpath.normpath(path)
-    yield mounts.volume_field(mount, path)
-    notice = f"{path} is a host path and must exist on the device"
-    yield Notice(f"{notice}; for a named volume, write NAME:{mount.target}", mount.at)
-    if difference := _propagation_difference(mount, path):
-        yield Notice(f"{mount.propagation} is not applied: {difference}", mount.at)
-
-
-def _propagation_difference(mount: ComposeMount, path: str) -> str:
-    """Return how a device's mount propagation differs from what the file asks for, or "".
-
-    Devices mount a writable host path as ``rslave``, and a read-only one as ``rprivate``.
-    """
-    mode = mount.propagation.removeprefix("r")
-    if mount.is_read_only and mode in {"slave", "shared"}:
-        return f"a disk that is mounted at or below {path} later is seen only after a restart"
-    if mode == "shared":
-        return "the container sees the device's mounts, but the device does not see the container's"
-    if mode == "private" and not mount.is_read_only:
-        return f"the container also sees disks that are mounted at or below {path} later"
-    return ""
 
 
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
@@ -178,57 +140,7 @@ def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Tr
     if device is None or fs_type not in {"none", "bind"}:
         problem = f"cannot mount {fs_type} volumes: mount the file system on the device yourself"
         raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
-    yield from _host_path(mount, device.text())
-
-
-def _local_mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
-    """Translate a bind mount of a file or folder next to the Compose file."""
-    source = mount.source
-    name = mounts.local_path(mount)
-    is_outside = False
-    try:
-        sizes = service.project.files.list_file_sizes(name)
-    except PermissionError:  # outside the project folder, as ../data is: contents unknown
-        sizes, is_outside = None, True
-    except OSError as error:
-        raise mount.at.invalid_value_error(
-            f"{error.strerror or error}; use another path"
-        ) from error
-    has_suffix = any(_SUFFIX.search(each) for each in (name, mount.target))
-    if (sizes is None and has_suffix) or (sizes is not None and "" in sizes):
-        yield from _file(service, name, mount.target, mount.at)
-        if not mount.is_read_only:
-            yield Notice(f"{source} is mounted read-only", mount.at)
-    elif sizes and mount.is_read_only and _is_signable(service, name, sizes):
-        for file in sorted(sizes):
-            target = posixpath.join(mount.target, file)
-            yield from _file(service, posixpath.join(name, file), target, mount.at)
-    else:
-        yield from folders.as_volume(service, mount, name, has_content=is_outside or bool(sizes))
-
-
-def _file(service: ComposeService, name: str, target: str, at: YamlCursor) -> Iterator[Translation]:
-    """Embed a bind-mounted file in the manifest; warn that a script will not be executable."""
-    yield ManifestField(("files", target), service.project.relative_path(name), at)
-    with suppress(OSError):  # reported at signing
-        if service.project.files.read(name).startswith(b"#!"):
-            advice = f"run it through a shell: sh {target}"
-            yield Notice(f"{target} is not executable; {advice}", at)
-
-
-def _is_signable(service: ComposeService, name: str, sizes: Mapping[str, int]) -> bool:
-    """Return whether a folder can be embedded in the manifest: only small, read-only text files."""
-    if name in service.project.writable_folders:
-        return False
-    if len(sizes) > MAX_MOUNTED_FOLDER_FILES or sum(sizes.values()) > FILES_MAX:
-        return False
-    if max(sizes.values()) > FILE_MAX:
-        return False
-    try:
-        contents = (service.project.files.read(posixpath.join(name, file)) for file in sizes)
-        return not any("\0" in content.decode() for content in contents)
-    except (OSError, UnicodeDecodeError):
-        return False
+    yield from host_paths.bind_mount(mount, device.text(), is_created=False)
 
 
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:

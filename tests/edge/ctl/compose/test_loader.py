@@ -29,7 +29,7 @@ def test_resolves_files_relative_to_the_compose_file(folder, file, name):
     result = manifests.load_manifest((folder / file).relative_to(folder.parent))
     (draft,) = result.workloads
     assert (result.name, draft.image) == (name, "a.b/c:3")
-    assert draft.template.files == {"/conf/a": "a"}
+    assert [each.text for each in draft.template.mounts["/conf"].folder.entries] == ["a"]
 
 
 def test_later_image_and_port_errors_have_compose_lines(folder):
@@ -45,7 +45,7 @@ def test_later_image_and_port_errors_have_compose_lines(folder):
 def test_missing_file_error_has_its_line(folder):
     path = folder / "compose.yaml"
     path.write_text("services:\n  w:\n    image: a.b/c\n    volumes: ['./x.ini:/x']\n")
-    with pytest.raises(ManifestError, match=r"yaml:4: services\.w\..*cannot read x\.ini"):
+    with pytest.raises(ManifestError, match=r"yaml:4: services\.w\..*x\.ini"):
         manifests.load_manifest(path)
 
 
@@ -122,10 +122,10 @@ def test_a_file_above_the_limit_is_refused(folder, name, last_line, text):
         manifests.load_manifest(folder / "compose.yaml")
 
 
-@pytest.mark.parametrize("section", ["configs", "secrets"])
-def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section):
-    (folder / "big").write_text(padded(ENV, 100_000))
+@pytest.mark.parametrize(("section", "size"), [("configs", 300_000), ("secrets", 100_000)])
+def test_a_config_or_secret_that_does_not_fit_is_refused(folder, section, size):
+    (folder / "big").write_text(padded(ENV, size))
     text = WEB % f"{section}: [a]" + f"\n{section}: {{a: {{file: big}}}}"
     (folder / "compose.yaml").write_text(text)
-    with pytest.raises(ManifestError, match=r"compose\.yaml:1: .*big"):
+    with pytest.raises(ManifestError, match=r"compose\.yaml:1: .*bytes"):
         manifests.load_manifest(folder / "compose.yaml")

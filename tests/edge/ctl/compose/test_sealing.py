@@ -137,7 +137,7 @@ def test_only_the_key_of_a_mounted_folder_is_sealed():
     files = {"tls/key.pem": PEM, "tls/cert.pem": "-----BEGIN CERTIFICATE-----"}
     result = project({"volumes": ["./tls:/tls:ro"]}, files)
     assert sealed(result, files) == {"/tls/key.pem": PEM}
-    assert list(result.content["workload"]["web"]["files"]) == ["/tls/cert.pem"]
+    assert result.content["workload"]["web"]["mounts"] == {"/tls": "tls"}
 
 
 @pytest.mark.parametrize(
@@ -174,7 +174,7 @@ def test_an_ordinary_file_stays_signed(name, text):
 )
 def test_what_cannot_be_sealed_is_accepted_and_reported(web, named):
     """The remark names it, and does not repeat the value."""
-    files = {"site.conf": f"site = @{{site}}\npassword = {MARKER}\n"}
+    files = {"site.conf": f"password = {MARKER}\n" + "\n" * 70_000}
     result = project(web, files)
     (remark,) = result.notices
     assert MARKER in signed(result, files)

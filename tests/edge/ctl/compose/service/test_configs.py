@@ -51,5 +51,5 @@ services: {web: {image: a.b/c, configs: [{source: site, target: /etc/site}]}}
 configs: {site: {content: "port $$1"}}
 """
     result = converted(text)
-    assert result.content["workload"]["web"]["files"] == {"/etc/site": "site"}
+    assert result.content["workload"]["web"]["mounts"] == {"/etc/site": "site"}
     assert result.files == {"site": "port $1"}

@@ -11,7 +11,7 @@ from tests.support.compose_files import conversion_notices, converted, service
     [
         ("data:/x", "data:/x"),
         ("My_Data:/x:ro", "my-data:/x:ro"),
-        ("/srv/x:/x:Z", "/srv/x:/x"),
+        ("/srv/x:/x:Z", "/srv/x:/x:create"),
         ("/x/cache/", "web-x-cache:/x/cache"),
         ("./some/data:/x", "some-data:/x"),
         ("{type: bind, source: ./data, target: /x}", "data:/x"),
@@ -31,26 +31,10 @@ def test_folder_with_data_gets_a_notice_on_how_to_copy_it():
     assert "edgectl cp radio/. shop/web:/app/data" in notices
 
 
-def test_small_read_only_files_are_signed():
-    files = {"a.conf": "a", "conf/b": "b", "conf/d/c": "c"}
-    lines = "volumes: ['./a.conf:/etc/x/a.conf:ro', './conf:/conf:ro']"
-    assert service(lines, files)["files"] == {
-        "/etc/x/a.conf": "a.conf",
-        "/conf/b": "conf/b",
-        "/conf/d/c": "conf/d/c",
-    }
-
-
-@pytest.mark.parametrize("content", ["a" * 70_000, "\0"])
-def test_large_or_binary_folder_becomes_a_writable_volume(content):
+def test_large_folder_becomes_a_writable_volume():
     """It must be writable so that the user can copy the content into it."""
     lines = "volumes: ['./conf:/conf:ro']"
-    assert service(lines, {"conf/b": content})["volumes"] == ["conf:/conf"]
-
-
-def test_missing_path_with_a_suffix_counts_as_a_file():
-    result = service("volumes: ['./a.conf:/a.conf']")
-    assert result["files"] == {"/a.conf": "a.conf"}
+    assert service(lines, {"conf/b": "a" * 270_000})["volumes"] == ["conf:/conf"]
 
 
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/docker.sock"])
@@ -60,7 +44,7 @@ def test_rejects_the_docker_socket(path):
 
 
 def test_ignores_time_zone_and_kernel_mounts():
-    lines = "volumes: ['/etc/localtime:/etc/localtime:ro', '/sys:/sys']"
+    lines = "volumes: ['/etc/timezone:/etc/timezone:ro', '/sys:/sys']"
     assert "volumes" not in service(lines)
     assert "set the time zone with the TZ variable" in conversion_notices(lines)
 
@@ -149,12 +133,6 @@ def test_rejects_a_volume_subpath():
     """Two programs would overwrite each other's files."""
     with pytest.raises(ManifestError, match="cannot mount a part of a volume"):
         service("volumes: [{source: d, target: /x, volume: {subpath: a}}]")
-
-
-@pytest.mark.parametrize("volume", ["./s/go.sh:/x/go.sh:ro", "./s:/x:ro"])
-def test_script_gets_a_notice_that_it_is_not_executable(volume):
-    notices = conversion_notices(f"volumes: ['{volume}']", {"s/go.sh": "#!/bin/sh"})
-    assert "/x/go.sh is not executable" in notices
 
 
 @pytest.mark.parametrize(

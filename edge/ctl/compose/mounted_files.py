@@ -1,0 +1,101 @@
+"""Decides how the mounted files and read-only folders of a Compose project are sent.
+
+Plain text files stay in the manifest's `files`, which can be reloaded and which every release
+supports. All others go into `mounts`.
+"""
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+
+import msgspec
+
+from edge import folders
+from edge.ctl.compose.models import (
+    ComposeProject,
+    FolderMount,
+    InlineConfig,
+    ManifestField,
+    Notice,
+    Translation,
+)
+from edge.envelope import PAYLOAD_MAX
+from edge.manifest.config_files import MAX_FILE_COUNT
+from edge.model import FILE_MAX, FILES_MAX
+from edge.model.folders import FolderEntry
+from edge.placement.substitution import LABEL_PLACEHOLDER_PATTERN
+from edge.units import KIB
+
+RESERVED_BYTES_PER_WORKLOAD = 3 * KIB
+"""Room for what signing adds, such as image digests and rollout waves."""
+Outcomes = Mapping[str, Sequence[Translation]]
+
+
+def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[Translation]]:
+    """Replace the read-only folders that do not fit in the deployment with volumes.
+
+    The smallest folders are sent first. Each service that mounts a folder has its own copy.
+    """
+    room = PAYLOAD_MAX - RESERVED_BYTES_PER_WORKLOAD * len(outcomes)
+    size_by_source: dict[str, int] = {}
+    for own in outcomes.values():
+        for field in (each for each in own if isinstance(each, ManifestField)):
+            room -= len(repr((field.path[1:], field.value)).encode())
+            if isinstance(field, FolderMount):
+                size = size_by_source.get(str(field.value), 0)
+                size_by_source[str(field.value)] = size + folders.encoded_size(field.folder)
+            elif file := read_file(field, own, project):
+                room -= len(msgspec.json.encode(file))
+    sent = set()
+    for size, source in sorted((size, source) for source, size in size_by_source.items()):
+        if (room := room - size) >= 0:
+            sent.add(source)
+    return {name: [*_with_volumes(own, sent)] for name, own in outcomes.items()}
+
+
+def _with_volumes(own: Sequence[Translation], sent: set[str]) -> Iterator[Translation]:
+    for each in own:
+        is_dropped = isinstance(each, FolderMount) and each.value not in sent
+        yield from each.fallback if isinstance(each, FolderMount) and is_dropped else (each,)
+
+
+def read_file(
+    field: ManifestField, own: Sequence[Translation], project: ComposeProject
+) -> FolderEntry | None:
+    """Return the file of an entry in `files`; None for other fields, or if it is unreadable."""
+    if field.path[:-1] != ("files",) or not isinstance(field.value, str):
+        return None
+    for each in own:
+        if isinstance(each, InlineConfig) and each.name == field.value:
+            return folders.file_entry("file", 0o644, each.text.encode())
+    with suppress(OSError):  # loading the manifest reports it
+        path = posixpath.normpath(posixpath.join(project.folder, field.value))
+        if isinstance(file := project.files.read_mount(path), FolderEntry):
+            return file
+    return None
+
+
+def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator[Translation]:
+    """Move a workload's files to `mounts` unless `files` delivers them unchanged."""
+    paths = {each.path for each in own if isinstance(each, ManifestField)}
+    size = count = 0
+    for each in own:
+        if not isinstance(each, ManifestField):
+            yield each
+            continue
+        file = None if "x-edge" in each.at.path else read_file(each, own, project)
+        field = each
+        if file is not None:
+            fits = size + len(file.content) <= FILES_MAX and count < MAX_FILE_COUNT
+            if fits and _is_plain_text(file) and ("permissions", each.path[1]) not in paths:
+                size, count = size + len(file.content), count + 1
+            else:
+                field = ManifestField(("mounts", each.path[1]), each.value, each.at)
+        yield field
+        if field.path[0] == "mounts" and ("reload",) in paths:
+            yield Notice(f"{field.value} is not reloaded: a change replaces the container", each.at)
+
+
+def _is_plain_text(file: FolderEntry) -> bool:
+    is_small_text = not file.data and len(file.content) <= FILE_MAX
+    return is_small_text and not (file.is_executable or LABEL_PLACEHOLDER_PATTERN.search(file.text))
