@@ -76,7 +76,10 @@ PARTS = {
     "network": Part(
         10,
         "network policy, site gateways, the hub proxy and IPv6",
-        integration("networking site_dns two_sites hub_proxy ipv6_fleet ipv6_ports discovery"),
+        integration(
+            "networking compose_networks site_dns two_sites hub_proxy ipv6_fleet ipv6_ports "
+            "discovery"
+        ),
     ),
     "connections": Part(
         8,
