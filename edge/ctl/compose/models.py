@@ -26,8 +26,8 @@ class ProjectFiles(Protocol):
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
 
-    def read_outside(self, name: str) -> bytes:
-        """Like `read`, but the file may be outside the Compose file's folder."""
+    def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
+        """Like `read`, for a file in any folder whose real name matches one of ``patterns``."""
 
     def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the size of every file in a folder, recursively.

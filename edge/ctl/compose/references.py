@@ -75,7 +75,7 @@ class ReferenceResolver:
         if self._loaded > MAX_LOADED_FILES:
             raise at.error(f"cannot load more than {MAX_LOADED_FILES} Compose files: use fewer")
         try:
-            text = self._files.read_text(name)
+            text = self._files.read_text(name, sources.COMPOSE_FILE_NAMES)
         except (OSError, ValueError) as error:
             raise at.error(f"cannot read {name}: {sources.explain(error)}") from error
         return self._interpolate(parse_root(text, name), scope, folder)

@@ -16,6 +16,9 @@ if TYPE_CHECKING:
 DEFAULT_ENV_FILE = ".env"
 EMPTY_FILE = "/dev/null"
 """The usual way to name an env file that is empty."""
+ENV_FILE_NAMES = ("*.env", ".env*", "env")
+COMPOSE_FILE_NAMES = ("*.yaml", "*.yml")
+"""Outside its folder, a project can read only files with these names, and so no keys or logins."""
 
 
 class SourceFiles:
@@ -37,7 +40,7 @@ class SourceFiles:
         """Record a problem as a warning."""
         self.notices[f"warning: {problem}"] = None
 
-    def read_text(self, name: str) -> str:
+    def read_text(self, name: str, patterns: Sequence[str] = ENV_FILE_NAMES) -> str:
         """Return a file's text; raise `OSError`, or `ValueError` if it is not text."""
         if name == EMPTY_FILE:
             return ""
@@ -47,7 +50,7 @@ class SourceFiles:
             if self._is_confined:
                 advice = "`apply` reads only readable files inside the folder that it applies"
                 raise OSError(EACCES, f"{error.strerror}; {advice}") from error
-            content = self._files.read_outside(name)
+            content = self._files.read_outside(name, ("*",) if name in self._named else patterns)
             if name not in self._named:
                 self.notices[f"reading {name}, which is outside the project's folder"] = None
         return text_utils.decode_text(content)

@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
@@ -146,9 +146,16 @@ class ProjectFolder:
             raise OSError(EFBIG, f"{FILE_TOO_LARGE_MESSAGE}; shorten it, or put it into an image")
         return content
 
-    def read_outside(self, name: str) -> bytes:
-        """Like `read`, but the file may be in any folder."""
-        return ProjectFolder("/", self._start).read(name)
+    def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
+        """Like `read`, for a file in any folder whose real name matches one of ``patterns``."""
+        anywhere = ProjectFolder("/", self._start)
+        path = anywhere._resolve(name)
+        if path.exists() and not any(map(path.match, patterns)):
+            problem = "the file is not in the folder of the manifest"
+            raise PermissionError(
+                EACCES, f"{problem}; move it there, or name it {' or '.join(patterns)}"
+            )
+        return anywhere.read(name)
 
     def list_file_sizes(self, name: str) -> Mapping[str, int] | None:
         """Return the files in a folder with their sizes, at most `MAX_LISTED_FILES`."""

@@ -111,13 +111,14 @@ class EnvFileParser:
             if quoted[0][0] == "'":
                 self._store(name, _ESCAPE.sub(lambda e: "'" if e[1] == "'" else e[0], value))
             else:
-                is_lenient |= "\\$$" in value
+                is_lenient |= "\\$$" in value or "\\${" in value
                 self._assign(name, _ESCAPE.sub(_unescape, value), is_lenient=is_lenient)
             return quoted.end()
         end = _end_of(_REST_OF_LINE, text, at)
         value = text[at:end].partition(" #")[0].rstrip()
         if value.startswith(("'", '"')):
             self._warn(f"the quotation mark in {name} is not closed, so it is part of the value")
+            is_lenient = True
         if comment := _LOOKS_LIKE_COMMENT.search(value):
             is_lenient = True
             if comment.start() or text[at - 1].isspace():

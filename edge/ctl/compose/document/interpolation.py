@@ -105,8 +105,11 @@ def interpolate_text(text: str, scope: Scope) -> tuple[str, tuple[UnsetVariable,
     """
     if "$" not in text:
         return text, ()
+    result = None
     with suppress(InterpolationError):
-        return _Expansion(scope, _closing_brace).run(text)
+        result = _Expansion(scope, _closing_brace).run(text)
+    if result and not ("\n" in text and any(each.is_required for each in result[1])):
+        return result
     # Compose rejects some defaults that Tutti has always accepted, such as those of several lines.
     return _Expansion(scope, _closing_variable_brace).run(text)
 

@@ -91,6 +91,14 @@ def test_an_env_file_outside_the_folder_is_reported_and_refused_for_apply(edgect
     edgectl("validate", ".", code=1)
 
 
+@pytest.mark.parametrize("name", ["../credentials", "link.env"])
+def test_other_files_outside_the_folder_are_refused(edgectl, name):
+    Path("../credentials").write_text("A=1")
+    Path("link.env").symlink_to("../credentials")
+    Path("compose.yaml").write_text(f"services: {{web: {{image: a.b/c, env_file: {name}}}}}")
+    edgectl("convert", "compose.yaml", code=1)
+
+
 def test_a_pipe_as_env_file_is_refused(edgectl):
     os.mkfifo("../pipe")
     edgectl("convert", "--env-file", "../pipe", code=1)

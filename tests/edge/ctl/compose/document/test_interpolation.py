@@ -20,6 +20,7 @@ def test_gives_the_same_result_as_compose(text, result):
 def test_accepts_a_default_of_several_lines():
     """Compose refuses it, but version 0.2.0 did not."""
     assert variable_cases.interpolate("${U:-a\n${S}}") == "a\nset"
+    assert variable_cases.interpolate("${S:-${E}\n${U:?}}") == "set"
 
 
 def test_records_unset_variables_with_their_message_and_position():
