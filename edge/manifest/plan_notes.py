@@ -5,12 +5,14 @@ behaviour that may be unexpected. Each text follows the workload's name: "web: k
 capability NET_ADMIN".
 """
 
+from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from edge.model import Resources, Workload
 
 DEFAULT_PIDS_LIMIT = Resources().pids
 DEFAULT_STANDBY_DEVICES = 2  # `edge.model.Workload.takers`
+MAX_LISTED_FILES = 20  # of one folder
 ROOT_USERS = ("root", "0")
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 PRIORITY_ULIMITS = frozenset({"nice", "rtprio"})
@@ -79,7 +81,24 @@ def notes(workload: Workload) -> tuple[str, ...]:
     if _probes_device(workload):
         advice = 'omit "localhost": "http://:80/", ":80"'
         texts.append(f"its health check asks the device, not the container; {advice}")
-    return tuple(texts)
+    return (*texts, *_mounted_files(workload))
+
+
+def _mounted_files(workload: Workload) -> Iterator[str]:
+    """Yield a line for each folder in `mounts` and one for single files, naming what is signed."""
+    single = [*workload.files]
+    for target, mount in sorted(workload.mounts.items()):
+        if mount.folder is None:
+            single.append(target)
+            continue
+        names = [each.path for each in mount.folder.entries if not each.is_folder]
+        secrets = (each for each in workload.secrets.values() if each.startswith(f"{target}/"))
+        names[:0] = (f"{each.removeprefix(f'{target}/')} (secret)" for each in sorted(secrets))
+        more = len(names) - MAX_LISTED_FILES
+        listed = ", ".join(names[:MAX_LISTED_FILES]) + (f" and {more} more" if more > 0 else "")
+        yield f"mounts {mount.source} at {target}: {listed or 'no files'}"
+    if single:
+        yield f"mounts the signed, unencrypted files {', '.join(sorted(single))}"
 
 
 def _probes_device(workload: Workload) -> bool:

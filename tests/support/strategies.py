@@ -13,6 +13,8 @@ import msgspec
 from hypothesis import strategies as st
 from msgspec import Meta
 
+from edge.model.folders import FolderEntry
+
 MAX_ITEMS = 3  # parts of a list: enough for order, repeats and emptiness
 MAX_TEXT_LENGTH = 12  # characters of a free text: enough for escapes; the bounds have own tests
 
@@ -39,6 +41,8 @@ def _structs(shape: type[msgspec.Struct]) -> st.SearchStrategy[Any]:
     fields = msgspec.structs.fields(shape)
     needed = {f.name: values(hints[f.name]) for f in fields if f.required}
     free = {f.name: values(hints[f.name]) for f in fields if not f.required}
+    if shape is FolderEntry:  # it validates its path
+        needed["path"] = st.sampled_from(["a", "b", "a/b"])
     return st.fixed_dictionaries(needed, optional=free).map(lambda kept: shape(**kept))
 
 
@@ -73,7 +77,7 @@ class _Limits:
         self.least = limits.get("min_length", 0)
         self.most = limits.get("max_length", MAX_TEXT_LENGTH)
 
-    def of(self, shape: Any) -> st.SearchStrategy[Any]:
+    def of(self, shape: Any) -> st.SearchStrategy[Any]:  # noqa: PLR0911 - one for each type
         """Return a strategy for a simple type inside the limits."""
         if shape is bool:
             return st.booleans()
@@ -81,6 +85,8 @@ class _Limits:
             return st.integers(self.low, self.high)
         if shape is float:
             return st.floats(self.low, self.high, allow_nan=False, allow_infinity=False)
+        if shape is bytes:
+            return st.binary(max_size=MAX_TEXT_LENGTH)
         if shape is type(None):
             return st.none()
         assert shape is str, f"no strategy for {shape}"

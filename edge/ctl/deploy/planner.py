@@ -263,6 +263,8 @@ def _revision_to_deploy(
     if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
         rollout = opened.hub.get_rollout_status(before.name)[0] if before.fallback else None
         failure = retries.failure_extent(before, rollout, rows.replicas)
+        if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
+            failure = "partial"
         if not failure or (failure == "partial" and not request.can_retry):
             return before, bool(failure)
     _check_scope(opened, deployment)

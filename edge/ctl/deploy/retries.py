@@ -15,6 +15,18 @@ from edge.documents import Deployment
 FailureExtent = Literal["", "partial", "rolled-back"]
 
 
+def is_backing_off(newest: Deployment, rows: Iterable[ReplicaRow]) -> bool:
+    """Return whether a replica of a service is waiting to retry after a failure.
+
+    Its cause may be fixed by now. Only a new revision ends the wait and clears the old error.
+    """
+    services = {each.name for each in newest.workloads if not each.run}
+    waiting = (newest.name, newest.version, "backing-off")
+    return any(
+        (e.deployment, e.revision, e.state) == waiting for e in rows if e.workload in services
+    )
+
+
 def failure_extent(
     newest: Deployment, rollout: RolloutRow | None, rows: Iterable[ReplicaRow]
 ) -> FailureExtent:

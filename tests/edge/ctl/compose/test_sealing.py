@@ -27,7 +27,8 @@ def sealed(found, files=()):
 
 def signed(found, files=()):
     """Return everything that is signed in plain text."""
-    names = found.content["workload"]["web"].get("files", {}).values()
+    table = found.content["workload"]["web"]
+    names = (table.get("files", {}) | table.get("mounts", {})).values()
     texts = {**dict(files), **found.files}
     return json.dumps([found.content, found.files, [texts[name] for name in names]])
 

@@ -36,15 +36,17 @@ def test_failure_extent_follows_the_newest_rollout(rollout, extent):
 
 
 @pytest.mark.parametrize(
-    ("rollout", "can_retry", "expected"),
+    ("rollout", "state", "can_retry", "expected"),
     [
-        (rollout_view(proved(1), phase="done"), True, (2, False)),
-        (PARTIAL, True, (3, False)),
-        (PARTIAL, False, (2, True)),
-        (replace(PARTIAL, phase="failed"), False, (3, False)),
+        (rollout_view(proved(1), phase="done"), "running", True, (2, False)),
+        (PARTIAL, "running", True, (3, False)),
+        (PARTIAL, "running", False, (2, True)),
+        (replace(PARTIAL, phase="failed"), "running", False, (3, False)),
+        (None, "backing-off", True, (3, False)),
+        (None, "backing-off", False, (2, False)),
     ],
 )
-def test_same_content_is_signed_again_only_to_retry(rollout, can_retry, expected):
+def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, expected):
     ledger = a.ledger_of([a.signed(a.trusted()), a.signed(WEB)])
     fleet = SimpleNamespace(
         hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")), ledger=ledger
@@ -53,7 +55,7 @@ def test_same_content_is_signed_again_only_to_retry(rollout, can_retry, expected
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
-    rows = FleetStatus(nodes=(), replicas=())
+    rows = FleetStatus(nodes=(), replicas=(replace(REPLICA, revision=2, state=state),))
     chosen, has_failed = planner._revision_to_deploy(  # noqa: SLF001
         fleet, request, replace(WEB, version=3), rows, ()
     )
