@@ -23,8 +23,9 @@ Do not add to them: version 0.2.0 accepts unset variables everywhere else.
 """
 SCANNED_SECTIONS = ("name", "volumes", "secrets", "configs", "networks", "x-edge")
 _PASSWORD_NAME = re.compile(
-    r"(?i)(?:PASS(?:WORD|WD|PHRASE)?|_PWD?|SECRET|TOKEN|(?:^|_|API|ACCESS|PRIVATE|SECRET)KEY)\d*$"
+    r"(?i)(?:PASS(?:WORD|WD|PHRASE)?|_PWD?|SECRET|(?:SECRET|PRIVATE|ENCRYPTION|MASTER)_?KEY)\d*$"
 )
+"""Tokens and API keys do not count: they are usually for optional features."""
 _SWITCH_NAME = re.compile(r"(?i)(?:^|_)(?:ALLOW|ENABLE|DISABLE|USE|RANDOM)_|BYPASS$")
 _BEFORE_PASSWORD = re.compile(r"(?i)(?:://[^/@:\s]*:|pass(?:word|wd)?=)\Z")
 _LOOKBEHIND_LENGTH = 100  # enough for the user name in a URL

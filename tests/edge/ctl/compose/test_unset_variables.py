@@ -18,7 +18,7 @@ def warnings(result):
     ("fields", "key", "value"),
     [
         ("environment: {TZ: $UNSET}", "env", {"TZ": ""}),
-        ("environment: [MAX_TOKENS=$UNSET]", "env", {"MAX_TOKENS": ""}),
+        ("environment: [API_TOKEN=$UNSET]", "env", {"API_TOKEN": ""}),
         ("environment: [URL=http://db:$UNSET/x]", "env", {"URL": "http://db:/x"}),
         ("command: [run, a$UNSET]", "command", ["run", "a"]),
         ("volumes: ['${UNSET}data:/x']", "volumes", ["data:/x"]),
