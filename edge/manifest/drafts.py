@@ -30,6 +30,15 @@ class FileDraft:
     place: Place = field(compare=False, repr=False)
 
 
+@dataclass(frozen=True, slots=True)
+class LocalFolder:
+    """The folder on the operator's machine that a volume is meant to start with."""
+
+    path: str
+    problem: str = ""
+    """Why the folder cannot be sent; "" if it can."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
     """One workload of a manifest, before its image is resolved to a digest.
@@ -112,6 +121,8 @@ class Manifest:
     """Secret name → value, for secrets in a Compose file; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
     """The secrets in ``given`` that may be deployed as plain text if they cannot be encrypted."""
+    local_folders: Mapping[str, LocalFolder] = field(default_factory=dict, compare=False)
+    """Volume name → the folder of its seed, or the one that a Compose file cannot send."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

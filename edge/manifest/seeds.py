@@ -13,7 +13,7 @@ from msgspec import structs
 from edge import secret_files
 from edge.folders import FolderContents
 from edge.manifest import mounts, scalars
-from edge.manifest.drafts import FileDraft, Manifest
+from edge.manifest.drafts import FileDraft, LocalFolder, Manifest
 from edge.manifest.fields import TomlTable, convert_or_raise_at
 from edge.model.folders import Folder, FolderEntry
 from edge.placement.volumes import named_volumes
@@ -57,7 +57,10 @@ def with_seeds(manifest: Manifest, read: FolderReader) -> Manifest:
                 problem = f"cannot seed {seed.target} from both {other.source} and {seed.source}"
                 raise seed.place.error(f"{problem}: use one folder, or two volumes")
         drafts.append(replace(draft, template=structs.replace(draft.template, seeds=loaded)))
-    return replace(manifest, workloads=tuple(drafts))
+    base = posixpath.dirname(manifest.file)
+    paths = {volume: posixpath.join(base, seed.source) for volume, seed in first.items()}
+    local = {volume: LocalFolder(posixpath.normpath(path)) for volume, path in paths.items()}
+    return replace(manifest, workloads=tuple(drafts), local_folders=local)
 
 
 def _read(seed: FileDraft, read: FolderReader) -> Folder:

@@ -28,7 +28,7 @@ def build_tar(
     With ``is_shared``, every user may write to the folders that every user may read. Files keep
     their modes, as programs such as MySQL ignore a configuration file that everyone can write.
     """
-    parts = []
+    parts: list[bytes] = []
     entries = ((each.path, each.mode) for each in folder.entries)
     for path, mode in ((".", TOP_FOLDER_MODE), *entries):
         header, content = tarfile.TarInfo(path), contents.get(path, b"")

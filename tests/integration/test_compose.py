@@ -4,6 +4,7 @@ The tests share one lab and run in order.
 """
 
 import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -223,8 +224,7 @@ def wait_for_hardware(lab: Lab, *words: str) -> None:
 def test_home_example_runs_on_the_chosen_device(lab):
     words = (str(HOME / "compose.yaml"), "--on", "n2")
     wait_for_hardware(lab, *words)
-    (fill,) = re.findall(r"fill it with: edgectl (.*)", deploy(lab, *words))
-    lab.edgectl(*fill.split())
+    deploy(lab, *words)
     config = "cat /config/configuration.yaml"
     assert exec_in(lab, "home/home", config) == "default_config:"
     services = ("messages", "radio", "home", "flows")
@@ -279,3 +279,51 @@ def test_home_example_runs_without_hub_and_broker(lab):
     assert on("radio", "head -c 3 /dev/ttyACM0") == "\0" * 3
     assert on("flows", "wget -qO- http://mqtt_broker:1883") == "1883"
     assert wait(lambda: lab.fetch("n2", port=8123), "Home Assistant") == "8123"
+
+
+def suggested_commands(output: str) -> list[list[str]]:
+    """Return the words of each `edgectl cp` command in a deploy's output, and of those after it."""
+    lines = re.findall(r"`(edgectl cp [^`]*)`", output)
+    return [shlex.split(command)[1:] for line in lines for command in line.split(" && ")]
+
+
+@pytest.mark.long
+def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
+    project, key = lab.folder / "seeded", "PRIVATE KEY one"
+    for name, text in {"conf/a": "one", "conf/key": key, "big/b": "b" * 300_000}.items():
+        (project / name).parent.mkdir(parents=True, exist_ok=True)
+        (project / name).write_text(text)
+    (project / "compose.yaml").write_text(
+        """services:
+  app:
+    image: alpine:3.20
+    user: "1234"
+    command: [sh, -c, "cat /conf/a /conf/key /big/b | wc -c >>/conf/starts; exec sleep 1000"]
+    stop_signal: SIGKILL
+    volumes: ["./conf:/conf", "./big:/big"]
+"""
+    )
+    words = ("seeded/compose.yaml", "--on", "n1")
+    (fill,) = suggested_commands(lab.edgectl("plan", *words, code=None).stdout)
+    lab.edgectl(*fill)
+    assert not suggested_commands(deploy(lab, *words))
+    first = str(len("one" + key) + 300_000)
+    assert exec_in(lab, "seeded", "cat /conf/starts") == first
+    assert not suggested_commands(deploy(lab, *words))
+
+    for name, text in (("key", "PRIVATE KEY two"), ("a", "two")):
+        (project / "conf" / name).write_text(text)
+        starts = exec_in(lab, "seeded", "cat /conf/starts")
+        assert suggested_commands(deploy(lab, *words))
+        commands = wait(lambda: suggested_commands(deploy(lab, *words)), "the second warning")
+        assert exec_in(lab, "seeded", "cat /conf/starts") == starts
+        assert exec_in(lab, "seeded", f"cat /conf/{name}") != text
+        for command in commands:
+            lab.edgectl(*command)
+        wait(lambda: not suggested_commands(deploy(lab, *words)), "the warning to end")
+        assert exec_in(lab, "seeded", f"cat /conf/{name}") == text
+
+    lab.edgectl("delete", "seeded", "--yes")
+    (project / "conf/a").write_text("three")
+    assert suggested_commands(deploy(lab, *words))
+    assert exec_in(lab, "seeded", "cat /conf/a") == "two"

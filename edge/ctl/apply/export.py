@@ -15,7 +15,8 @@ from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
 from edge.model import Image, Port, Tmpfs, Workload
-from edge.placement import ports, slot_kinds
+from edge.model.folders import Folder
+from edge.placement import ports, slot_kinds, volumes
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
 from edge.units import MIB
@@ -30,6 +31,8 @@ class ExportedManifest(Struct, frozen=True, kw_only=True):
     text: str
     files: Mapping[str, str]
     """File name → content, for the config files that the manifest refers to."""
+    folders: Mapping[str, Folder] = {}
+    """Folder name → contents, for the folders that the manifest refers to."""
 
 
 def export_manifest(deployment: Deployment) -> ExportedManifest:
@@ -37,13 +40,19 @@ def export_manifest(deployment: Deployment) -> ExportedManifest:
     lines, files = [f"name = {toml.format_value(deployment.name)}"], dict[str, str]()
     if deployment.together:
         lines.append("together = true")
+    seeds = volumes.seeds_by_volume(deployment.workloads)
+    sources = {volume: f"{deployment.name}_{volume}" for volume in sorted(seeds)}
     for workload in deployment.workloads:
         names = _file_names(deployment.name, workload)
         files |= {names[target]: text for target, text in workload.files.items()}
-        lines += ["", f"[workload.{workload.name}]", *toml.table_lines(_workload(workload, names))]
+        table = _workload(workload, names)
+        if own := {k: v for k, v in sources.items() if k in volumes.named_volumes(workload)}:
+            table["seeds"] = own
+        lines += ["", f"[workload.{workload.name}]", *toml.table_lines(table)]
     if deployment.rollout is not None:
         lines += ["", "[rollout]", *toml.table_lines(_rollout(deployment.rollout))]
-    return ExportedManifest(text="\n".join([*lines, ""]), files=files)
+    folders = {source: seeds[volume] for volume, source in sources.items()}
+    return ExportedManifest(text="\n".join([*lines, ""]), files=files, folders=folders)
 
 
 def _file_names(deployment: str, workload: Workload) -> dict[str, str]:

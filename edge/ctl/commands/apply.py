@@ -10,7 +10,7 @@ from edge import files
 from edge.ctl.apply import changeset, export, promotion
 from edge.ctl.apply.folder import read_manifest_folder
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
-from edge.ctl.deploy import data_warnings, evictions, overrides, submission
+from edge.ctl.deploy import data_warnings, evictions, local_folders, overrides, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
@@ -113,10 +113,13 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     exported = export.export_manifest(replace(deployment, workloads=workloads))
     if into is None:
         terminal.print_data(exported.text.rstrip())
-        for file_name in exported.files:
-            terminal.print_message(f"note: use --into FOLDER to also get the file {file_name}")
+        for file_name in (*exported.files, *exported.folders):
+            terminal.print_message(f"note: use --into FOLDER to also get {file_name}")
         return
     into.mkdir(parents=True, exist_ok=True)
     for file, text in {f"{name}.toml": exported.text, **exported.files}.items():
         files.create(into / file, text.encode())
         terminal.print_message(f"{into / file}")
+    for source, contents in exported.folders.items():
+        local_folders.write_folder(into / source, contents)
+        terminal.print_message(f"{into / source}/")

@@ -36,7 +36,8 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
     "--archive",
     "is_archive",
     is_flag=True,
-    help="Save a whole volume to a tar file, or restore it, with owners, modes and links.",
+    help="Save a whole volume to a tar file, or restore it from one or from a folder, with owners, "
+    "modes and links.",
 )
 @click.option(
     "--merge",
@@ -116,7 +117,7 @@ def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
 
 
 def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> None:
-    names = archive.require_complete_tar(source)
+    names = ["."] if source.is_dir() else archive.require_complete_tar(source)
     volume, node = _locate_volume(fleet, name)
     request = RestoreVolumeRequest(
         deployment=volume.deployment,
@@ -125,7 +126,11 @@ def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> No
         has_top_folder=any(posixpath.normpath(name) == "." for name in names),
     )
     with call_client.open_call(fleet, node, "volume-restore", request) as stream:
-        archive.send_file(source, stream)
+        if source.is_dir():
+            for skipped in archive.pack(source, ".", stream, keeps_owners=True):
+                terminal.print_message(f"skipped {skipped}")
+        else:
+            archive.send_file(source, stream)
         stream.send_eof()
         stream.wait_for_end()
     terminal.print_message(f"restored {volume.title} on {node} from {source}")

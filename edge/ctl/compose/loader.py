@@ -10,7 +10,7 @@ from typing import cast
 import msgspec
 
 from edge import folders, manifest
-from edge.ctl.compose import project
+from edge.ctl.compose import project, seeding
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
@@ -35,15 +35,19 @@ def convert_and_validate(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> ConversionResult:
     """Convert a Compose file; raise `ManifestError` for all that `load_compose` would reject."""
-    result = _convert(text, file, files, options)
-    _to_manifest(result, file, files)
-    return result
+    result, parsed = _load(_convert(text, file, files, options), file, files)
+    unsent = (
+        f"warning: {folder.path} is not sent, so volume {volume} starts empty: {folder.problem}; "
+        "`edgectl plan` prints the command that fills it"
+        for volume, folder in parsed.local_folders.items()
+        if folder.problem
+    )
+    return msgspec.structs.replace(result, notices=(*result.notices, *unsent))
 
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files, and print the notices."""
-    result = _convert(text, file, files, options)
-    parsed = _to_manifest(result, file, files)
+    result, parsed = _load(_convert(text, file, files, options), file, files)
     for item in result.notices:
         terminal.print_message(item)
     return parsed
@@ -56,7 +60,7 @@ def _convert(
     name = Path(file).resolve().parent.name if stem.startswith(GENERIC_FILE_STEMS) else stem
     request = ConversionRequest(file=file, name=name, environment=dict(os.environ), options=options)
     result = project.convert_project(text, request, files)
-    manifest_text = toml.format_manifest(result.content)
+    manifest_text = toml.format_manifest(seeding.without_seeds(result).content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
         problem = f"cannot use this Compose file: with its env files it converts to {size} bytes"
         advice = "mount large settings as files instead"
@@ -66,6 +70,25 @@ def _convert(
     return msgspec.structs.replace(
         result, notices=(*result.notices, *_override_notices(file, options))
     )
+
+
+def _load(
+    result: ConversionResult, file: str, files: ProjectFiles
+) -> tuple[ConversionResult, Manifest]:
+    """Return a conversion with the seeds that fit beside everything else, and its manifest."""
+    bare = seeding.without_seeds(result)
+    parsed, folder = _to_manifest(bare, file, files), Path(file).parent
+    if bare.content == result.content:
+        return result, parsed
+    result, local_folders = seeding.choose_seeds(result, parsed, files)
+    with _compose_errors(result):
+        parsed = _to_manifest(result, file, files)
+        parsed = manifest.with_seeds(parsed, lambda name: _read_seed(str(folder / name), files))
+    return result, replace(parsed, local_folders=local_folders)
+
+
+def _read_seed(name: str, files: ProjectFiles) -> FolderContents:
+    return files.read_folder(name)._replace(skipped=())  # they have a warning already
 
 
 def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Manifest:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, secret_files
 from edge.ctl.compose import privileges
 from edge.ctl.deploy import mount_downgrade
 from edge.model import Workload
@@ -54,7 +54,13 @@ def _without_internal(workload: Workload) -> tuple[Workload, str]:
     return replace(workload, internal=False), loss if workload.internal else ""
 
 
+def _without_seeds(workload: Workload) -> tuple[Workload, str]:
+    loss = "a new volume starts without the contents of its folder" if workload.seeds else ""
+    return secret_files.without_seeds(workload), loss
+
+
 STEPS: tuple[Step, ...] = (
+    _without_seeds,
     privileges.downgrade_capabilities,
     _without_networks,
     _without_internal,

@@ -1,4 +1,4 @@
-"""Reads a folder on the operator's machine, to be signed in a deployment."""
+"""Reads and writes the signed folders of a deployment on the operator's machine."""
 
 from collections.abc import Iterator
 from errno import EFBIG
@@ -8,6 +8,7 @@ from stat import S_ISDIR, S_ISREG
 import msgspec
 
 from edge import folders
+from edge.errors import ConfigError
 from edge.folders import FolderContents
 from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
 from edge.units import KIB
@@ -33,6 +34,21 @@ def read_folder(top: Path, project: Path) -> FolderContents:
         if size > folders.BUDGET or len(entries) > MAX_FOLDER_ENTRIES:
             raise OSError(EFBIG, TOO_LARGE_MESSAGE)
     return FolderContents(Folder(entries=tuple(entries)), tuple(skipped))
+
+
+def write_folder(top: Path, folder: Folder) -> None:
+    """Create a folder with these contents; the files that secrets hold are left empty."""
+    try:
+        top.mkdir()
+        for entry in folder.entries:
+            if entry.is_folder:
+                (top / entry.path).mkdir()
+            else:
+                (top / entry.path).write_bytes(entry.content)
+        for entry in reversed(folder.entries):  # last, as a mode may forbid writing
+            (top / entry.path).chmod(entry.mode)
+    except OSError as error:
+        raise ConfigError(f"cannot create {error.filename or top}: {error.strerror}") from error
 
 
 def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[FolderEntry | str]:

@@ -23,6 +23,7 @@ from edge.ctl.deploy import (
     local_folders,
     overrides,
     planner,
+    seed_plan,
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
@@ -236,6 +237,9 @@ def prepare_from_request(
     plan = replace(draft.plan, warnings=(*fitted, *replaced, *stopped, *draft.plan.warnings))
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
+    plan = seed_plan.add_seed_notes(
+        plan, draft.impact_input, request.local_folders, changed_secrets
+    )
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
 
 
@@ -259,6 +263,7 @@ def build_request(
         set=set_name,
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
+        local_folders=parsed.local_folders,
         is_compose=parsed.section != "workload",
     )
 

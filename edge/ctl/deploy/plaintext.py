@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, secret_files
 from edge.documents import Deployment
 from edge.manifest.mounts import SECRET_VARIABLE_PREFIX
 from edge.model import Workload
@@ -49,12 +49,13 @@ def fall_back_to_plaintext_secrets(
 
     Returns the resulting workloads and secrets, and warnings for the user.
     """
-    optional = content.optional_secrets
     earlier = {each.name: each for each in before.workloads} if before else {}
+    content, warnings = _without_undeliverable_seeds(content, earlier, targets)
+    optional = content.optional_secrets
     movable = {w.name: _new_secrets(w, optional, earlier.get(w.name)) for w in content.workloads}
     plain = tuple(_unsealed(e, movable[e.name], content) for e in content.workloads)
     hosts = _hosts(replace(content, workloads=plain), targets)
-    workloads, warnings = [], []
+    workloads = []
     for sealed, unsealed in zip(content.workloads, plain, strict=True):
         names, chosen = movable[sealed.name], sealed
         if names and (obstacle := _obstacle(hosts[sealed.name], targets)):
@@ -66,6 +67,42 @@ def fall_back_to_plaintext_secrets(
         warnings += _risks(chosen, optional, earlier.get(sealed.name), targets)
     result = replace(content, workloads=tuple(workloads))
     return result, tuple(f"warning: {each}" for each in warnings)
+
+
+def _without_undeliverable_seeds(
+    content: DeployContent, earlier: Mapping[str, Workload], targets: SecretSupport
+) -> tuple[DeployContent, list[str]]:
+    """Drop each seed whose new secrets a device cannot receive; they never become plain text."""
+    optional, workloads = content.optional_secrets, content.workloads
+    seeded = {
+        n for e in workloads for n, at in e.secrets.items() if secret_files.is_seed_target(at)
+    }
+    if not seeded:
+        return content, []
+    bare = (_without_secrets(each, optional) for each in workloads)
+    hosts = _hosts(replace(content, workloads=tuple(bare)), targets)
+    obstacles = {
+        each.secrets[name].partition(":")[0]: obstacle
+        for each in workloads
+        for name in _new_secrets(each, optional & seeded, earlier.get(each.name))
+        if (obstacle := _obstacle(hosts[each.name], targets))
+    }
+    for volume in obstacles:
+        workloads = tuple(_without_seed(each, volume) for each in workloads)
+    warnings = [
+        f"cannot seed volume {v}, which has secret files: {e}" for v, e in obstacles.items()
+    ]
+    return replace(content, workloads=workloads, optional_secrets=optional - seeded), warnings
+
+
+def _without_seed(workload: Workload, volume: str) -> Workload:
+    names = secret_files.seed_secrets_by_path(workload, volume).values()
+    seeds = {name: folder for name, folder in workload.seeds.items() if name != volume}
+    return replace(_without_secrets(workload, names), seeds=seeds)
+
+
+def _without_secrets(workload: Workload, names: Collection[str]) -> Workload:
+    return replace(workload, secrets={k: v for k, v in workload.secrets.items() if k not in names})
 
 
 def _new_secrets(workload: Workload, optional: Collection[str], old: Workload | None) -> list[str]:

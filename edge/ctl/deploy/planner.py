@@ -35,6 +35,7 @@ from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
 from edge.documents import Deployment, Scope, Voters
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
+from edge.manifest.drafts import LocalFolder
 from edge.model import Workload
 from edge.names import NodeName
 from edge.placement import replica_counts
@@ -65,6 +66,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Image ID → `VOLUME` paths, for the images that were looked up."""
     optional_secrets: frozenset[str] = frozenset()
     """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
+    local_folders: Mapping[str, LocalFolder] = {}
+    """Volume name → the local folder that it is meant to start with."""
     is_compose: bool = False
     """Whether the request comes from a Compose file, which assumes a single machine."""
     default_failover: frozenset[str] = frozenset()

@@ -58,7 +58,7 @@ class StreamFile:
         return content[:size]
 
 
-def pack(source: Path, name: str, stream: ByteStream) -> list[str]:
+def pack(source: Path, name: str, stream: ByteStream, *, keeps_owners: bool = False) -> list[str]:
     """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks.
 
     Returns a message for each skipped entry.
@@ -72,7 +72,9 @@ def pack(source: Path, name: str, stream: ByteStream) -> list[str]:
         with tarfile.open(
             fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE
         ) as archive:
-            archive.add(resolved, name, filter=partial(_strip_owner, skipped))
+            archive.add(
+                resolved, name, filter=partial(_filter_member, skipped, keeps_owner=keeps_owners)
+            )
     except OSError as error:
         problem = f"cannot copy {error.filename or source}: {error.strerror or error}"
         raise ConfigError(problem) from error
@@ -147,12 +149,13 @@ def _rooted_members(archive: tarfile.TarFile) -> Iterator[TarInfo]:
         yield member
 
 
-def _strip_owner(skipped: list[str], member: TarInfo) -> TarInfo | None:
-    """Return an entry without its local owner, or None for a pipe or device file."""
+def _filter_member(skipped: list[str], member: TarInfo, *, keeps_owner: bool) -> TarInfo | None:
+    """Return an entry without its owner's local name, or None for a pipe or device file."""
     if not (member.isreg() or member.isdir() or member.issym() or member.islnk()):
         skipped.append(f"{member.name}: not a regular file")
         return None
-    member.uid = member.gid = 0
+    if not keeps_owner:
+        member.uid = member.gid = 0
     member.uname = member.gname = ""
     return member
 

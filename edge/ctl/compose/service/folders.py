@@ -1,11 +1,16 @@
-"""Translates a writable local folder into a volume."""
+"""Translates a writable local folder into a volume that is seeded from it."""
 
-import shlex
 from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from edge.ctl.compose.models import ComposeService, Notice, Translation, VolumeMapping
+from edge.ctl.compose.models import (
+    ComposeService,
+    ManifestField,
+    Notice,
+    Translation,
+    VolumeMapping,
+)
 from edge.ctl.compose.service import mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
 
@@ -17,13 +22,13 @@ def as_volume(
     name = syntax.to_manifest_name(service.project.relative_path(folder)) or "folder"
     if any(syntax.to_manifest_name(each) == name for each in service.project.volumes):
         name = syntax.to_manifest_name(f"{name}-folder")
-    # The volume must be writable so that the user can copy the content into it.
-    mount = replace(mount, is_read_only=False) if has_content else mount
+    if has_content and folder not in service.project.writable_folders:
+        mount = replace(mount, is_read_only=False)  # so that it can be filled while it is in use
     yield mounts.volume_field(mount, name)
     yield VolumeMapping(name, folder, mount.at)
-    notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
-    if has_content:
-        dest = f"{service.project.name}/{service.workload}:{mount.target}"
-        command = shlex.join(("edgectl", "cp", f"{folder}/.", dest))
-        notice += f"; fill it with: {command}"
-    yield Notice(notice, mount.at)
+    if has_content or service.project.files.list_file_sizes(folder) is not None:
+        # `edge.ctl.compose.seeding` takes out those that cannot be sent.
+        yield ManifestField(("seeds", name), service.project.relative_path(folder), mount.at)
+    if not has_content:
+        notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
+        yield Notice(notice, mount.at)

@@ -78,12 +78,12 @@ def test_unreadable_path_error_has_its_line(folder, line):
         manifests.load_manifest(path)
 
 
-def test_folder_outside_the_project_becomes_an_empty_volume(folder, capsys):
+def test_folder_outside_the_project_becomes_an_empty_volume(folder):
     path = folder / "compose.yaml"
     path.write_text("services: {w: {image: a.b/c, volumes: ['../data:/x:ro']}}")
     (draft,) = manifests.load_manifest(path).workloads
     assert [each.source for each in draft.template.volumes] == ["data"]
-    assert f"edgectl cp {folder.parent}/data/. " in capsys.readouterr().err
+    assert not draft.template.seeds
 
 
 ENV = "MODE=production\n"

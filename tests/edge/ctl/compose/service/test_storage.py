@@ -24,11 +24,9 @@ def test_translates_volume_syntax(volume, kept):
     ] == [kept]
 
 
-def test_folder_with_data_gets_a_notice_on_how_to_copy_it():
-    files = {"radio/db.bin": "x"}
-    notices = conversion_notices("volumes: ['./radio:/app/data']", files)
-    assert "'radio' on the device and starts empty" in notices
-    assert "edgectl cp radio/. shop/web:/app/data" in notices
+def test_folder_with_data_seeds_its_volume():
+    table = service("volumes: ['./radio:/app/data']", {"radio/db.bin": "x"})
+    assert (table["volumes"], table["seeds"]) == (["radio:/app/data"], {"radio": "radio"})
 
 
 def test_large_folder_becomes_a_writable_volume():
@@ -100,7 +98,7 @@ services:
 """
     tables = converted(text, {"names/list": "a"}).content["workload"]
     assert tables["names"]["volumes"] == ["names:/etc/names"]
-    assert tables["backup"]["volumes"] == ["names:/in"]
+    assert tables["backup"]["volumes"] == ["names:/in:ro"]
     assert "files" not in tables["backup"]
 
 

@@ -1,0 +1,108 @@
+"""What a deploy does with local folders: which volumes it seeds, and which it leaves alone."""
+
+import shlex
+from collections.abc import Collection, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge import folders
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan
+from edge.documents import Deployment
+from edge.manifest.drafts import LocalFolder
+from edge.model.folders import Folder
+from edge.names import NodeName
+from edge.placement import volumes
+from edge.text_utils import join_truncated
+
+MAX_LISTED_FILES = 100
+
+
+def add_seed_notes(
+    plan: DeployPlan,
+    inputs: ImpactInput,
+    local: Mapping[str, LocalFolder],
+    changed_secrets: Collection[str],
+) -> DeployPlan:
+    """Return the preview with each seed's files, and a warning if a volume will not have them."""
+    after, notes, warnings = inputs.after, [], []
+    seeds = volumes.seeds_by_volume(after.workloads)
+    for volume, source in sorted(local.items()):
+        users = [each.name for each in after.workloads if volume in volumes.named_volumes(each)]
+        given = _given_seeds(plan, inputs, volume, users)
+        if (seed := seeds.get(volume)) is None:
+            if new := [node for node, digest in given.items() if digest is None]:
+                warnings.append(_format_unsent_warning(after.name, volume, source, new))
+            continue
+        notes.append(f"a new volume {volume} starts with {source.path}: {_list_files(seed)}")
+        has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
+        current = {None} if has_new_secret else {None, folders.digest(seed)}
+        if outdated := [node for node, digest in given.items() if digest not in current]:
+            warnings.append(_format_outdated_warning(after, volume, source, outdated))
+    return replace(plan, notes=(*plan.notes, *notes), warnings=(*plan.warnings, *warnings))
+
+
+def _given_seeds(
+    plan: DeployPlan, inputs: ImpactInput, volume: str, users: Collection[str]
+) -> dict[str, str | None]:
+    """Return, for each device that will mount a volume, its seed's digest; None if it is new."""
+    before = inputs.before.workloads if inputs.before else ()
+    earlier = volumes.seeds_by_volume(before).get(volume)
+    old_users = {each.name for each in before if volume in volumes.named_volumes(each)}
+    old_nodes = {each.before for each in plan.changes if each.workload in old_users}
+    given: dict[str, str | None] = {}
+    for node in sorted({e.node for e in plan.changes if e.node and e.workload in users}):
+        view = inputs.nodes.get(NodeName(node))
+        if view is not None and view.volumes is not None:
+            stored = (e for e in view.volumes if (e.deployment, e.volume) == (plan.name, volume))
+            given[node] = next((each.seed for each in stored), None)
+        elif node in old_nodes:  # no device reports its volumes while the fleet has an old one
+            given[node] = folders.digest(earlier) if earlier else ""
+        else:
+            given[node] = None
+    return given
+
+
+def _list_files(seed: Folder) -> str:
+    names = [
+        each.path + ("/" if each.is_folder else " (encrypted)" if each.secret else "")
+        for each in seed.entries
+    ]
+    hidden = len(names) - MAX_LISTED_FILES
+    return ", ".join(names[:MAX_LISTED_FILES]) + (f" and {hidden} more" if hidden > 0 else "")
+
+
+def _format_unsent_warning(
+    deployment: str, volume: str, source: LocalFolder, nodes: Iterable[str]
+) -> str:
+    """Return the warning for a volume that starts empty, with the command that fills it."""
+    first, *others = nodes
+    target = f"volume/{deployment}/{volume}@{first}:/"
+    problem = f"{source.path} is not sent, so volume {volume} starts empty"
+    if not source.problem:  # an earlier warning says which device cannot receive it
+        return f"{problem}; after the deploy, fill it with: `{_copy_command(source, target)}`"
+    command = shlex.join(("edgectl", "cp", "--archive", "--merge", source.path, target))
+    also = f" (and likewise on {join_truncated(others)})" if others else ""
+    return (
+        f"{problem}: {source.problem}. To fill it, run `{command}`{also} before you deploy, or "
+        f"later between `edgectl stop {deployment}` and `edgectl start {deployment}`"
+    )
+
+
+def _format_outdated_warning(
+    deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]
+) -> str:
+    name = deployment.name
+    services = (e for e in deployment.workloads if volume in volumes.named_volumes(e) and not e.run)
+    commands = [_copy_command(source, f"volume/{name}/{volume}@{nodes[0]}:/")]
+    commands += (f"edgectl restart {name}/{each.name}" for each in services)
+    also = " (and likewise on the other devices)" if nodes[1:] else ""
+    return (
+        f"{source.path} differs from what volume {volume} on {join_truncated(nodes)} was given, "
+        "and a deploy never overwrites a volume. To copy the folder over the volume's files, run "
+        f"`{' && '.join(commands)}`{also}"
+    )
+
+
+def _copy_command(source: LocalFolder, target: str) -> str:
+    return shlex.join(("edgectl", "cp", f"{source.path}/.", target))

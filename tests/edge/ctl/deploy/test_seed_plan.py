@@ -1,0 +1,66 @@
+"""What the deploy preview reports about seeds, depending on the volumes that devices have."""
+
+import pytest
+
+from edge import folders
+from edge.ctl.deploy import seed_plan
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
+from edge.documents import Deployment
+from edge.manifest.drafts import UNRESOLVED_IMAGE, LocalFolder
+from edge.model import Volume, VolumeStatus, Workload
+from edge.model.folders import Folder, FolderEntry
+from edge.placement import NodeView
+
+SEED = Folder(entries=(FolderEntry(path="a.conf", text="1"), FolderEntry(path="k", secret="key")))
+OLD_SEED = Folder(entries=(FolderEntry(path="a.conf", text="0"),))
+
+
+def revision(seed):
+    mounts, seeds = (Volume(source="conf", target="/c"),), {"conf": seed} if seed else {}
+    workload = Workload(name="web", image=UNRESOLVED_IMAGE, volumes=mounts, seeds=seeds)
+    return Deployment(fleet="f", name="shop", version=1, issued_at=0, workloads=(workload,))
+
+
+def stored(digest):
+    return (VolumeStatus(deployment="shop", volume="conf", seed=digest),)
+
+
+def preview(seed, volumes, before=None, changed_secrets=()):
+    change = ReplicaChange(
+        slot="shop/web.1", workload="web", kind="new", node="n1", before="n1" if before else ""
+    )
+    plan = DeployPlan(name="shop", version=1, is_new_version=True, changes=(change,))
+    nodes = {"n1": NodeView(name="n1", site="lab", volumes=volumes)}
+    inputs = ImpactInput(before=before, after=revision(seed), nodes=nodes)
+    local = {"conf": LocalFolder("conf", "" if seed else "too large")}
+    return seed_plan.add_seed_notes(plan, inputs, local, changed_secrets)
+
+
+def test_the_files_of_a_seed_are_listed():
+    (note,) = preview(SEED, ()).notes
+    assert "a.conf" in note
+
+
+@pytest.mark.parametrize(
+    ("seed", "volumes", "before", "is_reported"),
+    [
+        (SEED, (), None, False),
+        (SEED, stored(folders.digest(SEED)), revision(OLD_SEED), False),
+        (SEED, stored(folders.digest(OLD_SEED)), revision(SEED), True),
+        (SEED, stored(""), None, True),
+        (SEED, None, revision(SEED), False),
+        (SEED, None, revision(OLD_SEED), True),
+        (None, (), None, True),
+        (None, stored(""), None, False),
+        (None, None, revision(None), False),
+    ],
+)
+def test_warns_of_a_volume_that_will_not_have_its_folder(seed, volumes, before, is_reported):
+    warnings = preview(seed, volumes, before).warnings
+    assert ["volume/shop/conf@n1:/" in each for each in warnings] == [True] * is_reported
+
+
+def test_a_new_value_of_a_sealed_file_is_a_difference():
+    assert preview(SEED, stored(folders.digest(SEED)), changed_secrets={"shop/key"}).warnings
+    assert not preview(SEED, (), changed_secrets={"shop/key"}).warnings
