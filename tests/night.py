@@ -61,7 +61,7 @@ PARTS = {
         integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
     "compose": Part(10, "the same Compose files under Docker Compose and Tutti", ("compose",)),
-    "volumes": Part(10, "volumes and their data", integration("data image_volumes")),
+    "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(
         15,
         "jobs and functions",

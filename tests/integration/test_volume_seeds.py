@@ -89,6 +89,7 @@ async def test_a_non_root_program_reads_and_writes_its_seed_which_is_never_renew
     assert volume.seed == folders.digest(edited)
 
 
+@pytest.mark.long
 async def test_a_volume_without_a_seed_is_left_alone_even_if_it_is_empty(device, runtime, web):
     device.box.podman("volume", "create", NAME)
     await runtime.create(wanted := seeded(web))
@@ -114,6 +115,7 @@ async def test_seeding_starts_again_after_a_power_cut(device, runtime, web, monk
     assert {each.stat().st_mode & 0o7777 for each in (top, top / "empty")} == {0o777}
 
 
+@pytest.mark.long
 async def test_a_full_disk_leaves_neither_a_volume_nor_a_container(device, runtime, web):
     store = Path((await runtime.info())["store"]["volumePath"])
     store.mkdir(exist_ok=True)
