@@ -47,7 +47,8 @@ def read_reload_signal(table: TomlTable) -> str:
 
 def _check_target(target: str, taken: Mapping[str, str], folders: set[str], place: Place) -> None:
     if mounts.is_system_path(target) or target in mounts.PODMAN_MANAGED_FILES:
-        raise place.error(f"cannot put a file over {target}: the container needs what is there")
+        problem = f"cannot put a file over {target}: the container needs what is there"
+        raise place.error(f"{problem}; use another path")
     if target in taken:
         raise place.error(f"cannot put a file at {target}: {taken[target]} is there already")
     if target.rpartition("/")[0] in folders:

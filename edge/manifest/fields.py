@@ -187,7 +187,9 @@ def expect_list(value: object, place: Place) -> list[object]:
 
 def _check_length(count: int, limit: int, place: Place) -> None:
     if count > limit:
-        raise place.error(f"cannot have {count} entries here: at most {limit} are allowed")
+        raise place.error(
+            f"cannot have {count} entries here: at most {limit} are allowed; remove some"
+        )
 
 
 def _key_hint(key: str, known: list[str]) -> str:

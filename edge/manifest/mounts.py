@@ -34,7 +34,8 @@ def read_volumes(table: TomlTable) -> tuple[Volume, ...]:
             raise place.error(f"cannot mount two volumes at {target}")
         is_host_memory = target == SHM_PATH and mounts[index].source.startswith("/")
         if is_kernel_path(target) and not is_host_memory:
-            raise place.error(f"cannot mount over {target}: it holds the kernel's own files")
+            problem = f"cannot mount over {target}: it holds the kernel's own files"
+            raise place.error(f"{problem}; use another path")
     return mounts
 
 

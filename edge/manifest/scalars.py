@@ -57,7 +57,8 @@ def parse_text(value: object, max_length: int = MAX_TEXT_CHARS) -> str:
     if not isinstance(value, str):
         raise invalid_value_error(value, "write text in quotes")
     if len(value) > max_length:
-        raise invalid_value_error(value, f"the limit is {max_length} characters")
+        advice = "shorten it" + (", or use a mounted file" if max_length >= MAX_TEXT_CHARS else "")
+        raise invalid_value_error(value, f"the limit is {max_length} characters; {advice}")
     if "\0" in value:
         raise invalid_value_error(value, "a NUL character cannot be passed to a program")
     return value

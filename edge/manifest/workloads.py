@@ -310,7 +310,7 @@ def _environment(table: TomlTable) -> dict[str, str]:
     for name, value, place in table.read_entries("env"):
         convert_or_raise_at(name, converters.parse_env_name, place)
         if name in reserved:
-            raise place.error(f"cannot set {name}: the device sets it for each replica")
+            raise place.error(f"cannot set {name}: the device sets it for each replica; rename it")
         env[name] = convert_or_raise_at(value, converters.parse_env_value, place)
     return env
 
