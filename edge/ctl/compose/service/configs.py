@@ -31,6 +31,9 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         source = _definition(project.configs, name, at)
         path = target if target.startswith("/") else f"/{target}"
         content, file = source.get("content"), source.get("file")
+        if content is None and file is not None and _is_on_device(project, file):
+            yield from _device_file(file, path, at)
+            continue
         # With permissions, a config is no longer one of the `files` that can be reloaded.
         yield from _permissions(path, at, has_default=not (file or service.get("x-edge", "reload")))
         if content is not None:
@@ -46,9 +49,12 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
     for name, target, at in _references(service, "secrets"):
         source = _definition(project.secrets, name, at)
         path = posixpath.join(SECRETS_DIR, target)
+        file = source.get("file")
+        if file is not None and _is_on_device(project, file):
+            yield from _device_file(file, path, at)
+            continue
         secret = syntax.to_manifest_name(name)
         yield ManifestField(("secrets", secret), path, at)
-        file = source.get("file")
         yield from _permissions(path, at, has_default=not (file and _is_private(project, file)))
         if file is not None:
             yield SecretSource(name=secret, file=resolve_path(file), at=at)
@@ -57,6 +63,24 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         else:
             full_name = f"{project.name}/{secret}"
             yield Notice(f"set this secret's value with: edgectl secret set {full_name}", at)
+
+
+def _is_on_device(project: ComposeProject, file: YamlCursor) -> bool:
+    """Return whether a ``file`` is an absolute path outside the project's folder."""
+    if not file.text().startswith("/"):
+        return False
+    try:
+        project.files.list_file_sizes(file.text())
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
+def _device_file(file: YamlCursor, target: str, at: YamlCursor) -> Iterator[Translation]:
+    """Mount a file of the device read-only, as Compose does with a file of Docker's host."""
+    yield ManifestField.list_item("volumes", f"{file.text()}:{target}:ro", at)
+    advice = "to send it from this machine, put it next to the Compose file"
+    yield Notice(f"warning: {file.text()} must exist on the device; {advice}", at)
 
 
 def _variable(project: ComposeProject, name: YamlCursor) -> str:

@@ -19,6 +19,7 @@ PRIVILEGED_MODE_HINT = "list what the service needs under x-edge `devices` and `
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
 SYSCTLS_MAX = 32  # `edge.model.Workload.sysctls`
+_CDI_DEVICE = re.compile(r"[\w.-]+/[\w.-]+=\S+")
 _RUNS_PING = re.compile(r"(?:^|[;&|(]|\b(?:while|until|do|if|exec) )\s*(?:/[\w/]+/)?ping(?: |$)")
 
 
@@ -30,7 +31,11 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
     yield from _sysctls(service)
     fields = service.fields
     for entry in fields["devices"].items() if "devices" in fields else ():
-        yield ManifestField.list_item("devices", _device(entry), entry)
+        if entry.is_scalar and _CDI_DEVICE.fullmatch(entry.text()):
+            problem = f"the CDI device {entry.text()} is ignored"
+            yield Notice(f"warning: {problem}; list its files in /dev instead", entry)
+        else:
+            yield ManifestField.list_item("devices", _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
         yield ManifestField.list_item("groups", int(text) if text.isdecimal() else text, entry)
@@ -59,7 +64,7 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
     memory = values.get("memory") or service.fields.get("mem_limit")
     cpus = values.get("cpus") or service.fields.get("cpus")
     pids = values.get("pids") or service.fields.get("pids_limit")
-    if memory is not None and memory.text() not in {"0", ""}:
+    if memory is not None and memory.text() not in {"0", "-1", ""}:
         yield ManifestField(("resources", "memory"), syntax.to_manifest_size(memory), memory)
     if cpus is not None and (count := cpus.as_float()):
         yield ManifestField(("resources", "cpus"), count, cpus)

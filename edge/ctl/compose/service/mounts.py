@@ -21,6 +21,8 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
     target: str
     is_read_only: bool
     at: YamlCursor
+    subpath: str = ""
+    """The folder inside a named volume to mount; "" for all of it."""
     propagation: str = ""
     """The mount propagation mode, such as ``rslave``; "" if the file names none."""
 
@@ -55,12 +57,10 @@ def mount_type(at: YamlCursor) -> str:
 def parse_mount(service: str, at: YamlCursor) -> ComposeMount:
     """Parse an entry in the short or the long syntax."""
     if at.is_map:
-        return _parse_long_mount(at)
+        return _parse_long_mount(service, at)
     parts = at.text().split(":")
-    if len(parts) == 1:  # an anonymous volume
-        name = syntax.to_manifest_name(f"{service}-{parts[0]}")
-        target = posixpath.normpath(parts[0])
-        return ComposeMount(source=name, target=target, is_read_only=False, at=at)
+    if len(parts) == 1:
+        return _anonymous_volume(service, parts[0], at)
     options = parts[2].split(",") if len(parts) > 2 else []  # noqa: PLR2004
     if len(parts) > 3 or not parts[0]:  # noqa: PLR2004 - source, target, options
         raise at.invalid_value_error('write "name:/path/inside" or "./folder:/path/inside:ro"')
@@ -71,15 +71,21 @@ def parse_mount(service: str, at: YamlCursor) -> ComposeMount:
     )
 
 
-def _parse_long_mount(at: YamlCursor) -> ComposeMount:
+def _anonymous_volume(service: str, target: str, at: YamlCursor) -> ComposeMount:
+    name = syntax.to_manifest_name(f"{service}-{target}")
+    return ComposeMount(source=name, target=posixpath.normpath(target), is_read_only=False, at=at)
+
+
+def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
     kind = mount_type(at)
     if kind not in {"bind", "volume"}:
         raise at.error(f'cannot mount a {kind}: write "bind" or "volume"')
     source, target = at.get("source"), at.get("target")
+    if target is not None and source is None and kind == "volume":
+        return _anonymous_volume(service, target.text(), at)
     if target is None or source is None:
-        raise at.error("cannot mount a volume without `source` and `target`")
-    if (part := at.get("volume", "subpath")) is not None:
-        raise part.error("cannot mount a part of a volume: use a separate volume")
+        raise at.error("cannot mount this entry: write both `source` and `target`")
+    part = at.get("volume", "subpath") if kind == "volume" else None
     is_read_only = (flag := at.get("read_only")) is not None and flag.as_bool()
     name = source.text()
     if kind == "bind" and not name.startswith(("/", ".", "~")):
@@ -87,7 +93,12 @@ def _parse_long_mount(at: YamlCursor) -> ComposeMount:
     target_path = posixpath.normpath(target.text())
     propagation = mode.text() if (mode := at.get("bind", "propagation")) is not None else ""
     return ComposeMount(
-        source=name, target=target_path, is_read_only=is_read_only, at=at, propagation=propagation
+        source=name,
+        target=target_path,
+        is_read_only=is_read_only,
+        at=at,
+        propagation=propagation,
+        subpath=part.text() if part else "",
     )
 
 

@@ -82,12 +82,18 @@ def _hosts(service: ComposeService) -> Iterator[Translation]:
     if at is None:
         return
     if at.is_map:
-        entries = [(f"{name}:{e.text()}", e) for name, e in at.mapping_entries().items()]
+        lists = {name: e.as_list() or (e,) for name, e in at.mapping_entries().items()}
+        entries = [(f"{name}:{each[0].text()}", each[0]) for name, each in lists.items()]
+        for name, (_, *others) in lists.items():
+            if others:
+                yield Notice(f"warning: {name} gets only its first address; list one", others[0])
     else:
         entries = [(entry.text(), entry) for entry in at.items()]
     for text, entry in entries:
         name, _, address = text.strip(":").replace("=", ":", 1).partition(":")
-        if address != HOST_GATEWAY:
+        if not address:  # an unset variable
+            yield Notice(f"warning: {name} has no address and is ignored; write NAME:IP", entry)
+        elif address != HOST_GATEWAY:
             yield ManifestField(("hosts", name), address.strip("[]"), entry)
         elif name not in DEVICE_HOST_NAMES:
             yield IgnoredKey(f"{name}:{address}", entry, f"use {DEVICE_HOST_NAMES[0]}")
@@ -99,10 +105,10 @@ def _served(service: ComposeService) -> dict[str, YamlCursor]:
     for text, entry in ports.container_ports(service).items():
         served |= dict.fromkeys(_container_ports(text), entry)
     for entry in service.get_list("expose"):
-        text = entry.text()
-        if not _EXPOSED.fullmatch(text):
+        text = entry.text().rpartition(":")[2]  # Compose also accepts HOST:CONTAINER here
+        if text and not _EXPOSED.fullmatch(text):
             raise entry.invalid_value_error('write the port inside the container, "80" or "53/udp"')
-        served |= dict.fromkeys(_container_ports(text.rstrip("/")), entry)
+        served |= dict.fromkeys(_container_ports(text.rstrip("/")) if text else (), entry)
     container_name = service.get("container_name")
     for name in (service.name, container_name.text() if container_name else ""):
         numbers = service.project.referenced_ports.get(name, ())

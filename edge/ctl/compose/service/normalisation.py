@@ -4,13 +4,14 @@ Examples are a repeated list item, a path that ends in ``/``, and an empty value
 variable left. Settings from ``x-edge`` are in manifest syntax already, and stay as they are.
 """
 
+import math
 import posixpath
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from edge.ctl.compose.models import APPEND_TO_LIST_MARKER, ManifestField, Notice, Translation
-from edge.manifest import converters, mounts
+from edge.manifest import converters, mounts, scalars, sections, workloads
 from edge.manifest.line_numbers import KeyPath
 from edge.model import SIGNALS
 
@@ -25,6 +26,13 @@ NAME_PARSERS: Mapping[str, Callable[[object], str]] = {
     "env": converters.parse_env_name,
 }
 """The names that Docker does not validate. A service runs without an invalid one."""
+MAXIMUMS: Mapping[KeyPath, float] = {
+    ("stop_after",): workloads.STOP_TIMEOUT_RANGE[1],
+    ("health", "every"): sections.PROBE_INTERVAL_RANGE[1],
+    ("health", "timeout"): sections.PROBE_TIMEOUT_RANGE[1],
+    ("health", "start_period"): sections.START_PERIOD_RANGE[1],
+    ("health", "fail_after"): 1000,  # `edge.model.Health.fail_after`
+}
 SIGNAL_NAMES = {str(number): f"SIG{name}" for name, number in SIGNALS.items()}
 
 
@@ -41,10 +49,12 @@ def normalise_settings(outcomes: Sequence[Translation]) -> list[Translation]:
 
 def _normalise(field: ManifestField) -> Iterator[Translation]:
     key, value = str(field.path[0]), field.value
-    if not isinstance(value, str):
-        yield field
-    elif key in OPTIONAL_TEXTS and not value:
+    if (key in OPTIONAL_TEXTS and value == "") or (key == "shm_size" and value == "0GiB"):
         return
+    if field.path in MAXIMUMS:
+        yield from _limited(field)
+    elif not isinstance(value, str):
+        yield field
     elif problem := _name_problem(field):
         yield Notice(f"warning: this {key} setting is ignored: {problem}", field.at)
     elif key == "user":
@@ -52,16 +62,28 @@ def _normalise(field: ManifestField) -> Iterator[Translation]:
         yield replace(field, value=f"{user or 0}:{group}".removesuffix(":"))
         if not user:
             yield Notice("warning: the user is empty, so it runs as root; set `user`", field.at)
-    elif key == "working_folder":
-        yield replace(field, value=posixpath.normpath(value).replace("//", "/"))
-    elif key == "stop_signal":
-        yield replace(field, value=SIGNAL_NAMES.get(value, value))
-    elif key == "devices":
-        yield replace(field, value=":".join(map(posixpath.normpath, value.split(":"))))
     elif key == "tmpfs" and value.partition(":")[0] == mounts.SHM_PATH:
         yield _shared_memory(field)
     else:
-        yield field
+        yield replace(field, value=_canonical_text(key, value))
+
+
+def _canonical_text(key: str, text: str) -> str:
+    if key == "stop_signal":
+        return SIGNAL_NAMES.get(text, text)
+    if key in {"working_folder", "devices", "volumes"}:
+        return ":".join(posixpath.normpath(each).replace("//", "/") for each in text.split(":"))
+    return text.lower() if key == "serves" else text
+
+
+def _limited(field: ManifestField) -> Iterator[Translation]:
+    """Yield a duration or count, lowered to the manifest's maximum."""
+    limit, value = MAXIMUMS[field.path], field.value
+    number = value if isinstance(value, int) else scalars.duration_parser(0, math.inf)(value)
+    yield field if number <= limit else replace(field, value=int(limit))
+    if number > limit:
+        unit = " s" if isinstance(value, str) else ""
+        yield Notice(f"warning: {value} is lowered to {limit:.0f}{unit}, the maximum", field.at)
 
 
 def _shared_memory(tmpfs: ManifestField) -> Translation:

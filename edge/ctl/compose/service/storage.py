@@ -15,11 +15,9 @@ from edge.ctl.compose.models import (
     Translation,
     VolumeMapping,
 )
-from edge.ctl.compose.service import host_paths, local_paths, mounts, syntax
+from edge.ctl.compose.service import host_paths, local_paths, mounts, syntax, volume_drivers
 from edge.ctl.compose.service.mounts import ComposeMount
 from edge.manifest.mounts import KERNEL_FOLDERS
-
-DEFAULT_VOLUME_DRIVERS = ("", "local", "default")
 
 
 def translate_mounts(service: ComposeService) -> Iterator[Translation]:
@@ -104,18 +102,15 @@ def _mount(service: ComposeService, mount: ComposeMount) -> Iterator[Translation
 
 
 def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translation]:
-    """Translate a named volume. One that ``driver_opts`` binds to a folder becomes a host path."""
+    """Translate a named volume."""
     declared = service.project.volumes.get(mount.source)
     if declared is not None and declared.is_map:
-        options = declared.get("driver_opts")
-        driver = declared.get("driver")
-        if driver is not None and driver.text() not in DEFAULT_VOLUME_DRIVERS:
-            problem = f"cannot use the driver {driver.quoted_value}"
-            raise driver.error(f"{problem}: remove this option to use a local volume")
-        if options is not None:
-            yield from _driver_opts_volume(mount, options)
+        if volume_drivers.has_driver(declared):
+            yield from volume_drivers.translate_driver_volume(mount, declared)
             return
         yield from _external_volume_notice(service, mount, declared)
+    if mount.subpath:
+        raise mount.at.error("cannot mount a part of a volume (`subpath`): use a separate volume")
     name = syntax.to_manifest_name(mount.source)
     yield mounts.volume_field(mount, name)
     yield VolumeMapping(name, mount.source, mount.at)
@@ -131,16 +126,6 @@ def _external_volume_notice(
         dest = f"{service.project.name}/{service.workload}:{mount.target}"
         command = f"edgectl cp FOLDER/. {shlex.quote(dest)}"
         yield Notice(f"{notice}; fill it with: {command}", mount.at)
-
-
-def _driver_opts_volume(mount: ComposeMount, options: YamlCursor) -> Iterator[Translation]:
-    """Yield a volume whose ``driver_opts`` describe what to mount."""
-    device, kind = options.get("device"), options.get("type")
-    fs_type = kind.text() if kind is not None else "none"
-    if device is None or fs_type not in {"none", "bind"}:
-        problem = f"cannot mount {fs_type} volumes: mount the file system on the device yourself"
-        raise options.error(f"{problem}, and use that path: /mnt/x:{mount.target}")
-    yield from host_paths.bind_mount(mount, device.text(), is_created=False)
 
 
 def _tmpfs_volume(at: YamlCursor) -> ManifestField:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from edge.errors import ManifestError
 from tests.support.compose_files import conversion_notices, service
 
 DEFAULTS = """CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID
@@ -46,11 +45,6 @@ def test_translates_devices_groups_and_ulimits():
     assert result["security"]["read_only"] is True
     assert result["security"]["seccomp"] == "unconfined"
     assert result["ulimits"] == {"nofile": 1024, "memlock": {"soft": -1, "hard": -1}}
-
-
-def test_rejects_a_cdi_device_name():
-    with pytest.raises(ManifestError, match='write a device such as "/dev/ttyUSB0"'):
-        service("devices: ['nvidia.com/gpu=all']")
 
 
 def test_translates_the_replica_count():

@@ -60,7 +60,7 @@ volumes:
 """
     result = converted(text).content["workload"]["web"]
     assert result["volumes"] == ["/srv/x:/x"]
-    with pytest.raises(ManifestError, match="cannot mount nfs volumes"):
+    with pytest.raises(ManifestError, match="cannot mount this volume"):
         converted(text.replace("none", "nfs"))
     with pytest.raises(ManifestError, match='cannot use the driver "rclone"'):
         converted(text.replace("local", "rclone"))
