@@ -67,7 +67,7 @@ MIN_CPU_QUOTA = 1_000  # microseconds; the kernel refuses less
 TMP_FOLDER_MODE = 0o1777  # world-writable and sticky, like /tmp
 RLIMIT_UNLIMITED = 2**64 - 1  # RLIM_INFINITY
 TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
-DEFAULT_SHM_BYTES = 64 * MIB  # the default of Docker and Podman
+DEFAULT_SHM_BYTES = 64 * MIB  # Docker's default; that of Podman 4.3 is slightly less
 NEWEST_CAPABILITIES = ("BPF", "CHECKPOINT_RESTORE", "PERFMON")
 """Podman rejects these names before Linux 5.9. None of them is a default."""
 SHM_PATH = "/dev/shm"  # noqa: S108 - a path inside a container
@@ -286,7 +286,7 @@ def _shared_memory(spec: Mapping[str, Any]) -> dict[str, Any]:
 
     Databases and browsers need it even in a read-only container, and it hides no image files.
     """
-    size = f"size={spec.get('shm_size') or DEFAULT_SHM_BYTES}"
+    size = f"size={spec['shm_size']}"
     options = ("rw", "nosuid", "nodev", "noexec", "notmpcopyup", "mode=1777", size)
     return _tmpfs_mount(SHM_PATH, options)
 
@@ -310,9 +310,10 @@ def _process_fields(workload: Workload, host: HostSettings) -> dict[str, Any]:
         "entrypoint": list(workload.entrypoint),
         "user": workload.user,
         "work_dir": workload.working_folder,
+        "create_working_dir": bool(workload.working_folder),
         "stop_signal": _signal_number(workload.stop_signal),
         "timezone": workload.timezone,
-        "shm_size": workload.shm_size,
+        "shm_size": workload.shm_size or DEFAULT_SHM_BYTES,
         "groups": list(workload.groups),
         "sysctl": dict(workload.sysctls),
         "r_limits": _ulimits(workload, host),
