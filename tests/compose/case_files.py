@@ -20,6 +20,7 @@ import base64
 import re
 from collections.abc import Mapping
 from pathlib import Path
+from random import Random
 
 import msgspec
 import yaml
@@ -31,7 +32,8 @@ FOLDER = Path(__file__).parent / "cases"
 TABLE = "reference/compose.md#differences-from-docker-compose"
 FILE_MARKER = re.compile(r"^-- (\S+)(?: ([0-7]{3}))? --\n", re.MULTILINE)
 UPDATE_PREFIX = "update/"
-BINARY_SUFFIX = ".base64"
+DECODERS = {".base64": base64.b64decode, ".random": lambda size: Random(0).randbytes(int(size))}
+"""Suffixes for binary files: the text is the encoded content, or the size in bytes."""
 ABSENT = "(absent)"
 """The value of an observation that was not recorded."""
 Observations = Mapping[str, str]
@@ -78,8 +80,10 @@ def parse_case(name: str, text: str) -> Case:
 
 
 def _parse_file(path: str, mode: str | None, text: str) -> ProjectFile:
-    content = base64.b64decode(text) if path.endswith(BINARY_SUFFIX) else text.encode()
-    return ProjectFile(path.removesuffix(BINARY_SUFFIX), content, int(mode or "644", 8))
+    suffix, content = Path(path).suffix, text.encode()
+    if suffix in DECODERS:
+        path, content = path.removesuffix(suffix), DECODERS[suffix](text)
+    return ProjectFile(path, content, int(mode or "644", 8))
 
 
 def documented_differences() -> set[str]:
