@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from edge import text_utils
 from edge.ctl.compose import sources
 from edge.ctl.compose.document.env_file import EnvFileParser
-from edge.ctl.compose.document.interpolation import Scope
+from edge.ctl.compose.document.interpolation import Scope, TooLargeError
 from edge.ctl.compose.document.nodes import (
     YAML_FALSE_LITERALS,
     YAML_TRUE_LITERALS,
@@ -106,6 +106,10 @@ def _read_env_files(
     """
     project = service.project.sources.scopes[service.at.node.file]
     parser = EnvFileParser(Scope(ChainMap(project.values, own), project))  # type: ignore[arg-type]
+    try:  # a name without a value copies a variable without any interpolation
+        project.budget.spend(sum(map(len, own.values())))
+    except TooLargeError as error:
+        raise service.at.error(str(error)) from error
     origins: dict[str, YamlCursor] = {}
     for at in _files(service):
         _read_env_file(service.project.sources, at, parser)

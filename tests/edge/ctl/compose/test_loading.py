@@ -58,6 +58,12 @@ def test_aliases_of_a_large_value_are_refused():
         converted(f"{text}services: {{{services}}}", {".env": DOUBLING})
 
 
+def test_many_copies_of_a_large_variable_are_refused():
+    shell = dict.fromkeys((f"B{n}" for n in range(250)), "x" * 100_000)
+    with pytest.raises(ManifestError, match="add up to"):
+        converted(f"services: {{a: {{image: a.b/c, environment: {[*shell]}}}}}", environment=shell)
+
+
 def test_nested_aliases_are_merged_without_expanding_them():
     levels = [", ".join(f"k{k}: *a{n}" for k in range(9)) for n in range(11)]
     text = "x-0: &a0 {a: b}\n" + "".join(
