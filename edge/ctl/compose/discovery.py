@@ -11,7 +11,12 @@ from edge.ctl.compose.models import ProjectFiles
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.compose.sources import EMPTY_FILE, SourceFiles
 
-OVERRIDE_SUFFIXES = (".override.yml", ".override.yaml")
+OVERRIDE_NAMES = (
+    "compose.override.yml",
+    "compose.override.yaml",
+    "docker-compose.override.yml",
+    "docker-compose.override.yaml",
+)
 """In Compose's order of preference."""
 _TRUE = frozenset({"1", "t", "true"})
 
@@ -38,8 +43,7 @@ def discover(
     values = sources.read_variables(Scope(dict(os.environ)), env_files, "").values
     names = _split(setting("COMPOSE_FILE", values), values.get("COMPOSE_PATH_SEPARATOR") or ":")
     if not names and default:
-        overrides = (Path(default).stem + suffix for suffix in OVERRIDE_SUFFIXES)
-        names = (default, *[*filter(os.path.lexists, overrides)][:1])
+        names = (default, *[*filter(os.path.lexists, OVERRIDE_NAMES)][:1])
     if not env_files and names and os.path.dirname(names[0]):  # noqa: PTH120
         folders = (Path(names[0]).parent, Path())  # the current folder's `.env` takes precedence
         env_files = tuple(str(each / ".env") for each in folders if (each / ".env").is_file())

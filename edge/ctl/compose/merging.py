@@ -138,8 +138,10 @@ def _normalise(node: YamlNode, rule: str, *, is_lenient: bool) -> YamlNode:
     elif rule in _NAME_LISTS:
         entries = {each.text(): _default_entry(each.node, rule) for each in at.items()}
     elif rule == f"{SERVICE}.extra_hosts":
-        pairs = ((each.node, *_HOST_SEPARATOR.split(each.text(), 1), "") for each in at.items())
-        entries = {host: replace(item, text=address) for item, host, address, *_ in pairs}
+        entries = {}
+        for item in at.items():
+            host, address, *_ = [*_HOST_SEPARATOR.split(item.text(), maxsplit=1), ""]
+            entries[host] = replace(item.node, text=address)
     else:
         return node
     return MapNode(entries=entries, file=node.file, line=node.line)

@@ -104,7 +104,7 @@ def _read_env_files(
     A line can refer to the project's variables, to ``environment`` (``own``) and to earlier lines,
     in that order of precedence.
     """
-    project = service.project.sources.scopes[service.at.node.file]
+    project = service.project.sources.scopes[service.fields.get("env_file", service.at).node.file]
     parser = EnvFileParser(Scope(ChainMap(project.values, own), project))  # type: ignore[arg-type]
     try:  # a name without a value copies a variable without any interpolation
         project.budget.spend(sum(map(len, own.values())))

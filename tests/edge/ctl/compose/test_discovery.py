@@ -48,6 +48,11 @@ def test_the_override_file_is_merged_only_without_a_file_name(edgectl, words, co
     assert ("is ignored" in messages) == (command is None)
 
 
+def test_the_override_file_need_not_match_the_name_of_the_main_file(edgectl):
+    Path("compose.override.yaml").rename("docker-compose.override.yml")
+    assert edgectl("convert")[0]["workload"]["web"]["command"] == ["override"]
+
+
 def test_compose_variables_apply_only_without_a_file_name(edgectl, monkeypatch):
     Path(".env").write_text("COMPOSE_FILE=compose.yaml:sub/prod.yaml\nCOMPOSE_PROFILES=a,tools")
     monkeypatch.setenv("COMPOSE_PROJECT_NAME", "Other")

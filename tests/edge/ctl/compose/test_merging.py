@@ -111,7 +111,12 @@ def merged(base, override, name="web"):
         ("ports: ['80:80']", "ports: ['81:80']", "ports", ["80:80", "81:80"]),
         ("ports: ['80:80']", "ports: [{published: 80, target: 80}]", "ports", ["80:80"]),
         ("ports: ['80:80']", "ports: !reset []", "ports", None),
-        ("volumes: ['a:/x/']", "volumes: [{source: b, target: /x}]", "volumes", ["b:/x"]),
+        (
+            "volumes: ['a:/x/']",
+            "volumes: [{type: volume, source: b, target: /x}]",
+            "volumes",
+            ["b:/x"],
+        ),
         (
             "extra_hosts: ['a:10.0.0.1']",
             "extra_hosts: {b: 10.0.0.2}",
