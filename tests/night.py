@@ -61,6 +61,11 @@ PARTS = {
         integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
     ),
     "compose": Part(10, "the same Compose files under Docker Compose and Tutti", ("compose",)),
+    "stacks": Part(
+        5,
+        "init programs in Compose services, and Swarm stack files",
+        integration("compose_privileges swarm_stack"),
+    ),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(
         15,

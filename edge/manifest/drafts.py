@@ -14,6 +14,7 @@ import msgspec
 
 from edge.errors import ManifestError
 from edge.manifest.fields import Place
+from edge.manifest.swarm import SwarmPlacement
 from edge.model import Image, Workload
 from edge.names import DeploymentName
 from edge.rollout.shapes import WHOLE, Rollout
@@ -121,6 +122,8 @@ class Manifest:
     """Secret name → value, for secrets in a Compose file; empty for a TOML manifest."""
     optional_secrets: frozenset[str] = field(default=frozenset(), compare=False)
     """The secrets in ``given`` that may be deployed as plain text if they cannot be encrypted."""
+    swarm: Mapping[str, SwarmPlacement] = field(default_factory=dict, compare=False)
+    """Workload name → its placement settings that come from a Swarm stack file."""
     local_folders: Mapping[str, LocalFolder] = field(default_factory=dict, compare=False)
     """Volume name → the folder of its seed, or the one that a Compose file cannot send."""
 

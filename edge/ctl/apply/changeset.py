@@ -17,7 +17,15 @@ from edge.ctl.apply import fleet_file, voter_changes
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
-from edge.ctl.deploy import images, manifests, planner, rotation_watch, submission, watch
+from edge.ctl.deploy import (
+    host_labels,
+    images,
+    manifests,
+    planner,
+    rotation_watch,
+    submission,
+    watch,
+)
 from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
@@ -72,6 +80,8 @@ def compute_changes(
         opened, {e.name: [draft.template for draft in e.workloads] for e in folder.manifests}
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
+    can_approve = is_yes or is_dry or sys.stdin.isatty()
+    rows = host_labels.with_host_labels(opened, rows, folder.manifests, can_approve=can_approve)
     nodes = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
     resolved = [each.resolve_workloads(rows.nodes) for each in lookups]

@@ -114,7 +114,12 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
     given = {item.name: _secret_value(item, files) for item in result.secrets}
     optional = frozenset(item.name for item in result.secrets if item.is_optional)
     return replace(
-        parsed, workloads=drafts, section=SERVICES_KEY, given=given, optional_secrets=optional
+        parsed,
+        workloads=drafts,
+        section=SERVICES_KEY,
+        swarm=result.swarm,
+        given=given,
+        optional_secrets=optional,
     )
 
 

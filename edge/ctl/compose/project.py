@@ -37,9 +37,10 @@ from edge.ctl.compose.service import (
     storage,
     syntax,
 )
-from edge.ctl.compose.swarm import detection
+from edge.ctl.compose.swarm import detection, stack
 from edge.errors import ManifestError
 from edge.manifest.line_numbers import KeyPath
+from edge.manifest.swarm import SwarmPlacement
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 TUTTI_EXTENSION_KEY = "x-edge"
@@ -70,6 +71,8 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     secrets: tuple[SecretSource, ...]
     files: Mapping[str, str]
     """Inline configs that must be written next to the manifest, by file name."""
+    swarm: Mapping[str, SwarmPlacement] = {}
+    """Workload name → its placement settings that come from Swarm's keys."""
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -180,21 +183,28 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         table, origins = build_workload_table(e for e in own if isinstance(e, ManifestField))
         if "run" in table:  # a job's exit code decides its success
             table.pop("health", None)
-        tables[workload] = {k: table[k] for k in (*KEYS_WRITTEN_FIRST, *table) if k in table}
+        tables[workload] = table
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}
+    swarm = stack.translate_stack(project, services, tables)
+    tagged += swarm.notices
+    tables = {name: _in_written_order(table) for name, table in swarm.tables.items()}
     head: dict[str, object] = {"name": project.name}
     if len(tables) > 1:  # they share folders, and wait for each other
         head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
-    head |= project.extension
+    head |= swarm.head | project.extension
     for item in tables.values() if not head.get("together") else ():
         item.pop("needs", None)
     is_split = len(tables) > 1 and not head["together"] and "together" not in project.extension
     notices = [*diagnostics.format_notices(tagged)]
-    notices += [diagnostics.NOT_COLOCATED_NOTICE] if is_split else []
+    split_notice = (
+        stack.INDEPENDENT_NOTICE if project.is_swarm else diagnostics.NOT_COLOCATED_NOTICE
+    )
+    notices += [split_notice] if is_split else []
     return ConversionResult(
         content={**head, "workload": tables},
         origins=places,
+        swarm=swarm.placements,
         notices=tuple(notices),
         secrets=tuple(secrets),
         files=_inline_files([item for _, item in tagged]),
@@ -207,6 +217,10 @@ def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
     used = [each.value for each in fields if each.path[0] in {"files", "mounts"}]
     inline = (each for each in outcomes if isinstance(each, InlineConfig))
     return {each.name: each.text for each in inline if each.name in used}
+
+
+def _in_written_order(table: Mapping[str, object]) -> dict[str, object]:
+    return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
 
 
 def _translate(

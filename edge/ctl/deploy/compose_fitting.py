@@ -3,14 +3,14 @@
 The converter sees only the file. What it adds by itself must not get a deploy refused.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 import msgspec
 
 from edge import placement
 from edge.ctl.compose import privileges
 from edge.documents import Scope
-from edge.model import Workload
+from edge.model import Port, Workload
 from edge.placement import NodeView, volumes
 from edge.text_utils import join_truncated
 from edge.trust import host_access
@@ -28,6 +28,13 @@ class FleetState(msgspec.Struct, frozen=True, kw_only=True):
     """The workloads of the previous revision, by name."""
     image_volumes: Mapping[str, Sequence[str]] = {}
     """Workload name → the `VOLUME` paths of its image."""
+    devices: Mapping[str, Collection[str]] = {}
+    """Workload name → the devices of its current replicas."""
+    site_ports: Sequence[tuple[str, Port]] = ()
+    """The ports that other deployments publish on every device, with the deployment's name."""
+
+    def has_device(self, name: str) -> bool:
+        return any(node.name == name for node in self.nodes)
 
     def eligible_devices(self, workload: Workload) -> list[NodeView]:
         return [

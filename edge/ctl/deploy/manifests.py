@@ -18,12 +18,14 @@ from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, Comp
 from edge.ctl.deploy import (
     compose_fitting,
     downgrade,
+    host_labels,
     images,
     kubernetes,
     local_folders,
     overrides,
     planner,
     seed_plan,
+    swarm_fitting,
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
@@ -210,9 +212,12 @@ def prepare_from_file(
     rows = planner.fetch_fleet_state(opened, parsed.name, templates)
     approvals: tuple[Node, ...] = ()
     if options.node:
+        rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
+    can_approve = is_yes or is_dry or sys.stdin.isatty()
+    rows = host_labels.with_host_labels(opened, rows, [parsed], can_approve=can_approve)
+    if rows.labels:
         from edge.ctl.secrets import approval_prompt  # rarely needed
 
-        rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
         approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
     request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
     request = replace(request, can_retry=True)
@@ -264,6 +269,7 @@ def build_request(
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
         local_folders=parsed.local_folders,
+        swarm=parsed.swarm,
         is_compose=parsed.section != "workload",
     )
 
@@ -274,8 +280,12 @@ def _fit_compose_to_fleet(
     """Return a Compose request without the defaults that the fleet cannot meet, and warnings."""
     if not request.is_compose:
         return request, ()
-    before = opened.ledger.deployments.get(request.name)
+    known = opened.ledger.deployments
+    before = known.get(request.name)
     views = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    devices: dict[str, set[str]] = {}
+    for slot, node in device_rows.devices_by_replica(rows.replicas, request.name).items():
+        devices.setdefault(workload_of(slot), set()).add(node)
     fleet = compose_fitting.FleetState(
         nodes=device_rows.with_extra_labels(views, rows.labels),
         scope=opened.local_operator.scope,
@@ -283,9 +293,14 @@ def _fit_compose_to_fleet(
         image_volumes=images.volumes_by_workload(
             opened, request.workloads, request.declared_volumes
         ),
+        devices=devices,
+        site_ports=swarm_fitting.site_ports(e for e in known.values() if e is not before),
     )
-    workloads, warnings = compose_fitting.fit_workloads(request.workloads, fleet)
-    return replace(request, workloads=workloads), warnings
+    workloads, dropped = swarm_fitting.fit_placements(
+        request.workloads, request.swarm, fleet, is_together=request.together
+    )
+    workloads, warnings = compose_fitting.fit_workloads(workloads, fleet)
+    return replace(request, workloads=workloads), (*dropped, *warnings)
 
 
 def _downgrade_for_old_machines(

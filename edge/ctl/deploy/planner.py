@@ -36,6 +36,7 @@ from edge.documents import Deployment, Scope, Voters
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.manifest.drafts import LocalFolder
+from edge.manifest.swarm import SwarmPlacement
 from edge.model import Workload
 from edge.names import NodeName
 from edge.placement import replica_counts
@@ -70,6 +71,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Volume name → the local folder that it is meant to start with."""
     is_compose: bool = False
     """Whether the request comes from a Compose file, which assumes a single machine."""
+    swarm: Mapping[str, SwarmPlacement] = {}
+    """Workload name → its placement settings that come from a Swarm stack file."""
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
     is_forced: bool = False

@@ -17,6 +17,7 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
+from edge.ctl.compose.swarm import detection
 from edge.model.folders import MAX_USER_ID, FolderEntry
 
 SECRETS_DIR = "/run/secrets"
@@ -26,6 +27,11 @@ PERMISSION_BITS = 0o777
 
 def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translation]:
     """Translate a Compose service's configs into files, and its secrets into encrypted ones."""
+    yield from _configs(service)
+    yield from _secrets(service)
+
+
+def _configs(service: ComposeService) -> Iterator[Translation]:
     project = service.project
     for name, target, at in _references(service, "configs"):
         source = _definition(project.configs, name, at)
@@ -44,8 +50,17 @@ def translate_configs_and_secrets(service: ComposeService) -> Iterator[Translati
         elif (variable := source.get("environment")) is not None:
             yield ManifestField(("files", path), name, at)
             yield InlineConfig(name, _variable(project, variable))
+        elif detection.is_external(source):  # only secrets are stored outside a deployment
+            secret = syntax.to_manifest_name(f"{name}-config" if name in project.secrets else name)
+            yield ManifestField(("secrets", secret), path, at)
+            command = f"edgectl secret set {project.name}/{secret} --from-file FILE"
+            yield Notice(f"set this config's content with: {command}", at)
         else:
             raise source.error("this config has no source: write `file: …` or `content: …`")
+
+
+def _secrets(service: ComposeService) -> Iterator[Translation]:
+    project = service.project
     for name, target, at in _references(service, "secrets"):
         source = _definition(project.secrets, name, at)
         path = posixpath.join(SECRETS_DIR, target)

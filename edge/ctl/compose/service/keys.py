@@ -82,7 +82,17 @@ UNSUPPORTED_KEYS = {
     "use_api_socket": "devices run Podman and have no Docker socket",
     "volumes_from": "list the volumes under `volumes`",
 }
-TRANSLATED_DEPLOY_KEYS = frozenset({"mode", "replicas", "resources", "restart_policy"})
+TRANSLATED_DEPLOY_KEYS = frozenset(
+    {
+        "mode",
+        "placement",
+        "replicas",
+        "resources",
+        "restart_policy",
+        "rollback_config",
+        "update_config",
+    }
+)
 """The keys under ``deploy`` that are translated."""
 PREPROCESSED_KEYS = frozenset({"profiles", "extends"})
 """Compose service keys that are resolved earlier, when services are selected and merged."""

@@ -79,10 +79,6 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
 def _replicas(service: ComposeService) -> Iterator[Translation]:
     at = service.get("deploy", "replicas") or service.get("scale")
     yield ManifestField(("replicas",), 1 if at is None else at.as_int(), at or service.at)
-    mode = service.get("deploy", "mode")
-    if mode is not None and mode.text() == "global":
-        advice = 'for one replica per device, write x-edge: { every: "*" }'
-        yield Notice(f"mode global is ignored, so the service runs once; {advice}", mode)
 
 
 def _security(service: ComposeService) -> Iterator[Translation]:

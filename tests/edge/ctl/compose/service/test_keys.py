@@ -51,9 +51,10 @@ def test_an_ignored_key_that_changes_behaviour_is_a_warning(line):
 
 def test_reports_ignored_parts_of_translated_keys():
     notices = conversion_notices(
-        "deploy: {placement: {constraints: [a]}, resources: {reservations: {cpus: 1}}}"
+        "deploy: {endpoint_mode: dnsrr, resources: {reservations: {cpus: 1}}}"
         "\nsecurity_opt: ['apparmor:unconfined', 'no-new-privileges:true']"
     )
     assert notices == (
-        "ignored: deploy.placement, deploy.resources.reservations, security_opt apparmor:unconfined"
+        "ignored: deploy.endpoint_mode, deploy.resources.reservations,"
+        " security_opt apparmor:unconfined"
     )

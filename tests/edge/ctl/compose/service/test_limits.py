@@ -50,7 +50,6 @@ def test_translates_devices_groups_and_ulimits():
 def test_translates_the_replica_count():
     assert service("deploy: {replicas: 3}")["replicas"] == 3
     assert service("scale: 2")["replicas"] == 2
-    assert "the service runs once" in conversion_notices("deploy: {mode: global}")
 
 
 def test_sysctls_are_ignored_on_the_host_network():
