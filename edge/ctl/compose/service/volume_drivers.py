@@ -13,6 +13,7 @@ from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import ManifestField, Notice, Translation, VolumeMapping
 from edge.ctl.compose.service import host_paths, mounts, syntax
 from edge.ctl.compose.service.mounts import ComposeMount
+from edge.manifest.scalars import quote_value
 
 DEFAULT_DRIVERS = ("", "local", "default")
 NETWORK_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3")
@@ -43,7 +44,8 @@ def translate_driver_volume(mount: ComposeMount, declared: YamlCursor) -> Iterat
         yield from _bound_folder(mount, device)
     else:
         at = declared.get("driver_opts" if is_local else "driver") or declared
-        problem = "cannot mount this volume" if is_local else f"cannot use the driver {driver}"
+        problem = f"cannot use the driver {quote_value(driver)}"
+        problem = "cannot mount this volume" if is_local else problem
         advice = f"mount the storage on the device, and write its path: /mnt/x:{mount.target}"
         raise at.error(f"{problem}: {advice}; or remove this key to use a local volume")
 
