@@ -76,7 +76,7 @@ services:
   db:
     image: REGISTRY/web:1
     expose: [80]
-    healthcheck: {test: [CMD, "true"], interval: 1s}
+    healthcheck: {test: "exit 0", interval: 1s}
   web:
     image: REGISTRY/web:1
     depends_on: [db]

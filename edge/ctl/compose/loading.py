@@ -59,7 +59,7 @@ def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> 
     name = options.project_name or _declared_name(roots, scope) or request.name
     if not syntax.to_manifest_name(name):
         problem = "cannot deploy without a name: write `name: …` at the top"
-        raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file)
+        raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file, line=1)
     compose_name = _NOT_IN_PROJECT_NAME.sub("", name.lower()).lstrip("_-")
     named_scope = Scope({PROJECT_NAME_VARIABLE: compose_name, **scope.values}, scope)
     resolver = references.ReferenceResolver(reader)
