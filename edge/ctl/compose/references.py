@@ -11,12 +11,14 @@ from msgspec.structs import replace
 from edge.ctl.compose import merging, sources
 from edge.ctl.compose.document import interpolation, yaml_parser
 from edge.ctl.compose.document.interpolation import Scope
-from edge.ctl.compose.document.nodes import MapNode, YamlCursor, YamlNode
+from edge.ctl.compose.document.nodes import MapNode, ScalarNode, YamlCursor, YamlNode
 from edge.ctl.compose.service.environment import resolve_path
 from edge.ctl.compose.sources import SourceFiles
 from edge.errors import ManifestError
 
 TOP_LEVEL_SECTIONS = ("services", "volumes", "secrets", "configs", "networks")
+PATH_KEYS = frozenset({"env_file", "file", "include", "path", "source", "volumes"})
+MAX_SCANNED_NODES = 10_000
 MAX_LOADED_FILES = 200  # three for each service; symlinks can make the number endless
 
 
@@ -78,7 +80,29 @@ class ReferenceResolver:
             text = self._files.read_text(name, sources.COMPOSE_FILE_NAMES)
         except (OSError, ValueError) as error:
             raise at.error(f"cannot read {name}: {sources.explain(error)}") from error
-        return self._interpolate(parse_root(text, name), scope, folder)
+        root = parse_root(text, name)
+        if misplaced := self._misplaced_file(root, folder):
+            problem = f"Docker Compose would look for this file in {folder or '.'}; move it there"
+            self._files.warn(misplaced.error(problem))
+            folder = posixpath.dirname(name)
+        return self._interpolate(root, scope, folder)
+
+    def _misplaced_file(self, root: MapNode, folder: str) -> YamlCursor | None:
+        """Return a path that exists next to an included file, but not in its project's folder.
+
+        Version 0.2.0 took every path as relative to the file that contains it.
+        """
+        if posixpath.normpath(folder) == posixpath.normpath(root.folder):
+            return None
+        for at in YamlCursor(node=root).walk_descendants(MAX_SCANNED_NODES):
+            if isinstance(at.node, ScalarNode) and PATH_KEYS.intersection(at.path[-2:]):
+                path = at.node.text.partition(":")[0]
+                old, new = (
+                    posixpath.normpath(posixpath.join(e, path)) for e in (root.folder, folder)
+                )
+                if self._files.is_file(old) and not self._files.is_file(new):
+                    return at
+        return None
 
     def _extend(self, services: Mapping[str, YamlCursor], at: YamlCursor) -> YamlNode:
         """Return a service merged with all the services that it ``extends``."""

@@ -1,17 +1,14 @@
 """Reads the Compose files and env files of a project, and collects the warnings about them."""
 
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from errno import EACCES, EFBIG
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from edge import text_utils
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope
 from edge.errors import ManifestError
-
-if TYPE_CHECKING:
-    from edge.ctl.compose.models import ProjectFiles
 
 DEFAULT_ENV_FILE = ".env"
 EMPTY_FILE = "/dev/null"
@@ -21,10 +18,20 @@ COMPOSE_FILE_NAMES = ("*.yaml", "*.yml")
 """Outside its folder, a project can read only files with these names, and so no keys or logins."""
 
 
+class FileReader(Protocol):
+    """The part of `edge.ctl.compose.models.ProjectFiles` that this module needs."""
+
+    def read(self, name: str) -> bytes:
+        """Return a file in the project's folder."""
+
+    def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
+        """Return a file in any folder, if its real name matches one of ``patterns``."""
+
+
 class SourceFiles:
     """The files that define a project, as opposed to those that its services mount."""
 
-    def __init__(self, files: "ProjectFiles", *, is_confined: bool, named: Sequence[str]) -> None:
+    def __init__(self, files: FileReader, *, is_confined: bool, named: Sequence[str]) -> None:
         """Files outside the project's folder are refused if ``is_confined``, and else reported.
 
         ``named`` are the files from the command line, which need no report.
@@ -54,6 +61,14 @@ class SourceFiles:
             if name not in self._named:
                 self.notices[f"reading {name}, which is outside the project's folder"] = None
         return text_utils.decode_text(content)
+
+    def is_file(self, name: str) -> bool:
+        """Return whether the project's folder has a readable file of this name."""
+        try:
+            self._files.read(name)
+        except OSError:
+            return False
+        return True
 
     def read_variables(
         self, outer: Scope, names: Sequence[str], folder: str, *, is_lenient: bool = False

@@ -4,9 +4,9 @@ It is an error in ``${NAME:?}``, and where an empty string would run another ima
 service without its password, or put data in another place.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 
+from edge.ctl.compose.document import password_variables
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, UnsetVariable, YamlCursor
 from edge.errors import ManifestError
 
@@ -22,28 +22,6 @@ STRICT_KEYS = frozenset(_STRICT.split())
 Do not add to them: version 0.2.0 accepts unset variables everywhere else.
 """
 SCANNED_SECTIONS = ("name", "volumes", "secrets", "configs", "networks", "x-edge")
-_PASSWORD_NAME = re.compile(
-    r"(?i)(?:PASS(?:WORD|WD|PHRASE)?|_PWD?|SECRET|(?:SECRET|PRIVATE|ENCRYPTION|MASTER)_?KEY)\d*$"
-)
-"""Tokens and API keys do not count: they are usually for optional features."""
-_SWITCH_NAME = re.compile(r"(?i)(?:^|_)(?:ALLOW|ENABLE|DISABLE|USE|RANDOM)_|BYPASS$")
-_BEFORE_PASSWORD = re.compile(r"(?i)(?:://[^/@:\s]*:|pass(?:word|wd)?=)\Z")
-_LOOKBEHIND_LENGTH = 100  # enough for the user name in a URL
-
-
-def describe(variable: UnsetVariable) -> str:
-    """Return ``variable X is not set``, with the message from ``${X:?message}``."""
-    message = f" ({variable.problem})" if variable.problem else ""
-    return f"variable {variable.name} is not set{message}"
-
-
-def is_password(variable: UnsetVariable, key: str, text: str) -> bool:
-    """Return whether a variable stands for a password in the value ``text`` of ``key``."""
-    if any(_PASSWORD_NAME.search(e) and not _SWITCH_NAME.search(e) for e in (variable.name, key)):
-        return True
-    before = text[max(0, variable.offset - _LOOKBEHIND_LENGTH) : variable.offset]
-    is_port = before.endswith(":") and not text.startswith("@", variable.offset)
-    return _BEFORE_PASSWORD.search(before) is not None and not is_port
 
 
 def check(
@@ -62,7 +40,7 @@ def check(
                 advice = f"add {variable.name}=… to the .env file next to the Compose file"
                 if not variable.is_required:
                     advice += f", or write ${{{variable.name}:-}} if it may be empty"
-                problem = at.error(f"{describe(variable)}, but {need}: {advice}")
+                problem = at.error(f"{variable.description}, but {need}: {advice}")
                 (errors if is_strict else risky).setdefault(variable.name, problem)
             elif not variable.is_indirect:  # else the env file's parser has warned
                 harmless.setdefault(variable.name, at)
@@ -94,7 +72,7 @@ def _why_needed(
             return f"it is in the source of a mount, which is now {text!r}"
         case ("services", _, "environment", step):
             key = step if isinstance(step, str) else text.partition("=")[0]
-    return "it is used as a password" if is_password(variable, key, text) else ""
+    return "it is used as a password" if password_variables.is_password(variable, key, text) else ""
 
 
 def _scalars_with_unset_variables(

@@ -10,8 +10,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from edge.ctl.compose import unset_variables
-from edge.ctl.compose.document import interpolation
+from edge.ctl.compose.document import interpolation, password_variables
 from edge.ctl.compose.document.interpolation import InterpolationError, Scope, TooLargeError
 from edge.ctl.compose.document.nodes import UnsetVariable
 from edge.errors import ManifestError
@@ -144,8 +143,8 @@ class EnvFileParser:
             self._warn(f"{name} is not interpolated: {error}")
             value, unset = template, ()
         for variable in unset:
-            is_fatal = variable.is_required or unset_variables.is_password(variable, name, value)
-            problem = unset_variables.describe(variable)
+            is_fatal = variable.is_required or password_variables.is_password(variable, name, value)
+            problem = variable.description
             advice = "set it, or put the value in single quotes to keep a literal $"
             if is_fatal and not is_lenient and not variable.is_indirect:
                 raise InterpolationError(f"cannot set {name}: {problem}; {advice}")

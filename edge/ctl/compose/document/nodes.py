@@ -44,6 +44,11 @@ class UnsetVariable(msgspec.Struct, frozen=True, gc=False):
     is_indirect: bool = False
     """Whether it is missing from the value of another variable, which an env file defines."""
 
+    @property
+    def description(self) -> str:
+        """Return ``variable X is not set``, with the message from ``${X:?message}``."""
+        return f"variable {self.name} is not set" + (f" ({self.problem})" if self.problem else "")
+
 
 class YamlNode(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """A node of a YAML file; ``file`` is relative to the main Compose file."""

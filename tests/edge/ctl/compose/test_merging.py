@@ -183,3 +183,13 @@ services:
     notices = "\n".join(converted(text, files).notices)
     assert "s/.env:1" in notices
     assert "missing.env" in notices
+
+
+@pytest.mark.parametrize(("env_file", "has_warning"), [("other/a.env", False), ("s/a.env", True)])
+def test_paths_are_relative_to_project_directory_unless_the_files_are_missing(
+    env_file, has_warning
+):
+    files = {"s/c.yaml": "services: {a: {image: a.b/c, env_file: a.env}}", env_file: "A=1"}
+    result = converted("include: [{path: s/c.yaml, project_directory: other}]", files)
+    assert result.content["workload"]["a"]["env"] == {"A": "1"}
+    assert any(each.startswith("warning: s/c.yaml:1") for each in result.notices) == has_warning
