@@ -15,6 +15,8 @@ from edge.units import KIB
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64
+GIT_FOLDER = ".git"
+"""Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
 TOO_LARGE_MESSAGE = f"it does not fit in a deployment ({folders.BUDGET // KIB}KiB for all folders)"
 
 
@@ -55,7 +57,7 @@ def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[Fol
     """Yield the entries below the last of ``parents``, or the path of each one that is skipped."""
     if len(parents) > MAX_DEPTH:
         raise OSError(EFBIG, TOO_LARGE_MESSAGE)
-    for child in sorted(parents[-1].iterdir()):
+    for child in sorted(e for e in parents[-1].iterdir() if e.name != GIT_FOLDER):
         name = child.name.encode(errors="replace").decode()  # a signed document is UTF-8
         path, target = prefix + name, _link_target(child) if child.is_symlink() else child
         is_inside = target is not None and target.is_relative_to(project)

@@ -1,11 +1,12 @@
 """What a deploy does with local folders: which volumes it seeds, and which it leaves alone."""
 
 import shlex
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
 from edge import folders
+from edge.ctl.deploy.downgrade import COMPOSE_SCHEMA
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
@@ -32,7 +33,7 @@ def add_seed_notes(
         given = _given_seeds(plan, inputs, volume, users)
         if (seed := seeds.get(volume)) is None:
             if new := [node for node, digest in given.items() if digest is None]:
-                warnings.append(_format_unsent_warning(after.name, volume, source, new))
+                warnings.append(_format_unsent_warning(inputs, volume, source, new))
             continue
         notes.append(f"a new volume {volume} starts with {source.path}: {_list_files(seed)}")
         has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
@@ -73,36 +74,43 @@ def _list_files(seed: Folder) -> str:
 
 
 def _format_unsent_warning(
-    deployment: str, volume: str, source: LocalFolder, nodes: Iterable[str]
+    inputs: ImpactInput, volume: str, source: LocalFolder, nodes: list[str]
 ) -> str:
     """Return the warning for a volume that starts empty, with the command that fills it."""
-    first, *others = nodes
-    target = f"volume/{deployment}/{volume}@{first}:/"
-    problem = f"{source.path} is not sent, so volume {volume} starts empty"
-    if not source.problem:  # an earlier warning says which device cannot receive it
-        return f"{problem}; after the deploy, fill it with: `{_copy_command(source, target)}`"
+    name, view = inputs.after.name, inputs.nodes.get(NodeName(nodes[0]))
+    problem = (
+        f"{source.path} is not sent, so volume {volume} on {join_truncated(nodes)} starts empty"
+    )
+    problem += f": {source.problem}" if source.problem else ""  # else an earlier warning says why
+    if view is not None and 0 < view.schema < COMPOSE_SCHEMA:  # it cannot restore a volume
+        copy = _format_copy(inputs.after, volume, source, nodes)
+        return f"{problem}. To fill it after the deploy, run {copy}"
+    target = f"volume/{name}/{volume}@{nodes[0]}:/"
     command = shlex.join(("edgectl", "cp", "--archive", "--merge", source.path, target))
-    also = f" (and likewise on {join_truncated(others)})" if others else ""
     return (
-        f"{problem}: {source.problem}. To fill it, run `{command}`{also} before you deploy, or "
-        f"later between `edgectl stop {deployment}` and `edgectl start {deployment}`"
+        f"{problem}. To fill it, run `{command}`{_likewise(nodes)} before you deploy, or "
+        f"later between `edgectl stop {name}` and `edgectl start {name}`"
     )
 
 
 def _format_outdated_warning(
     deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]
 ) -> str:
-    name = deployment.name
-    services = (e for e in deployment.workloads if volume in volumes.named_volumes(e) and not e.run)
-    commands = [_copy_command(source, f"volume/{name}/{volume}@{nodes[0]}:/")]
-    commands += (f"edgectl restart {name}/{each.name}" for each in services)
-    also = " (and likewise on the other devices)" if nodes[1:] else ""
     return (
         f"{source.path} differs from what volume {volume} on {join_truncated(nodes)} was given, "
         "and a deploy never overwrites a volume. To copy the folder over the volume's files, run "
-        f"`{' && '.join(commands)}`{also}"
+        + _format_copy(deployment, volume, source, nodes)
     )
 
 
-def _copy_command(source: LocalFolder, target: str) -> str:
-    return shlex.join(("edgectl", "cp", f"{source.path}/.", target))
+def _format_copy(deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]) -> str:
+    """Return the commands that copy a folder into a volume in use, and restart its services."""
+    target = f"volume/{deployment.name}/{volume}@{nodes[0]}:/"
+    services = (e for e in deployment.workloads if volume in volumes.named_volumes(e) and not e.run)
+    commands = [shlex.join(("edgectl", "cp", f"{source.path}/.", target))]
+    commands += (f"edgectl restart {deployment.name}/{each.name}" for each in services)
+    return f"`{' && '.join(commands)}`{_likewise(nodes)}"
+
+
+def _likewise(nodes: list[str]) -> str:
+    return " (and likewise for the other devices)" if nodes[1:] else ""

@@ -61,6 +61,10 @@ def test_a_folder_is_signed_once_with_binary_files_empty_folders_and_modes(proje
     assert [each.template.volumes[0].read_only for each in parsed.workloads] == [True, False]
 
 
+def test_git_history_is_not_sent(project):
+    assert seeds(project({"c/.git/HEAD": b"1", "c/a": b"1"}, web=["./c:/c"]))["c"].keys() == {"a"}
+
+
 def test_links_are_copied_only_from_within_the_project(project, tmp_path):
     (conf := tmp_path / "conf").mkdir()
     for name, target in {"in": "../shared", "out": "/etc/passwd", "loop": ".", "no": "no"}.items():

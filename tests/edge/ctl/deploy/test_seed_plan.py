@@ -26,12 +26,12 @@ def stored(digest):
     return (VolumeStatus(deployment="shop", volume="conf", seed=digest),)
 
 
-def preview(seed, volumes, before=None, changed_secrets=()):
+def preview(seed, volumes, before=None, changed_secrets=(), schema=11):
     change = ReplicaChange(
         slot="shop/web.1", workload="web", kind="new", node="n1", before="n1" if before else ""
     )
     plan = DeployPlan(name="shop", version=1, is_new_version=True, changes=(change,))
-    nodes = {"n1": NodeView(name="n1", site="lab", volumes=volumes)}
+    nodes = {"n1": NodeView(name="n1", site="lab", volumes=volumes, schema=schema)}
     inputs = ImpactInput(before=before, after=revision(seed), nodes=nodes)
     local = {"conf": LocalFolder("conf", "" if seed else "too large")}
     return seed_plan.add_seed_notes(plan, inputs, local, changed_secrets)
@@ -59,6 +59,11 @@ def test_the_files_of_a_seed_are_listed():
 def test_warns_of_a_volume_that_will_not_have_its_folder(seed, volumes, before, is_reported):
     warnings = preview(seed, volumes, before).warnings
     assert ["volume/shop/conf@n1:/" in each for each in warnings] == [True] * is_reported
+
+
+def test_an_old_device_gets_a_command_that_it_supports():
+    (new,), (old,) = (preview(None, None, schema=number).warnings for number in (11, 10))
+    assert ("--archive" in new, "--archive" in old) == (True, False)
 
 
 def test_a_new_value_of_a_sealed_file_is_a_difference():
