@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from edge import revision_diff
+from edge.ctl.apply import mounted_files
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
@@ -102,6 +103,7 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "files": dict(names),
         "env": workload.env if workload.values else _escaped(workload.env),
     }
+    formatted |= mounted_files.manifest_keys(workload)
     table |= {key: value for key, value in formatted.items() if value}
     return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
 

@@ -7,7 +7,7 @@ import click
 from msgspec.structs import replace
 
 from edge import files
-from edge.ctl.apply import changeset, export, promotion
+from edge.ctl.apply import changeset, export, mounted_files, promotion
 from edge.ctl.apply.folder import read_manifest_folder
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
 from edge.ctl.deploy import data_warnings, evictions, local_folders, overrides, submission
@@ -111,9 +111,10 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
             terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")
     workloads = tuple(map(overrides.without_overrides, deployment.workloads))
     exported = export.export_manifest(replace(deployment, workloads=workloads))
+    mounted = mounted_files.entries_by_path(workloads)
     if into is None:
         terminal.print_data(exported.text.rstrip())
-        for file_name in (*exported.files, *exported.folders):
+        for file_name in (*exported.files, *exported.folders, *(["the mounts"] if mounted else [])):
             terminal.print_message(f"note: use --into FOLDER to also get {file_name}")
         return
     into.mkdir(parents=True, exist_ok=True)
@@ -123,3 +124,6 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     for source, contents in exported.folders.items():
         local_folders.write_folder(into / source, contents)
         terminal.print_message(f"{into / source}/")
+    for path, entry in mounted.items():
+        local_folders.write_entry(into / path, entry)
+        terminal.print_message(f"{into / path}")

@@ -54,9 +54,21 @@ def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[T
 
 
 def _with_volumes(own: Sequence[Translation], sent: set[str]) -> Iterator[Translation]:
+    fields = [each for each in own if isinstance(each, ManifestField)]
+    taken = {f"{e.value}:".split(":")[1] for e in fields if e.path[0] == "volumes"}
+    taken |= {str(e.value).partition(":")[0] for e in fields if e.path[0] == "tmpfs"}
     for each in own:
-        is_dropped = isinstance(each, FolderMount) and each.value not in sent
-        yield from each.fallback if isinstance(each, FolderMount) and is_dropped else (each,)
+        if not isinstance(each, FolderMount):
+            yield each
+        elif each.value not in sent:
+            yield from each.fallback
+        elif (target := each.path[1]) in taken:
+            problem = f"{target} is mounted twice, so {each.value} is mounted file by file"
+            yield Notice(f"warning: {problem}; remove one of the mounts", each.at)
+            for path in (entry.path for entry in each.folder.entries if not entry.is_folder):
+                yield ManifestField(("files", f"{target}/{path}"), f"{each.value}/{path}", each.at)
+        else:
+            yield each
 
 
 def read_file(
@@ -78,12 +90,19 @@ def read_file(
 def choose_keys(own: Sequence[Translation], project: ComposeProject) -> Iterator[Translation]:
     """Move a workload's files to `mounts` unless `files` delivers them unchanged."""
     paths = {each.path for each in own if isinstance(each, ManifestField)}
+    secrets = {
+        e.path: e.value for e in own if isinstance(e, ManifestField) and e.path[0] == "secrets"
+    }
+    targets = [*secrets.values(), *(path[-1] for path in paths if path[0] in {"files", "mounts"})]
     size = count = 0
     for each in own:
         if not isinstance(each, ManifestField):
             yield each
             continue
-        file = None if "x-edge" in each.at.path else read_file(each, own, project)
+        is_own = "x-edge" in each.at.path
+        if each.path[0] == "permissions" and not is_own and each.path[1] not in targets:
+            continue  # a later entry has replaced its secret
+        file = None if is_own else read_file(each, own, project)
         field = each
         if file is not None:
             fits = size + len(file.content) <= FILES_MAX and count < MAX_FILE_COUNT

@@ -7,7 +7,7 @@ from stat import S_ISDIR, S_ISREG
 
 import msgspec
 
-from edge import folders
+from edge import files, folders
 from edge.errors import ConfigError
 from edge.folders import FolderContents
 from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
@@ -51,6 +51,17 @@ def write_folder(top: Path, folder: Folder) -> None:
             (top / entry.path).chmod(entry.mode)
     except OSError as error:
         raise ConfigError(f"cannot create {error.filename or top}: {error.strerror}") from error
+
+
+def write_entry(path: Path, entry: FolderEntry) -> None:
+    """Create a file or folder; an existing file is never overwritten."""
+    try:
+        (path if entry.is_folder else path.parent).mkdir(parents=True, exist_ok=True)
+        if not entry.is_folder:
+            files.create(path, entry.content)
+            path.chmod(entry.mode)
+    except OSError as error:
+        raise ConfigError(f"cannot create {path}: {error.strerror}") from error
 
 
 def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[FolderEntry | str]:

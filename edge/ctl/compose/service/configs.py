@@ -61,7 +61,8 @@ def _configs(service: ComposeService) -> Iterator[Translation]:
 
 def _secrets(service: ComposeService) -> Iterator[Translation]:
     project = service.project
-    for name, target, at in _references(service, "secrets"):
+    references = [*_references(service, "secrets")]
+    for index, (name, target, at) in enumerate(references):
         source = _definition(project.secrets, name, at)
         path = posixpath.join(SECRETS_DIR, target)
         file = source.get("file")
@@ -69,6 +70,13 @@ def _secrets(service: ComposeService) -> Iterator[Translation]:
             yield from _device_file(file, path, at)
             continue
         secret = syntax.to_manifest_name(name)
+        if any(other == name and to != target for other, to, _ in references[index + 1 :]):
+            # A manifest mounts each secret once. The last entry keeps the name.
+            secret = syntax.to_manifest_name(f"copy-{index}-{name}")
+            if not (source.get("file") or source.get("environment")):
+                problem = f"{path} is not mounted: an external secret can have only one target"
+                yield Notice(f"warning: {problem}; declare a second secret", at)
+                continue
         yield ManifestField(("secrets", secret), path, at)
         yield from _permissions(path, at, has_default=not (file and _is_private(project, file)))
         if file is not None:

@@ -4,13 +4,15 @@ import pytest
 from msgspec.structs import replace
 
 from edge import manifest, revision_diff
-from edge.ctl.deploy import downgrade, manifests
+from edge.ctl.apply import export, mounted_files
+from edge.ctl.deploy import downgrade, local_folders, manifests
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.model import Volume
 from edge.model.folders import Permissions
 from edge.placement import substitution
 from edge.trust import host_access
+from tests.support import builders
 
 KEY = "-----BEGIN PRIVATE KEY-----\nm4rker\n"
 
@@ -162,3 +164,27 @@ def test_old_devices_get_what_they_can_read(load):
 def test_manifest_refuses(line):
     with pytest.raises(ManifestError):
         manifest.parse(f'name = "a"\n[workload.w]\nimage = "a.b/c"\n{line}')
+
+
+def test_secret_can_have_two_targets(load):
+    top = "secrets: {pw: {file: a}}"
+    web = load("secrets: [{source: pw, target: one}, pw]", {"a": "a"}, top)
+    assert {*web.secrets.values()} == {*web.permissions} == {"/run/secrets/one", "/run/secrets/pw"}
+
+
+def test_folder_over_a_volume_is_still_accepted(load):
+    web = load("volumes: ['/srv/x:/d', './d:/d:ro']", {"d/a": "a"})
+    assert web.files == {"/d/a": "a"}
+
+
+def test_exported_manifest_has_the_same_mounts(load, tmp_path):
+    files = {"d/e/a.sh": "a", "d/key": KEY, "f/b": b"\0", "pw": "p"}
+    service = "volumes: ['./d:/d:ro', './f/b:/b', '/srv/x:/x:ro'], secrets: [pw]"
+    web = replace(load(service, files, "secrets: {pw: {file: pw}}"), image=builders.image())
+    for path, entry in mounted_files.entries_by_path([web]).items():
+        local_folders.write_entry(tmp_path / "out" / path, entry)
+    file = tmp_path / "out/app.toml"
+    file.write_text(export.export_manifest(builders.deployment("app", workloads=(web,))).text)
+    again = manifests.load_manifest(file).workloads[0].template
+    for field in ("mounts", "permissions", "volumes"):
+        assert getattr(again, field) == getattr(web, field)

@@ -20,6 +20,7 @@ from edge.model import (
     Volume,
     Workload,
 )
+from edge.model.folders import Folder, Mount, Permissions
 from edge.names import NodeName, Slot
 from edge.placement import Placement, Unmatched, Unplaced
 from node.containers import container_spec
@@ -125,6 +126,9 @@ NON_DEFAULTS = {
     "load_balancing": "spread",
     "files": {"/etc/app.conf": "a = 1"},
     "values": ("table",),
+    "mounts": {"/www": Mount("html", folder=Folder())},
+    "permissions": {"/run/secrets/token": Permissions()},
+    "timezone": "local",
     "reload": "HUP",
     "disk": a.image(),
 }
