@@ -66,7 +66,7 @@ class VolumeSeeder:
         for volume in listing.deployment_volumes():
             stored = listing.podman[volume.podman_volume_name]
             given, current = (stored.labels or {}).get(SEED_LABEL, ""), ""
-            if folder := seeds.get((volume.deployment, volume.volume)):
+            if (folder := seeds.get((volume.deployment, volume.volume))) is not None:
                 with suppress(EdgeError):  # its secrets have not arrived
                     contents = self._contents(volume.deployment, folder)
                     current = seed_archive.build_label(folder, contents)

@@ -97,6 +97,13 @@ async def test_a_volume_without_a_seed_is_left_alone_even_if_it_is_empty(device,
     assert [each.seed for each in await runtime.volumes([deployment(wanted)])] == [""]
 
 
+@pytest.mark.long
+async def test_an_empty_seed_lets_the_user_write_where_the_image_does_not(device, runtime, web):
+    await runtime.create(wanted := seeded(web, Folder(), user="1234:99"))
+    container = await device.running(wanted)
+    assert await runtime.execute(container.id, ["touch", "/www/new"], within=30) == 0
+
+
 async def test_seeding_starts_again_after_a_power_cut(device, runtime, web, monkeypatch):
     def lose_a_file(top, _contents):
         Path(top, "run.sh").write_bytes(b"")

@@ -46,6 +46,8 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     source: str
     """The folder, relative to the Compose file."""
     size: int
+    is_empty: bool
+    """An empty seed still makes the volume writable for the container's user."""
     secrets: Mapping[str, str]
     """Secret name → path in the folder."""
 
@@ -71,17 +73,16 @@ def choose_seeds(
         path, origins[volume] = posixpath.normpath(posixpath.join(base, source)), at
         try:
             folder, skipped = files.read_folder(path)
-            if folder.entries:
-                candidates.append(_candidate(volume, source, folder, known))
+            candidates.append(_candidate(volume, source, folder, known))
         except OSError as error:
             local[volume] = LocalFolder(path, _explain(error))
             continue
-        if folder.entries:
-            local[volume] = LocalFolder(path)
+        local[volume] = LocalFolder(path)
         if skipped:
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
             notices.append(f"warning: {place}: {path} lacks {join_truncated(skipped)}: {why}")
+    empty = {each.volume for each in candidates if each.is_empty}
     content, secrets = without_seeds(result).content, list(result.secrets)
     room = _free_bytes(bare)
     for each in sorted(candidates, key=lambda each: (each.size, each.volume)):
@@ -91,6 +92,7 @@ def choose_seeds(
             continue
         content, room = extended, room - each.size
         secrets += _secret_sources(each, path, origins[each.volume])
+    local = {volume: folder for volume, folder in local.items() if volume not in empty}
     notices[:0] = result.notices
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 
@@ -132,7 +134,9 @@ def _candidate(volume: str, source: str, folder: Folder, known: Collection[str])
         secrets[name] = entry.path
         entries.append(FolderEntry(path=entry.path, mode=entry.mode, secret=name))
     size = folders.encoded_size(Folder(entries=tuple(entries))) + len(volume)
-    return _Candidate(volume=volume, source=source, size=size, secrets=secrets)
+    return _Candidate(
+        volume=volume, source=source, size=size, is_empty=not entries, secrets=secrets
+    )
 
 
 def _holds_credential(entry: FolderEntry, known: Collection[str]) -> bool:

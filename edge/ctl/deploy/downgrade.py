@@ -55,7 +55,8 @@ def _without_internal(workload: Workload) -> tuple[Workload, str]:
 
 
 def _without_seeds(workload: Workload) -> tuple[Workload, str]:
-    loss = "a new volume starts without the contents of its folder" if workload.seeds else ""
+    has_contents = any(folder.entries for folder in workload.seeds.values())
+    loss = "a new volume starts without the contents of its folder" if has_contents else ""
     return secret_files.without_seeds(workload), loss
 
 

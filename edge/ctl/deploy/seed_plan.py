@@ -35,6 +35,8 @@ def add_seed_notes(
             if new := [node for node, digest in given.items() if digest is None]:
                 warnings.append(_format_unsent_warning(inputs, volume, source, new))
             continue
+        if not seed.entries:  # it only sets the owner
+            continue
         notes.append(f"a new volume {volume} starts with {source.path}: {_list_files(seed)}")
         has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
         current = {None} if has_new_secret else {None, folders.digest(seed)}

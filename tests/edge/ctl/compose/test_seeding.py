@@ -61,6 +61,12 @@ def test_a_folder_is_signed_once_with_binary_files_empty_folders_and_modes(proje
     assert [each.template.volumes[0].read_only for each in parsed.workloads] == [True, False]
 
 
+def test_an_empty_folder_is_a_seed_and_a_missing_one_is_not(project, tmp_path):
+    (tmp_path / "empty").mkdir()
+    parsed = project({}, web=["./empty:/e", "./missing:/m"])
+    assert (seeds(parsed), parsed.local_folders) == ({"empty": {}}, {})
+
+
 def test_git_history_is_not_sent(project):
     assert seeds(project({"c/.git/HEAD": b"1", "c/a": b"1"}, web=["./c:/c"]))["c"].keys() == {"a"}
 
