@@ -51,7 +51,7 @@ def deploy(lab: Lab, host: str) -> None:
 
 
 def replicas(lab: Lab, workload: str) -> list[dict]:
-    return [row for row in lab.rows("ps") if row["slot"].startswith(f"stack/{workload}")]
+    return [row for row in lab.rows("ps") if row["workload"].startswith(workload)]
 
 
 def test_services_run_where_the_stack_file_says(lab):
