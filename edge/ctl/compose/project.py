@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from edge.ctl.compose import diagnostics, loading, mistakes, mounted_files, sealing
+from edge.ctl.compose import diagnostics, loading, mistakes, mounted_files, sealing, stack_files
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.loading import ConversionRequest
@@ -37,7 +37,7 @@ from edge.ctl.compose.service import (
     storage,
     syntax,
 )
-from edge.ctl.compose.swarm import detection, stack
+from edge.ctl.compose.swarm import stack
 from edge.errors import ManifestError
 from edge.manifest.line_numbers import KeyPath
 from edge.manifest.swarm import SwarmPlacement
@@ -99,7 +99,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),
         dependencies=start_order.read_dependencies(services),
-        is_swarm=detection.is_stack_file(top, services),
+        is_swarm=stack_files.is_stack_file(top, services),
         node=request.options.node,
         extension=_top_level_extension(top),
         variables=loaded.variables,
@@ -192,7 +192,7 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     head: dict[str, object] = {"name": project.name}
     if len(tables) > 1:  # they share folders, and wait for each other
         head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
-    head |= swarm.head | project.extension
+    head |= {**swarm.head, **project.extension}
     for item in tables.values() if not head.get("together") else ():
         item.pop("needs", None)
     is_split = len(tables) > 1 and not head["together"] and "together" not in project.extension

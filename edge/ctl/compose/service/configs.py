@@ -5,6 +5,7 @@ import stat
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
+from edge.ctl.compose import stack_files
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.models import (
     ComposeProject,
@@ -17,7 +18,6 @@ from edge.ctl.compose.models import (
 )
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import resolve_path
-from edge.ctl.compose.swarm import detection
 from edge.model.folders import MAX_USER_ID, FolderEntry
 
 SECRETS_DIR = "/run/secrets"
@@ -50,7 +50,7 @@ def _configs(service: ComposeService) -> Iterator[Translation]:
         elif (variable := source.get("environment")) is not None:
             yield ManifestField(("files", path), name, at)
             yield InlineConfig(name, _variable(project, variable))
-        elif detection.is_external(source):  # only secrets are stored outside a deployment
+        elif stack_files.is_external(source):  # only secrets are stored outside a deployment
             secret = syntax.to_manifest_name(f"{name}-config" if name in project.secrets else name)
             yield ManifestField(("secrets", secret), path, at)
             command = f"edgectl secret set {project.name}/{secret} --from-file FILE"

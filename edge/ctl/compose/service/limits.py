@@ -113,9 +113,9 @@ def _capabilities(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField.list_item("security.root_capabilities", name, service.at)
     if (added or defaults) and not _has_no_new_privileges(service):
         yield ManifestField(("security", "privileges"), value=True, at=service.at)
-    if "NET_RAW" not in {*added, *dropped} and defaults and (at := _ping_command(service)):
+    if "NET_RAW" not in {*added, *dropped} and defaults and (ping := _ping_command(service)):
         notice = "BusyBox's and Debian 12's ping need NET_RAW, which is not a default here"
-        yield Notice(f"{notice}: if ping fails, write `cap_add: [NET_RAW]`", at)
+        yield Notice(f"{notice}: if ping fails, write `cap_add: [NET_RAW]`", ping)
 
 
 def _has_no_new_privileges(service: ComposeService) -> bool:

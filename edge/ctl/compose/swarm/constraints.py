@@ -6,7 +6,7 @@ from edge import names
 from edge.ctl.compose.document.nodes import ListNode, YamlCursor
 from edge.ctl.compose.models import Notice
 from edge.ctl.compose.selection import NODE_LABEL
-from edge.ctl.compose.swarm.detection import find, text_at
+from edge.ctl.compose.stack_files import find, text_at
 
 ARCHITECTURE_LABEL = f"{names.FACT_PREFIX}arch"
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "armv6l": "arm"}

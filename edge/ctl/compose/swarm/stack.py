@@ -13,8 +13,8 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeProject, Notice
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.service import process
+from edge.ctl.compose.stack_files import GLOBAL_MODES, JOB_MODES, TEMPLATE, find, text_at
 from edge.ctl.compose.swarm import constraints, templates, updates
-from edge.ctl.compose.swarm.detection import GLOBAL_MODES, JOB_MODES, TEMPLATE, find, text_at
 from edge.manifest.swarm import SwarmPlacement
 
 Table = dict[str, Any]
@@ -69,7 +69,8 @@ def translate_stack(
     for service in services.values():
         _apply_job_mode(service)
     head: Table = {}
-    placements, notices = {}, []
+    placements: dict[str, SwarmPlacement] = {}
+    notices: list[tuple[str, Notice]] = []
     if project.is_swarm:
         placements = _place_services(project, services)
         for service in services.values():

@@ -4,7 +4,7 @@ import re
 from collections.abc import Mapping
 
 from edge.ctl.compose.selection import NODE_LABEL
-from edge.ctl.compose.swarm.detection import TEMPLATE
+from edge.ctl.compose.stack_files import TEMPLATE
 
 DEVICE_NAME_FIELDS = ("Node.Hostname", "Node.ID")
 ADVICE = "read the variable EDGE_NODE or EDGE_SLOT in the container instead"

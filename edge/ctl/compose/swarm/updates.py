@@ -12,7 +12,7 @@ import msgspec
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import Notice
 from edge.ctl.compose.service import syntax
-from edge.ctl.compose.swarm.detection import find, text_at
+from edge.ctl.compose.stack_files import find, text_at
 from edge.errors import ManifestError
 from edge.manifest import rollout, scalars
 from edge.units import DAY
