@@ -318,10 +318,10 @@ def test_a_compose_file_is_downgraded_until_its_machines_are_upgraded(release, t
         def deploy() -> tuple[int, str]:
             """Deploy the stack and check it; return its revision and the downgrade warning."""
             lines = lab.edgectl("deploy", str(file), "--on", "n1", "--yes").stderr.splitlines()
-            page = wait(lambda: lab.fetch("n1"), "the published port to answer")
+            wait(lambda: lab.fetch("n1"), "the published port to answer")
             script = "cat /conf/a /run.sh && wget -qO- http://db/"
             output = lab.edgectl("exec", "stack/web", "--", "sh", "-c", script).stdout
-            assert output == f"texttext{page}"
+            assert output == "texttextweb 1 on db-1\n"
             (revision,) = {row["revision"] for row in lab.rows("ps", "stack")}
             return revision, "".join(each for each in lines if "too old to run" in each)
 

@@ -125,6 +125,7 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """The folder of the main Compose file; manifest paths are relative to it."""
     workloads: Mapping[str, str]
     """Name of each selected service → name of its workload."""
+    services: Mapping[str, YamlCursor]
     volumes: Mapping[str, YamlCursor]
     secrets: Mapping[str, YamlCursor]
     configs: Mapping[str, YamlCursor]
@@ -151,6 +152,14 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     def is_awaited(self, name: str, condition: str) -> bool:
         """Return whether any service depends on the named one with this condition."""
         return any(e[name].condition == condition for e in self.dependencies.values() if name in e)
+
+    def find_service(self, reference: str) -> str:
+        """Return the service that ``NAME``, ``service:NAME`` or ``container:NAME`` means, or ""."""
+        kind, _, name = reference.rpartition(":")
+        for service, at in self.services.items() if kind == "container" else ():
+            if (own := at.get("container_name")) is not None and own.text() == name:
+                return service
+        return name if name in self.services else ""
 
     def relative_path(self, name: str) -> str:
         """Return a path relative to the main Compose file's folder."""

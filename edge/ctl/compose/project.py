@@ -91,6 +91,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         name=loaded.name,
         folder=posixpath.dirname(request.file),
         workloads=_workload_names(services),
+        services=services,
         volumes=_section(top, "volumes"),
         secrets=_section(top, "secrets"),
         configs=_section(top, "configs"),

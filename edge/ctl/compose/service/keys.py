@@ -12,7 +12,7 @@ build cap_add cap_drop command configs container_name cpus depends_on deploy dev
 entrypoint env_file environment expose extra_hosts group_add healthcheck hostname
 image init links mem_limit network_mode networks pids_limit ports privileged read_only restart
 scale secrets security_opt shm_size stop_grace_period sysctls stop_signal tmpfs
-ulimits user volumes working_dir x-edge
+ulimits user volumes volumes_from working_dir x-edge
 """
 _HARMLESS = """
 annotations attach credential_spec develop isolation label_file labels
@@ -80,7 +80,6 @@ UNSUPPORTED_KEYS = {
     "pre_start": "run the hook in `command`, before the main program",
     "provider": "provider services are not supported; use a service with an `image`",
     "use_api_socket": "devices run Podman and have no Docker socket",
-    "volumes_from": "list the volumes under `volumes`",
 }
 TRANSLATED_DEPLOY_KEYS = frozenset(
     {

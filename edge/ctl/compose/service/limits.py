@@ -46,6 +46,10 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
 def _sysctls(service: ComposeService) -> Iterator[Translation]:
     at = service.fields.get("sysctls")
     mode = service.get("x-edge", "network") or service.fields.get("network_mode")
+    if mode is not None and ":" in mode.text():  # the network's owner sets the kernel parameters
+        if at is not None:
+            yield Notice("warning: sysctls are ignored: set them on the network's service", at)
+        return
     if mode is not None and mode.text() == "host":
         if at is not None:
             yield Notice("sysctls are ignored with host network: set them on the device", at)

@@ -54,11 +54,16 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
 
 def _shared_network(service: ComposeService, mode: YamlCursor) -> Iterator[Translation]:
     """Translate ``service:NAME``, and ``container:NAME`` for a container of the same file."""
-    name = mode.text().partition(":")[2]
-    if name not in service.project.workloads:
+    name = service.project.find_service(mode.text())
+    if not name:
+        name = mode.text().partition(":")[2]
         problem = f"cannot share the network of {name}: it is not a service of this deployment"
         advice = f"move {name} into this file and write `network_mode: service:{name}`"
         raise mode.error(f"{problem}; {advice}, or deploy with --without {service.name}")
+    owner_mode = service.project.services[name].get("network_mode")
+    if owner_mode is not None and owner_mode.text() == "host":
+        yield ManifestField(("network",), "host", mode)
+        return
     yield ManifestField(("network",), "none", mode)
     yield ManifestField(("network_from",), service.project.workloads[name], mode)
     for key in sorted({"ports", "extra_hosts", "hostname", "networks"} & service.fields.keys()):

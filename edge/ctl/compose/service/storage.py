@@ -23,6 +23,8 @@ from edge.manifest.mounts import KERNEL_FOLDERS
 def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     """Yield the volumes, tmpfs mounts and shared memory size."""
     fields = service.fields
+    for entry in service.get_list("volumes_from"):
+        yield from _volumes_from(service, entry)
     for entry in fields["volumes"].items() if "volumes" in fields else ():
         if entry.is_map and mounts.mount_type(entry) == "tmpfs":
             yield _tmpfs_volume(entry)
@@ -33,6 +35,24 @@ def translate_mounts(service: ComposeService) -> Iterator[Translation]:
     if "shm_size" in fields:
         at = fields["shm_size"]
         yield ManifestField(("shm_size",), syntax.to_manifest_size(at), at)
+
+
+def _volumes_from(service: ComposeService, at: YamlCursor) -> Iterator[Translation]:
+    """Yield the mounts that another service lists under ``volumes``."""
+    reference = at.text().removesuffix(":ro").removesuffix(":rw")
+    name = service.project.find_service(reference)
+    other = service.project.services.get(name)
+    volumes = other.get("volumes") if other and not other.get("volumes_from") else None
+    if volumes is None:
+        advice = "give both services the same named volume under `volumes`"
+        raise at.error(f"cannot tell which volumes {reference} has: {advice}")
+    for entry in volumes.items():
+        if not entry.is_map or mounts.mount_type(entry) != "tmpfs":
+            mount = mounts.parse_mount(name, entry)
+            is_read_only = mount.is_read_only or at.text().endswith(":ro")
+            yield from _mount(service, replace(mount, is_read_only=is_read_only))
+    problem = f"a VOLUME that only the image of {name} declares is not shared"
+    yield Notice(f"warning: {problem}; list it under the `volumes` of {name}", at)
 
 
 def writable_bind_mount_folders(services: Mapping[str, YamlCursor]) -> frozenset[str]:

@@ -28,8 +28,8 @@ def test_a_key_that_changes_nothing_is_not_reported(line):
 def test_rejects_an_unknown_key_with_a_hint():
     with pytest.raises(ManifestError, match='key "enviroment": did you mean environment'):
         service("enviroment: {A: 1}")
-    with pytest.raises(ManifestError, match="list the volumes under `volumes`"):
-        service("volumes_from: [db]")
+    with pytest.raises(ManifestError, match="no Docker socket"):
+        service("use_api_socket: true")
 
 
 @pytest.mark.parametrize(

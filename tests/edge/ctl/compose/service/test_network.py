@@ -25,9 +25,10 @@ def test_host_network_ignores_ports():
     assert "with network_mode host all ports are open" in conversion_notices(lines)
 
 
-@pytest.mark.parametrize("mode", ["service:my_vpn", "container:my_vpn"])
+@pytest.mark.parametrize("mode", ["service:my_vpn", "container:tunnel"])
 def test_a_service_joins_the_network_of_another(mode):
-    text = f"services: {{my_vpn: {{image: a.b/c}}, app: {{image: a.b/c, network_mode: '{mode}'}}}}"
+    vpn = "my_vpn: {image: a.b/c, container_name: tunnel}"
+    text = f"services: {{{vpn}, app: {{image: a.b/c, network_mode: '{mode}'}}}}"
     app, _ = parse(converted(text)).workloads
     assert (app.template.network, app.template.network_from) == ("none", "my-vpn")
 
@@ -36,7 +37,7 @@ def test_a_service_joins_the_network_of_another(mode):
     "owner",
     [
         "other: {image: a.b/c}",
-        "vpn: {image: a.b/c, network_mode: host}",
+        "vpn: {image: a.b/c, network_mode: none}",
         "vpn: {image: a.b/c, scale: 2}",
         "vpn: {image: a.b/c, restart: 'no'}",
     ],
@@ -74,3 +75,9 @@ networks: {inner: }
 def test_translates_extra_hosts(fragment):
     hosts = service(f"extra_hosts: {fragment}")["hosts"]
     assert hosts == {"a.example": "192.0.2.1", "b": "::1"}
+
+
+def test_joining_a_service_on_the_host_network_means_the_host_network():
+    vpn = "vpn: {image: a.b/c, network_mode: host}"
+    text = f"services: {{{vpn}, app: {{image: a.b/c, network_mode: 'service:vpn'}}}}"
+    assert [each.template.network for each in parse(converted(text)).workloads] == ["host"] * 2
