@@ -89,7 +89,7 @@ PARTS = {
     "connections": Part(
         8,
         "connections through link breaks, daemon restarts and power cuts",
-        integration("connections conntrack"),
+        integration("connections conntrack shared_network"),
     ),
     "faults": Part(
         15,
