@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from edge import manifest, revision_diff
 from edge.ctl.apply import export, mounted_files
-from edge.ctl.deploy import downgrade, local_folders, manifests
+from edge.ctl.deploy import downgrade, local_folders, manifests, plaintext
 from edge.documents import schemas
 from edge.errors import ConfigError, ManifestError
 from edge.model import Volume
@@ -188,3 +188,15 @@ def test_exported_manifest_has_the_same_mounts(load, tmp_path):
     again = manifests.load_manifest(file).workloads[0].template
     for field in ("mounts", "permissions", "volumes"):
         assert getattr(again, field) == getattr(web, field)
+
+
+def test_credentials_that_fall_back_to_plain_text_are_unchanged(load):
+    texts = {"d/a": f"@{{x}}\n{KEY}", "d/b.sh": KEY}
+    web = load("volumes: ['./d:/d:ro']", texts)
+    given = {name: texts[target[1:]].encode() for name, target in web.secrets.items()}
+    content = plaintext.DeployContent(
+        name="app", workloads=(web,), together=False, given=given, optional_secrets=frozenset(given)
+    )
+    plain = plaintext._unsealed(web, given, content)  # noqa: SLF001
+    assert substitution.substitute_workload_labels(plain, {}).files == {"/d/a": texts["d/a"]}
+    assert (plain.mounts["/d/b.sh"].file.text, plain.permissions["/d/b.sh"].mode) == (KEY, 0o755)
