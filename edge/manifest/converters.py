@@ -188,7 +188,7 @@ def parse_unix_group(value: object) -> str:
 def parse_hostname(value: object) -> str:
     """Return a host name: dot-separated labels of letters, digits and hyphens."""
     text = scalars.parse_text(value, HOST_NAME_MAX)
-    if not re.fullmatch(_HOST_NAME, text):
+    if not re.fullmatch(_HOST_NAME, text.replace("@{node}", "n")):
         raise invalid_value_error(text, 'write a host name such as "camera"')
     return text
 

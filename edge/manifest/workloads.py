@@ -109,7 +109,7 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         command=sections.read_command(table, "command"),
         entrypoint=sections.read_command(table, "entrypoint"),
         env=(env := _environment(table)),
-        values=config_files.placeholder_labels(env, table.place.at("env")),
+        values=_placeholder_labels(table, env),
         reload=config_files.read_reload_signal(table),
         user=table.read("user", converters.parse_user, ""),
         working_folder=table.read("working_folder", converters.parse_working_folder, ""),
@@ -313,6 +313,11 @@ def _environment(table: TomlTable) -> dict[str, str]:
             raise place.error(f"cannot set {name}: the device sets it for each replica; rename it")
         env[name] = convert_or_raise_at(value, converters.parse_env_value, place)
     return env
+
+
+def _placeholder_labels(table: TomlTable, env: dict[str, str]) -> tuple[str, ...]:
+    texts = env | {"": table.read("hostname", converters.parse_hostname, "")}
+    return config_files.placeholder_labels(texts, table.place.at("env"))
 
 
 def _ulimits(table: TomlTable) -> dict[str, Ulimit]:

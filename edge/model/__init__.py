@@ -353,7 +353,7 @@ class Workload(Value, frozen=True):
     """Kernel parameters for the container's own network and shared memory."""
     groups: Annotated[tuple[Short, ...], Meta(max_length=64), Since(3)] = ()
     """Supplementary groups of the container's user, as names or numeric IDs."""
-    hostname: Annotated[Short, Since(3)] = ""
+    hostname: Annotated[Short, Since(3), Since(11, text="@{", called="hostname with @{node}")] = ""
     hosts: Annotated[dict[Short, Short], Meta(max_length=64), Since(8)] = {}
     """Extra /etc/hosts entries, name → address, in addition to service names."""
     log: Annotated[Log | None, Since(5)] = None

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from edge.model import Workload
 
 SITE_LABEL, NODE_LABEL = "site", "node"
+HOST_NAME_MAX = 64  # gethostname(2)
 LABEL_PLACEHOLDER_PATTERN = re.compile(r"@(@?)\{([^{}\n]*)\}")
 
 
@@ -46,12 +47,18 @@ def missing_label(workload: Workload, labels: Mapping[str, str]) -> str:
 
 
 def substitute_workload_labels(workload: Workload, values: Mapping[str, str]) -> Workload:
-    """Return a workload with a device's label values substituted in its env and files."""
+    """Return a workload with a device's label values substituted in its settings."""
     if not workload.values:
         return workload
     return replace(
         workload,
         env={name: substitute_labels(text, values) for name, text in workload.env.items()},
         files={path: substitute_labels(text, values) for path, text in workload.files.items()},
+        hostname=_host_name(workload.hostname, values),
         values=(),
     )
+
+
+def _host_name(text: str, values: Mapping[str, str]) -> str:
+    name = substitute_labels(text, values)
+    return name if name == text else name[:HOST_NAME_MAX].rstrip("-.")

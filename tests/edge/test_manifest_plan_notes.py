@@ -19,6 +19,7 @@ WEAKER: dict[str, dict[str, Any]] = {
     "reads /srv": {"volumes": (Volume(source="/srv", target="/x", read_only=True),)},
     "may start 999": {"resources": Resources(pids=999)},
     "without an init": {"init": False},
+    "root in the container keeps": {"security": Security(root_capabilities=("KILL",))},
     "raise its own priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
     "runs as root": {"user": "0:0"},
     "9 stand-ins": {"takers": 9, "secrets": {"a": "/run/s/a"}},
@@ -54,7 +55,7 @@ def test_equal_or_stricter_settings_have_no_warning(changes: dict[str, Any]) -> 
 def test_every_security_field_is_covered() -> None:
     """A new field of `Security` needs a warning, unless it only hardens."""
     fields = {field.name for field in msgspec.structs.fields(Security)}
-    assert fields == {"capabilities", "privileges", "seccomp", "read_only"}
+    assert fields == {"capabilities", "root_capabilities", "privileges", "seccomp", "read_only"}
 
 
 @pytest.mark.parametrize("failover", ["strict", "available"])

@@ -13,7 +13,8 @@ name: stack
 x-server: &server
   image: {registry}/web:1
   init: true
-  command: [sh, -c, 'echo "$$WHERE" >/tmp/index.html; exec httpd -f -p 80 -h /tmp']
+  hostname: "{{{{.Node.Hostname}}}}"
+  command: [sh, -c, 'echo "$$WHERE $$(hostname)" >/tmp/index.html; exec httpd -f -p 80 -h /tmp']
   environment: {{WHERE: "{{{{.Service.Name}}}} on {{{{.Node.Hostname}}}}"}}
 services:
   web:
@@ -56,10 +57,10 @@ def replicas(lab: Lab, workload: str) -> list[dict]:
 
 def test_services_run_where_the_stack_file_says(lab):
     deploy(lab, "n2")
-    assert lab.fetch("n2", port=8081) == "stack_db on n2"
+    assert lab.fetch("n2", port=8081) == "stack_db on n2 n2"
     assert lab.fetch("n1", port=8081) == ""
     for node in ("n1", "n2"):
-        assert lab.fetch(node, port=8082) == f"stack_agent on {node}"
+        assert lab.fetch(node, port=8082) == f"stack_agent on {node} {node}"
         wait(lambda node=node: lab.fetch(node, port=8080).startswith("stack_web"), "the mesh")
     assert [row["state"] for row in replicas(lab, "migrate")] == ["done"]
 
@@ -78,4 +79,8 @@ def test_a_service_without_a_volume_fails_over(lab):
     (lost,) = (row["node"] for row in replicas(lab, "web"))
     (other,) = {"n1", "n2"} - {lost}
     lab.lab("kill", lost)
-    wait(lambda: lab.fetch(other, port=8080) == f"stack_web on {other}", "a failover", within=120)
+    wait(
+        lambda: lab.fetch(other, port=8080) == f"stack_web on {other} {other}",
+        "a failover",
+        within=120,
+    )

@@ -60,7 +60,14 @@ def _without_seeds(workload: Workload) -> tuple[Workload, str]:
     return secret_files.without_seeds(workload), loss
 
 
+def _without_device_host_name(workload: Workload) -> tuple[Workload, str]:
+    if "@{" not in workload.hostname:
+        return workload, ""
+    return replace(workload, hostname=""), "the host name does not contain the device's name"
+
+
 STEPS: tuple[Step, ...] = (
+    _without_device_host_name,
     _without_seeds,
     privileges.downgrade_capabilities,
     _without_networks,

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import syntax
+from edge.ctl.compose.stack_files import TEMPLATE
 
 DOCKER_HUB_REGISTRY = "docker.io"
 JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
@@ -27,6 +28,8 @@ def translate_process_settings(service: ComposeService) -> Iterator[Translation]
         if key in fields:
             field = "working_folder" if key == "working_dir" else key
             text = fields[key].text()
+            if key == "hostname" and TEMPLATE.search(text):
+                continue  # `edge.ctl.compose.swarm.templates` expands it
             text = text.replace("_", "-") if key == "hostname" else text
             yield ManifestField((field,), text, fields[key])
     # By default Compose runs the program as PID 1, and some programs require that.

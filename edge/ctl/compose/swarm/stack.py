@@ -240,7 +240,7 @@ def _expand_templates(service: _Service, stack: str) -> None:
         table["hostname"] = templates.expand_host_name(text_at(at), values)
         if not table["hostname"]:
             del table["hostname"]
-            service.notify(f"hostname is ignored, as it has a template: {templates.ADVICE}", at)
+            service.notify(f"hostname is ignored: {templates.ADVICE}", at)
 
 
 def _expand_variables(

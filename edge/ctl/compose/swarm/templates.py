@@ -5,10 +5,11 @@ from collections.abc import Mapping
 
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.stack_files import TEMPLATE
+from edge.manifest import converters
 
 DEVICE_NAME_FIELDS = ("Node.Hostname", "Node.ID")
 ADVICE = "read the variable EDGE_NODE or EDGE_SLOT in the container instead"
-_HOST_NAME = re.compile(r"[a-z0-9](?:[a-z0-9.-]{0,61}[a-z0-9])?")
+DEVICE_PLACEHOLDER = f"@{{{NODE_LABEL}}}"
 
 
 def constant_values(stack: str, service: str, *, is_single: bool) -> dict[str, str]:
@@ -24,14 +25,17 @@ def expand_variable(text: str, values: Mapping[str, str]) -> str:
     def expand(match: re.Match[str]) -> str:
         is_after_at_sign = match.string.endswith("@", 0, match.start())  # "@@{" is the escape
         if match[1] in DEVICE_NAME_FIELDS and not is_after_at_sign:
-            return f"@{{{NODE_LABEL}}}"
+            return DEVICE_PLACEHOLDER
         return values.get(match[1], match[0])
 
     return TEMPLATE.sub(expand, text.replace("@@{{", "@{{")) if TEMPLATE.search(text) else text
 
 
 def expand_host_name(text: str, values: Mapping[str, str]) -> str:
-    """Return a host name with its templates expanded, or "" if it differs between replicas."""
-    name = TEMPLATE.sub(lambda match: values.get(match[1], match[0]), text)
-    name = name.replace("_", "-").lower()
-    return name if _HOST_NAME.fullmatch(name) else ""
+    """Return a host name with its templates expanded, or "" if one has no equivalent."""
+    known = {**values, **dict.fromkeys(DEVICE_NAME_FIELDS, DEVICE_PLACEHOLDER)}
+    name = TEMPLATE.sub(lambda match: known.get(match[1], match[0]), text).replace("_", "-")
+    try:
+        return converters.parse_hostname(name)
+    except ValueError:
+        return ""

@@ -2,6 +2,10 @@
 
 import pytest
 
+from edge.ctl.deploy import downgrade
+from edge.documents import schemas
+from edge.placement import substitution
+from tests.support import builders
 from tests.support.compose_files import conversion_notices, converted, parse, service
 
 SWARM = "endpoint_mode: vip"
@@ -131,6 +135,17 @@ def test_an_update_pauses_and_stops_first_by_default():
     assert (rollout.on_failure, rollout.order, rollout.healthy_for) == ("pause", "stop-first", 3600)
 
 
+def test_the_host_name_can_be_that_of_the_device():
+    parsed, result = stack(a="hostname: 'app-{{.Node.Hostname}}', network_mode: host")
+    workload = parsed.workloads[0].template
+    assert substitution.substitute_workload_labels(workload, {"node": "n2"}).hostname == "app-n2"
+    assert not result.notices
+    named = builders.workload(hostname=workload.hostname)
+    assert schemas.required_schema(named)[0] == downgrade.COMPOSE_SCHEMA
+    assert schemas.required_schema(builders.workload(hostname="app"))[0] == 3
+    assert not downgrade.downgrade_workloads([named])[0][0].hostname
+
+
 def test_templates_are_expanded():
     lines = "environment: {A: 'on {{.Node.Hostname}}', B: '{{ .Service.Name }}.{{.Task.Slot}}'}"
     table = service(f"{lines}\nhostname: '{{{{.Service.Name}}}}'")
@@ -141,7 +156,7 @@ def test_templates_are_expanded():
 @pytest.mark.parametrize(
     "lines",
     [
-        "hostname: '{{.Node.Hostname}}'",
+        "hostname: '{{.Task.ID}}'",
         "environment: {A: '{{.Task.ID}}'}",
         "environment: {A: 'rabbit@{{.Node.Hostname}}'}",
     ],
