@@ -25,6 +25,8 @@ class ComposeMount(msgspec.Struct, frozen=True, kw_only=True):
     """The folder inside a named volume to mount; "" for all of it."""
     propagation: str = ""
     """The mount propagation mode, such as ``rslave``; "" if the file names none."""
+    has_nocopy: bool = False
+    """Whether a new volume should start without the image's files."""
 
     @property
     def has_host_path_source(self) -> bool:
@@ -67,7 +69,12 @@ def parse_mount(service: str, at: YamlCursor) -> ComposeMount:
     target = posixpath.normpath(parts[1])
     propagation = next((each for each in options if each in PROPAGATION_MODES), "")
     return ComposeMount(
-        source=parts[0], target=target, is_read_only="ro" in options, at=at, propagation=propagation
+        source=parts[0],
+        target=target,
+        is_read_only="ro" in options,
+        at=at,
+        propagation=propagation,
+        has_nocopy="nocopy" in options,
     )
 
 
@@ -99,6 +106,7 @@ def _parse_long_mount(service: str, at: YamlCursor) -> ComposeMount:
         at=at,
         propagation=propagation,
         subpath=part.text() if part else "",
+        has_nocopy=(nocopy := at.get("volume", "nocopy")) is not None and nocopy.text() == "true",
     )
 
 

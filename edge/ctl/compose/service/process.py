@@ -93,6 +93,9 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
         if policy == "on-failure" and not is_awaited:
             notice = f"the service runs as a one-time job, with a timeout of {JOB_TIMEOUT}"
             yield Notice(f"{notice}; for a server write `restart: always`", place)
+    elif at is not None and policy in JOB_RESTART_POLICIES and policy != "on-failure":
+        notice = "the service is restarted anyway, because it looks like a server"
+        yield Notice(f"{notice}; to run it once, remove its ports and health check", at)
 
 
 def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:

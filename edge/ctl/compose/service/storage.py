@@ -131,6 +131,9 @@ def _volume(service: ComposeService, mount: ComposeMount) -> Iterator[Translatio
         yield from _external_volume_notice(service, mount, declared)
     if mount.subpath:
         raise mount.at.error("cannot mount a part of a volume (`subpath`): use a separate volume")
+    if mount.has_nocopy:
+        notice = f"`nocopy` is ignored: a new volume gets the image's files at {mount.target}"
+        yield Notice(f"{notice}; for an empty folder, mount a path of the device", mount.at)
     name = syntax.to_manifest_name(mount.source)
     yield mounts.volume_field(mount, name)
     yield VolumeMapping(name, mount.source, mount.at)

@@ -58,6 +58,11 @@ def test_service_with_ports_is_not_a_job():
     assert service('restart: on-failure\nports: ["80:80"]')["ports"] == ["80:80"]
 
 
+def test_server_that_asks_not_to_be_restarted_gets_a_notice():
+    assert "restarted" in conversion_notices('restart: "no"\nexpose: [80]')
+    assert not conversion_notices("restart: on-failure\nexpose: [80]")
+
+
 def test_deploy_restart_condition_none_makes_a_job():
     lines = "deploy: {restart_policy: {condition: none}}"
     assert service(lines)["run"]["retries"] == 0

@@ -127,6 +127,13 @@ def test_external_volume_gets_a_notice_that_it_starts_empty(fragment):
     assert not converted(text.replace("SAID", "external: false")).notices
 
 
+@pytest.mark.parametrize(
+    "mount", ["'d:/x:nocopy'", "{source: d, target: /x, volume: {nocopy: true}}"]
+)
+def test_nocopy_gets_a_notice(mount):
+    assert "nocopy" in conversion_notices(f"volumes: [{mount}]")
+
+
 def test_rejects_a_volume_subpath():
     """Two programs would overwrite each other's files."""
     with pytest.raises(ManifestError, match="cannot mount a part of a volume"):
