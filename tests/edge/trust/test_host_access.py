@@ -26,6 +26,7 @@ HOST_FIELDS: dict[str, dict[str, Any]] = {
     "disk": {"disk": a.workload().image},
     "network": {"network": "host"},
     "security.capabilities": {"security": Security(capabilities=("NET_ADMIN",))},
+    "security.root_capabilities": {"security": Security(root_capabilities=("KILL",))},
     "security.privileges": {"security": Security(privileges=True)},
     "security.seccomp": {"security": Security(seccomp=False)},
 }
