@@ -261,26 +261,6 @@ def test_runs_a_camera_and_a_job_from_a_profile(lab):
     assert saved.stat().st_size
 
 
-@pytest.mark.long
-def test_home_example_runs_without_hub_and_broker(lab):
-    """A crashed service restarts, and services reach each other by name and alias.
-
-    If the file names no port, the image's port is used.
-    """
-
-    def on(service: str, command: str) -> str:
-        container = f"$(podman ps -q --filter name=home_{service})"
-        return lab.run("n2", f"podman exec {container} {command} || true")
-
-    lab.cut_hub_and_broker()
-    lab.run("n2", "podman kill $(podman ps -q --filter name=home_radio)")
-    ask = "timeout 5 wget -qO- http://radio:8080"
-    wait(lambda: on("home", ask) == "8080", "the radio")
-    assert on("radio", "head -c 3 /dev/ttyACM0") == "\0" * 3
-    assert on("flows", "wget -qO- http://mqtt_broker:1883") == "1883"
-    assert wait(lambda: lab.fetch("n2", port=8123), "Home Assistant") == "8123"
-
-
 def suggested_commands(output: str) -> list[list[str]]:
     """Return the words of each `edgectl cp` command in a deploy's output, and of those after it."""
     lines = re.findall(r"`(edgectl cp [^`]*)`", output)
@@ -304,7 +284,8 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
 """
     )
     words = ("seeded/compose.yaml", "--on", "n1")
-    (fill,) = suggested_commands(lab.edgectl("plan", *words, code=None).stdout)
+    preview = lab.edgectl("plan", *words).stdout
+    (fill,) = suggested_commands(preview)
     lab.edgectl(*fill)
     assert not suggested_commands(deploy(lab, *words))
     first = str(len("one" + key) + 300_000)
@@ -327,3 +308,23 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
     (project / "conf/a").write_text("three")
     assert suggested_commands(deploy(lab, *words))
     assert exec_in(lab, "seeded", "cat /conf/a") == "two"
+
+
+@pytest.mark.long
+def test_home_example_runs_without_hub_and_broker(lab):
+    """A crashed service restarts, and services reach each other by name and alias.
+
+    If the file names no port, the image's port is used.
+    """
+
+    def on(service: str, command: str) -> str:
+        container = f"$(podman ps -q --filter name=home_{service})"
+        return lab.run("n2", f"podman exec {container} {command} || true")
+
+    lab.cut_hub_and_broker()
+    lab.run("n2", "podman kill $(podman ps -q --filter name=home_radio)")
+    ask = "timeout 5 wget -qO- http://radio:8080"
+    wait(lambda: on("home", ask) == "8080", "the radio")
+    assert on("radio", "head -c 3 /dev/ttyACM0") == "\0" * 3
+    assert on("flows", "wget -qO- http://mqtt_broker:1883") == "1883"
+    assert wait(lambda: lab.fetch("n2", port=8123), "Home Assistant") == "8123"
