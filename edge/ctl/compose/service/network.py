@@ -52,6 +52,17 @@ def translate_ports_and_network(service: ComposeService) -> Iterator[Translation
         yield from _translate_aliases(service)
 
 
+def shares_namespace(service: ComposeService) -> bool:
+    """Return whether a service joins the network namespace of another, or another joins its."""
+    for name, at in service.project.services.items():
+        mode = at.get("network_mode")
+        text = "" if mode is None else mode.text()
+        pair = {name, service.project.find_service(text)}
+        if text.startswith(SHARED_NETWORK_PREFIXES) and service.name in pair:
+            return True
+    return False
+
+
 def _shared_network(service: ComposeService, mode: YamlCursor) -> Iterator[Translation]:
     """Translate ``service:NAME``, and ``container:NAME`` for a container of the same file."""
     name = service.project.find_service(mode.text())

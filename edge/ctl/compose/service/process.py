@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
-from edge.ctl.compose.service import syntax
+from edge.ctl.compose.service import network, syntax
 from edge.ctl.compose.stack_files import TEMPLATE
 
 DOCKER_HUB_REGISTRY = "docker.io"
@@ -83,6 +83,7 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
     is_awaited = service.project.is_awaited(service.name, "service_completed_successfully")
     is_server = any(key in service.fields for key in LONG_RUNNING_SERVICE_KEYS)
     is_server |= service.project.is_awaited(service.name, "service_healthy")
+    is_server |= network.shares_namespace(service)
     if is_awaited or (policy in JOB_RESTART_POLICIES and not is_server):
         place = at or service.at
         retries = DEFAULT_JOB_RETRIES if policy == "on-failure" else 0

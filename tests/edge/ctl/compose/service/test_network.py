@@ -39,7 +39,7 @@ def test_a_service_joins_the_network_of_another(mode):
         "other: {image: a.b/c}",
         "vpn: {image: a.b/c, network_mode: none}",
         "vpn: {image: a.b/c, scale: 2}",
-        "vpn: {image: a.b/c, restart: 'no'}",
+        "vpn: {image: a.b/c, x-edge: {run: {called: true}}}",
     ],
 )
 def test_rejects_a_network_that_cannot_be_joined(owner):
@@ -75,6 +75,13 @@ networks: {inner: }
 def test_translates_extra_hosts(fragment):
     hosts = service(f"extra_hosts: {fragment}")["hosts"]
     assert hosts == {"a.example": "192.0.2.1", "b": "::1"}
+
+
+def test_services_that_share_a_network_do_not_become_jobs():
+    """The ports that would mark them as servers are on the other service, or absent."""
+    base = "image: a.b/c, restart: on-failure"
+    text = f"services: {{vpn: {{{base}}}, app: {{{base}, network_mode: 'service:vpn'}}}}"
+    assert [each.template.run for each in parse(converted(text)).workloads] == [None, None]
 
 
 def test_joining_a_service_on_the_host_network_means_the_host_network():
