@@ -30,7 +30,7 @@ def firmware(names: str) -> tuple[str]:
 
 def stock(release: int, wanted: str) -> tuple[str]:
     """Return the step that runs some files of tests/stock on one Debian release."""
-    selection = {12: "bookworm", 13: "trixie"}[release]
+    selection = {12: "bookworm", 13: "\"'not bookworm'\""}[release]
     others = (name for name in STOCK_FILES.split() if name not in wanted.split())
     ignored = (f"--ignore=tests/stock/test_{name}.py" for name in others)
     return (f"stock -k {selection} {' '.join(ignored)}",)
