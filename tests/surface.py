@@ -40,9 +40,13 @@ COMMON = (
 """Modules of `edge` that other programs may import."""
 TYPES = (
     "edge.documents.voices.Door",
+    "edge.folders.FolderContents",
     "edge.manifest.drafts.FileDraft",
+    "edge.manifest.drafts.LocalFolder",
     "edge.manifest.fields.Place",
     "edge.manifest.fields.Source",
+    "edge.manifest.swarm.SwarmPlacement",
+    "edge.model.folders.FolderEntry",
     "edge.rollout.strategies.StrategyName",
 )
 """Types that those modules take or return but do not export, by released path."""

@@ -26,6 +26,8 @@ resources = { cpus = 1 }
 health = { tcp = ":80" }
 hours = { opens = "@daily", lasts = 60 }
 ulimits = { nofile = { soft = 1 } }
+secrets = { token = "/run/secrets/token" }
+permissions = { "/run/secrets/token" = { uid = 1 } }
 [workload.job]
 image = "registry.example/a:1"
 run = {}
@@ -63,7 +65,8 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
     accepted = {}
 
     def record(table, known):
-        path = tuple("*" if e in {"service", "job", "nofile"} else e for e in table.place.path)
+        names = {"service", "job", "nofile", "/run/secrets/token"}
+        path = tuple("*" if each in names else each for each in table.place.path)
         accepted[path] = {key for key, hint in known.items() if not hint}
 
     monkeypatch.setattr(TomlTable, "check_keys", record)

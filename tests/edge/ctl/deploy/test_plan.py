@@ -129,6 +129,8 @@ NON_DEFAULTS = {
     "mounts": {"/www": Mount("html", folder=Folder())},
     "permissions": {"/run/secrets/token": Permissions()},
     "timezone": "local",
+    "seeds": {"files": Folder()},
+    "network_from": "vpn",
     "reload": "HUP",
     "disk": a.image(),
 }
