@@ -186,7 +186,10 @@ def _uses_routing_mesh(service: _Service) -> bool:
         service.notify(f"{problem}; {advice}", at)
     if not local and text_at(service.deploy("update_config", "order")) == "start-first":
         effect = "a replica that publishes a port stops before its replacement starts"
-        service.notify(f"{effect}; to avoid downtime, run two replicas on two devices", at)
+        is_global = text_at(service.deploy("mode")) in GLOBAL_MODES
+        if service.table.get("replicas") == 1 and not is_global:
+            effect += "; to avoid downtime, run two replicas on two devices"
+        service.notify(effect, at)
     return not local
 
 

@@ -119,6 +119,16 @@ def test_the_routing_mesh_publishes_on_every_device(ports, publish):
     assert service(f"ports: [{ports}]\ndeploy: {{{SWARM}}}").get("publish") == publish
 
 
+@pytest.mark.parametrize(
+    ("scale", "is_advised"), [("", True), ("replicas: 2", False), ("mode: global", False)]
+)
+def test_only_a_single_replica_is_advised_to_scale_out(scale, is_advised):
+    _, result = stack(
+        a=f"ports: ['80:80'], deploy: {{update_config: {{order: start-first}}, {scale}}}"
+    )
+    assert any("two replicas" in each for each in result.notices) == is_advised
+
+
 def test_update_configs_merge_into_the_most_cautious_rollout():
     parsed, result = stack(
         a="deploy: {update_config: {parallelism: 2, delay: 30s, failure_action: rollback}}",
