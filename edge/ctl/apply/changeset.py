@@ -18,7 +18,6 @@ from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.voter_changes import VoterChange
 from edge.ctl.compose.service import syntax
 from edge.ctl.deploy import (
-    host_labels,
     images,
     manifests,
     planner,
@@ -81,14 +80,17 @@ def compute_changes(
     )
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     can_approve = is_yes or is_dry or sys.stdin.isatty()
-    rows = host_labels.with_host_labels(opened, rows, folder.manifests, can_approve=can_approve)
+    requests = [
+        manifests.build_request(
+            parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes, folder.fleet.set
+        )
+        for parsed, lookup in zip(folder.manifests, lookups, strict=True)
+    ]
+    rows = manifests.with_constraint_labels(opened, rows, requests, can_approve=can_approve)
     nodes = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
     new_voters = tuple(voter_changes.plan_voter_changes(opened, rows.voters, rows.nodes, nodes))
-    resolved = [each.resolve_workloads(rows.nodes) for each in lookups]
-    set_name = folder.fleet.set
     drafts = []
-    for parsed, workloads, lookup in zip(folder.manifests, resolved, lookups, strict=True):
-        request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
+    for request in requests:
         draft = manifests.prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
         drafts.append(draft)
     pruned = _pruned(opened, folder) if is_pruned else ()

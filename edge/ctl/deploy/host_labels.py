@@ -5,21 +5,22 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from edge.ctl.compose.selection import NODE_LABEL
+from edge.ctl.deploy.planner import DeployRequest
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.secrets.eligibility import FleetStatus
-from edge.manifest import Manifest
+from edge.model import Workload
 
 
 def with_host_labels(
-    opened: Fleet, rows: FleetStatus, manifests: Iterable[Manifest], *, can_approve: bool
+    opened: Fleet, rows: FleetStatus, requests: Iterable[DeployRequest], *, can_approve: bool
 ) -> FleetStatus:
     """Request the label ``node=NAME`` for each named device that can get it without an error.
 
     A device's first label also approves it, which needs ``can_approve``. The constraint for any
     other device is dropped later, with a warning.
     """
-    placements = (each for manifest in manifests for each in manifest.swarm.values())
+    placements = (each for request in requests for each in request.swarm.values())
     named = {each.labels[NODE_LABEL] for each in placements if NODE_LABEL in each.labels}
     if not named or opened.local_operator.scope.name:
         return rows
@@ -34,3 +35,12 @@ def with_host_labels(
         ):
             labels[device.name] = {NODE_LABEL: device.name, **labels.get(device.name, {})}
     return replace(rows, labels=labels)
+
+
+def without_unused_labels(
+    proposed: FleetStatus, original: FleetStatus, workloads: Iterable[Workload]
+) -> FleetStatus:
+    """Undo `with_host_labels` for each device that none of the fitted workloads requires."""
+    required = {each.require.get(NODE_LABEL) for each in workloads}
+    kept = {name: labels for name, labels in proposed.labels.items() if name in required}
+    return replace(original, labels={**original.labels, **kept})

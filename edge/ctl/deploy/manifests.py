@@ -2,7 +2,7 @@
 
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
@@ -214,16 +214,28 @@ def prepare_from_file(
     if options.node:
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
     can_approve = is_yes or is_dry or sys.stdin.isatty()
-    rows = host_labels.with_host_labels(opened, rows, [parsed], can_approve=can_approve)
+    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
+    request = replace(request, can_retry=True)
+    rows = with_constraint_labels(opened, rows, [request], can_approve=can_approve)
     if rows.labels:
         from edge.ctl.secrets import approval_prompt  # rarely needed
 
         approvals = approval_prompt.device_label_updates(opened, rows, is_yes=is_yes or is_dry)
-    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
-    request = replace(request, can_retry=True)
     draft = prepare_from_request(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft.secret_changes.documents[:0] = approvals
     return draft
+
+
+def with_constraint_labels(
+    opened: Fleet, rows: FleetStatus, requests: Sequence[DeployRequest], *, can_approve: bool
+) -> FleetStatus:
+    """Request a label for each device that a ``node.hostname`` constraint in force names."""
+    proposed = host_labels.with_host_labels(opened, rows, requests, can_approve=can_approve)
+    if proposed.labels == rows.labels:
+        return rows
+    fitted = (_fit_compose_to_fleet(opened, each, proposed)[0] for each in requests)
+    workloads = (workload for request in fitted for workload in request.workloads)
+    return host_labels.without_unused_labels(proposed, rows, workloads)
 
 
 def prepare_from_request(

@@ -55,9 +55,15 @@ def site_ports(deployments: Iterable[Deployment]) -> list[tuple[str, Port]]:
     ]
 
 
+def _uses_data(workload: Workload, fleet: FleetState) -> bool:
+    """Return whether a workload stores data on its device, or reads a named volume there."""
+    has_named_volume = any(not each.source.startswith("/") for each in workload.volumes)
+    return has_named_volume or fleet.has_data(workload)
+
+
 def _data_devices(group: Sequence[Workload], fleet: FleetState) -> set[str]:
-    """Return the devices on which a running replica of these workloads stores data."""
-    stateful = (each.name for each in group if fleet.has_data(each))
+    """Return the devices on which a running replica of these workloads has data."""
+    stateful = (each.name for each in group if _uses_data(each, fleet))
     return {device for name in stateful for device in fleet.devices.get(name, ())}
 
 
@@ -72,17 +78,19 @@ def _fit_labels(
     for key, value in placement.labels.items():
         wanted = replace(workload, require={**require, key: value})
         eligible = {node.name for node in fleet.eligible_devices(wanted)}
+        device = value if key == NODE_LABEL and fleet.has_device(value) else "DEVICE"
+        add_label = f"run `edgectl node label {device} {key}={value}`"
         if previous.get(key) == value:
             require[key] = value
         elif left := sorted(data_devices - eligible):
             why = f"its data is on {join_truncated(left)}"
             advice = f"to move without it, write `x-edge: {{ require: {{ {key}: '{value}' }} }}`"
+            advice += "" if eligible else f" and {add_label}"
             warnings.append(f"constraint {key}={value} is ignored, because {why}; {advice}")
         elif eligible:
             require[key] = value
         else:
-            device = value if key == NODE_LABEL and fleet.has_device(value) else "DEVICE"
-            advice = f"run `edgectl node label {device} {key}={value}`, then deploy again"
+            advice = f"{add_label}, then deploy again"
             warnings.append(f"constraint {key}={value} is ignored: no device meets it; {advice}")
     return replace(workload, require=require), warnings
 
@@ -91,7 +99,9 @@ def _fit_global_mode(
     workload: Workload, placement: SwarmPlacement, fleet: FleetState
 ) -> tuple[Workload, str]:
     before = fleet.before.get(workload.name)
-    if not placement.is_global or before is None or before.every or not fleet.has_data(workload):
+    if not placement.is_global or before is None or before.every:
+        return workload, ""
+    if not _uses_data(workload, fleet):
         return workload, ""
     why = "it already has data, which new replicas would lack"
     advice = "to run it on every device, write `x-edge: { every: '*' }`"

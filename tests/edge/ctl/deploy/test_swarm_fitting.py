@@ -3,8 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
-from edge.ctl.deploy import swarm_fitting
+from edge.ctl.deploy import host_labels, swarm_fitting
 from edge.ctl.deploy.compose_fitting import FleetState
+from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Scope
 from tests.support import builders
 from tests.support.compose_files import converted, parse
@@ -13,6 +14,7 @@ from tests.support.deploy_plans import view
 NODES = (view("n1"), view("n2", labels={"disk": "ssd"}))
 ON_SSD = "deploy: {placement: {constraints: [node.labels.disk == ssd]}}"
 VOLUME = "volumes: ['data:/data']"
+READ_ONLY = "volumes: ['data:/data:ro']"
 MESH = "ports: ['80:80'], deploy: {endpoint_mode: vip, replicas: 3}"
 RUNNING = {"before": {"web": builders.workload(replicas=1)}, "devices": {"web": {"n1"}}}
 
@@ -38,6 +40,7 @@ def fit(keys, **state):
         (ON_SSD, RUNNING, True),
         (f"{ON_SSD}, {VOLUME}", RUNNING, False),
         (ON_SSD, {**RUNNING, "image_volumes": {"web": ("/data",)}}, False),
+        (f"{ON_SSD}, {READ_ONLY}", RUNNING, False),
         (ON_SSD, {"nodes": NODES[:1]}, False),
         ("deploy: {placement: {constraints: [node.hostname == elsewhere]}}", {}, False),
     ],
@@ -58,11 +61,29 @@ def test_a_required_label_under_x_edge_is_never_dropped():
 
 
 @pytest.mark.parametrize(
-    ("keys", "state", "every"), [(VOLUME, {}, "*"), ("", RUNNING, "*"), (VOLUME, RUNNING, "")]
+    ("keys", "state", "every"),
+    [
+        (VOLUME, {}, "*"),
+        ("", RUNNING, "*"),
+        (VOLUME, RUNNING, ""),
+        (READ_ONLY, RUNNING, ""),
+        ("volumes: ['/srv:/srv:ro']", RUNNING, "*"),
+    ],
 )
 def test_a_running_service_with_data_does_not_become_global(keys, state, every):
     fitted, warnings = fit(f"deploy: {{mode: global}}, {keys}", **state)
     assert (fitted.every, fitted.replicas, warnings) == (every, int(not every), int(not every))
+
+
+@pytest.mark.parametrize(("keys", "is_labelled"), [("", True), (VOLUME, False)])
+def test_a_device_is_not_labelled_for_an_ignored_constraint(keys, is_labelled):
+    original = FleetStatus(nodes=(), replicas=(), labels={"n2": {"disk": "ssd"}})
+    proposed = replace(original, labels={"n2": {"disk": "ssd", "node": "n2"}})
+    nodes = (view("n1"), view("n2", labels=proposed.labels["n2"]))
+    on_n2 = "deploy: {placement: {constraints: [node.hostname == n2]}}"
+    fitted, _ = fit(f"{on_n2}, {keys}", nodes=nodes, **RUNNING)
+    rows = host_labels.without_unused_labels(proposed, original, [fitted])
+    assert rows == (proposed if is_labelled else original)
 
 
 def test_a_volume_of_the_image_prevents_failover():
