@@ -1,12 +1,13 @@
 """Heuristics that recognise credentials in variables, files and command lines.
 
-They match more than the rules in `service.passwords`. A false positive costs little: the value is
-encrypted, and the program still gets the same value.
+They match more than the rules in `service.passwords`. A false positive usually costs little: the
+value is encrypted, and the program still gets the same value. In source code only literals count,
+because edits to a secret bypass rollouts and cannot be undone.
 """
 
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 MIN_SECRET_CHARS = 6
 """Minimum length of a secret to search for in other text. Shorter ones match by chance."""
@@ -43,6 +44,24 @@ _PASSWORD_HASH = re.compile(r"^[^\s:]+:\$(?:\d[aby]?|apr1|y|argon2\w*)\$", re.MU
 _WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN)$")
 _COMMENT = re.compile(r"^[ \t]*(?:#|;|//).*", re.MULTILINE)
 _ENV_FILE = re.compile(r"\.env(?:\.|$)")
+_SHELL_FILE = re.compile(r"\.(?:ba|z|k)?sh$")
+_SHELL_SHEBANG = re.compile(r"#!.*\b(?:a|ba|da|z|k)?sh\b")
+_SOURCE_FILE = re.compile(
+    r"\.(?:py|[cm]?[jt]s|[jt]sx|vue|svelte|php|p?html?|rb|erb|p[lm]|lua|go|rs|java|kts?|groovy"
+    r"|scala|cs|c|h|cpp|exs?|ps1)$"
+)
+_STRING = r"""(?:"(?:[^"\\\n]|\\.){0,4096}"|'(?:[^'\\\n]|\\.){0,4096}'|`[^`\n]{0,4096}`)"""
+_SOURCE_TOKEN = re.compile(
+    rf"""(?:(?<=\w)\(\s*["'](?P<argument>[\w.-]{{2,100}})["']\s*,"""  # define("NAME", …
+    rf"""|(?P<quote>["']?){_NAME}(?P=quote)\]?[ \t]*(?:(?::[ \t]*\w+[ \t]*)?={{1,3}}>?|:))"""
+    rf"""\s*(?:\(\s*)?[bfru]{{0,2}}(?:""(?=")|''(?='))?(?P<literal>{_STRING})"""
+    rf"|(?:\?[ \t]*)?(?P<string>{_STRING})"  # `shown ? "password" : "text"` assigns nothing
+)
+_EMBEDDED_SETTING = re.compile(rf"{_NAME}=(?P<value>\w[^\s\"',;&()\[]{{0,200}})(?![^\s\"',;&])")
+_INTERPOLATION = re.compile(r"\$[{(]|\$[A-Za-z_]\w*$|#?\{.*\}|\{\{|%[sv(]|<[?%]")
+_INTERPOLATED_LOGIN = re.compile(r""":(?=[$`{"']|#\{|%[sv(])""")
+_SHELL_EXPANSION = re.compile(r"\\?[$`]|[-=]?[$}]|[?+]|%s")  # also the rest of `${NAME:?…}`
+_SHELL_QUOTED = re.compile(rf"^[ \t]*(?:export )?{_NAME}='(?P<value>[^'\n]+)'", re.MULTILINE)
 
 
 def is_credential(name: str, value: str) -> bool:
@@ -81,19 +100,48 @@ def is_credential_file(path: str) -> bool:
     return bool(_ENV_FILE.search(name) or any(map(_LAST_KEYWORD.search, names)))
 
 
-def contains_credential(text: str) -> bool:
+def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     """Return whether a text has a private key, a login, or a ``password=…`` in it.
 
     Comments count only for keys: default configurations are full of sample passwords.
+    ``paths`` are the file's names. If they or a shebang indicate source code, only literals count.
     """
     if _PRIVATE_KEY.search(text):
         return True
+    names = [path.lower() for path in paths]
+    is_shell = bool(_SHELL_SHEBANG.match(text)) or any(map(_SHELL_FILE.search, names))
+    is_source = is_shell or text.startswith("#!/") or any(map(_SOURCE_FILE.search, names))
     text = _COMMENT.sub("", text)
-    if any(each.search(text) for each in (_LOGIN, _NETRC, _HEADER, _PASSWORD_HASH)):
+    if any(each.search(text) for each in (_NETRC, _HEADER, _PASSWORD_HASH)):
         return True
-    patterns = (_ASSIGNMENT, _DIRECTIVE, _OPTION, _CALL, _ELEMENT)
-    matches = (match for pattern in patterns for match in pattern.finditer(text))
-    return any(_is_credential_setting(each["name"], each["value"]) for each in matches)
+    if _LOGIN.search(_INTERPOLATED_LOGIN.sub(": ", text) if is_source else text):
+        return True
+    find = _shell_literals if is_shell else _source_literals if is_source else _settings
+    return any(_is_credential_setting(name, value) for name, value in find(text))
+
+
+def _settings(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and value of each setting in a configuration file or command line."""
+    for pattern in (_ASSIGNMENT, _DIRECTIVE, _OPTION, _CALL, _ELEMENT):
+        yield from ((each["name"], each["value"]) for each in pattern.finditer(text))
+
+
+def _shell_literals(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the settings of a shell script whose value is a literal word."""
+    yield from ((name, word) for name, word in _settings(text) if not _SHELL_EXPANSION.match(word))
+    yield from ((each["name"], each["value"]) for each in _SHELL_QUOTED.finditer(text))
+
+
+def _source_literals(text: str) -> Iterator[tuple[str, str]]:
+    """Yield the names that source code gives a quoted literal, and the settings inside strings."""
+    for token in _SOURCE_TOKEN.finditer(text):
+        content = (token["literal"] or token["string"])[1:-1]
+        if token["literal"] and not _INTERPOLATION.match(content):
+            yield token["name"] or token["argument"], content
+        for pattern in (_EMBEDDED_SETTING, _OPTION):  # a connection string or a command line
+            settings = ((each["name"], each["value"]) for each in pattern.finditer(content))
+            yield from (each for each in settings if each[1][0].isalnum())
+        yield from _source_literals(content.replace('\\"', '"'))  # JSON in a string
 
 
 def contains_secret_value(text: str, values: Iterable[str]) -> bool:

@@ -40,6 +40,7 @@ MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
 KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
 PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
+NO_ROLLOUT_RISK = "its edits apply at once on deploy and are not undone by `rollout undo`"
 
 
 class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -177,11 +178,16 @@ def _holds_credential(
             return is_named or is_key or credentials.contains_secret_value(entry.text, known)
     else:
         is_named = credentials.is_credential(entry.target, entry.text)
-    return is_named or _contains_secret(entry.text, entry.origin, known, project)
+    paths = (entry.target, entry.file) if entry.is_file else ()
+    return is_named or _contains_secret(entry.text, entry.origin, known, project, paths)
 
 
 def _contains_secret(
-    text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
+    text: str,
+    origin: YamlCursor,
+    known: Mapping[str, str],
+    project: ComposeProject,
+    paths: Sequence[str] = (),
 ) -> bool:
     """Return whether a text looks like a credential or was interpolated from a secret."""
     nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
@@ -190,7 +196,8 @@ def _contains_secret(
         is_secret = value in known or credentials.is_credential(name, value)
         if is_secret and value in text:
             return True
-    return credentials.contains_secret_value(text, known) or credentials.contains_credential(text)
+    is_copy = credentials.contains_secret_value(text, known)
+    return is_copy or credentials.contains_credential(text, paths)
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
@@ -221,7 +228,8 @@ def _seal_or_warn(
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
-        return sealed
+        notice = f"{target} seems to hold a credential, so it becomes a secret"
+        return [*sealed, Notice(f"{notice}: {NO_ROLLOUT_RISK}", at)] if entry.is_file else sealed
     warning = f"warning: {entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
     return [*outcomes, Notice(warning, at)]
 

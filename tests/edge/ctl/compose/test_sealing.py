@@ -198,3 +198,55 @@ def test_new_secrets_never_take_the_name_of_another():
     secrets = result.content["workload"]["web"]["secrets"]
     assert secrets["web-a-pw"] == "$OTHER"
     assert {secrets[each.name][1:]: each.text for each in result.secrets} == values
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("app.py", "run(env=dict(PGPASSWORD=open('/run/secrets/db_password').read()))"),
+        ("app.py", 'password = request.form["password"]'),
+        ("app.py", 'connect(password=os.environ["DB_PASSWORD"])'),
+        ("app.py", "client.username_pw_set(user, password=pw)"),
+        ("app.py", 'password = input("Password: ").strip("x")'),
+        ("app.py", 'connect(f"postgres://{user}:{pw}@db", f"password={pw}", "password="+pw+"")'),
+        ("app.js", 'const password = document.getElementById("pw").value;'),
+        ("app.js", 'field.type = hidden ? "password" : "text"; token = `${prefix}x`'),
+        ("app.php", "<?php define('DB_PASSWORD', getenv('PW')); $password = \"$pw\";"),
+        ("index.html", '<label>Password:</label><input type="password" name="password">'),
+        ("run.sh", 'PGPASSWORD="$pw" psql postgres://me:$pw@db\nTOKEN=`cat t`\nPW=$1'),
+        ("run", '#!/bin/sh\n: "${DB_PASSWORD:?unset}" "${TOKEN:-}"\napp --password $pw'),
+        ("run", "#!/usr/bin/env python3\npassword = read()"),
+    ],
+)
+def test_source_code_that_refers_to_a_password_stays_signed(name, text):
+    """As a secret, it would bypass rollouts and `rollout undo`."""
+    result = project({"volumes": ["./app:/app:ro"]}, {f"app/{name}": text})
+    assert not sealed(result, {f"app/{name}": text})
+    assert not result.notices
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("app.py", f'password: str = "{MARKER}"'),
+        ("app.py", f'password = """{MARKER}"""'),
+        ("app.py", f"config['SECRET_KEY'] = b'{MARKER}'"),
+        ("app.py", f'connect("host=db password={MARKER}")'),
+        ("app.py", f'url = f"postgres://{{user}}:{MARKER}@db"'),
+        ("app.js", f"""login('{{"password": "{MARKER}"}}')"""),
+        ("app.php", f"<?php define( 'DB_PASSWORD', '{MARKER}' );"),
+        ("app.php", f"<?php return ['password' => '{MARKER}'];"),
+        ("run.sh", f"export PGPASSWORD={MARKER}"),
+        ("run.sh", f"PGPASSWORD='${MARKER}'"),
+        ("run.sh", f"PGPASSWORD=${{PGPASSWORD:-{MARKER}}}"),
+        ("app.ini", f"password = {MARKER}"),
+    ],
+)
+def test_a_file_with_a_literal_password_is_sealed_with_a_notice(name, text):
+    files = {f"app/{name}": text}
+    result = project({"volumes": ["./app:/app:ro"]}, files)
+    assert sealed(result, files) == {f"/app/{name}": text}
+    (notice,) = result.notices
+    assert f"/app/{name}" in notice
+    assert "rollout undo" in notice
+    assert MARKER not in notice
