@@ -5,19 +5,24 @@ with what 0.2.0 did for the same file, and returns what is lost. A step never tu
 plain text: the hub reports the versions, and could misreport them.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
 from edge import placement, secret_files
 from edge.ctl.compose import privileges
 from edge.ctl.deploy import mount_downgrade
+from edge.documents import schemas
+from edge.errors import ConfigError
 from edge.model import Workload
 from edge.placement import NodeView
 from edge.text_utils import join_truncated
 
 COMPOSE_SCHEMA = 11
 """The schema version that added the fields which the steps remove."""
+COMPATIBILITY_VARIABLE = "EDGE_COMPATIBLE_WITH"
+OLD_RELEASE = "0.2.0"
+FORCED_SETTING = f"{COMPATIBILITY_VARIABLE}={OLD_RELEASE}"
 OLD_ALIASES_MAX = 16
 Step = Callable[[Workload], tuple[Workload, str]]
 """Returns the workload without one new field, and what is lost ("" if nothing worth a warning)."""
@@ -98,6 +103,24 @@ def downgrade_workloads(
     return tuple(downgraded), tuple(losses)
 
 
+def is_forced(environment: Mapping[str, str]) -> bool:
+    """Return whether the operator asks for deployments that 0.2.0 can read, on any fleet."""
+    release = environment.get(COMPATIBILITY_VARIABLE, "")
+    if release not in {"", OLD_RELEASE}:
+        problem = f"{COMPATIBILITY_VARIABLE}={release!r} is not supported"
+        raise ConfigError(f"{problem}; set it to {OLD_RELEASE}, or unset it")
+    return bool(release)
+
+
+def check_readable(name: str, workloads: Iterable[Workload]) -> None:
+    """Raise if a workload has a field that 0.2.0 cannot read."""
+    for workload in workloads:
+        number, field = schemas.required_schema(workload)
+        if number >= COMPOSE_SCHEMA:
+            problem = f"{name}/{workload.name}: Tutti {OLD_RELEASE} cannot read `{field}`"
+            raise ConfigError(f"{problem}; remove that setting, or unset {COMPATIBILITY_VARIABLE}")
+
+
 def outdated_devices(
     workloads: Sequence[Workload],
     nodes: Sequence[NodeView],
@@ -134,3 +157,9 @@ def format_warnings(name: str, machines: Sequence[str], losses: Iterable[str]) -
     """Return the warnings for a downgraded deployment: the machines to upgrade, and the losses."""
     problem = f"Tutti on {join_truncated(machines)} is too old to run {name} as Compose would"
     return [f"warning: {problem}; upgrade, then deploy again", *(f"  {each}" for each in losses)]
+
+
+def format_forced_warnings(name: str, losses: Iterable[str]) -> list[str]:
+    """Return the warnings for a deployment that is downgraded at the operator's request."""
+    problem = f"{FORCED_SETTING} is set, so {name} does not run as Compose would"
+    return [f"warning: {problem}", *(f"  {each}" for each in losses)]

@@ -1,5 +1,6 @@
 """Loads a manifest or Compose file and turns it into a planned deploy."""
 
+import os
 import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -243,7 +244,10 @@ def prepare_from_request(
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request, fitted = _fit_compose_to_fleet(opened, request, rows)
-    request = _downgrade_for_old_machines(opened, request, rows)
+    if downgrade.is_forced(os.environ):
+        request = downgrade_on_request(request)
+    else:
+        request = _downgrade_for_old_machines(opened, request, rows)
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
@@ -313,6 +317,19 @@ def _fit_compose_to_fleet(
     )
     workloads, warnings = compose_fitting.fit_workloads(workloads, fleet)
     return replace(request, workloads=workloads), (*dropped, *warnings)
+
+
+def downgrade_on_request(request: DeployRequest) -> DeployRequest:
+    """Return a request that 0.2.0 can read, or raise. Prints what is lost."""
+    if not request.is_compose:
+        downgrade.check_readable(request.name, request.workloads)
+        return request
+    workloads, losses = downgrade.downgrade_workloads(request.workloads)
+    downgrade.check_readable(request.name, workloads)
+    if workloads != request.workloads:
+        for line in downgrade.format_forced_warnings(request.name, losses):
+            terminal.print_message(line)
+    return replace(request, workloads=workloads)
 
 
 def _downgrade_for_old_machines(
