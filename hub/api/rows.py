@@ -242,7 +242,9 @@ def _replicas_on(
     for slot in {**reported, **wanted}:
         if not slot.startswith(prefix):
             continue
-        status = reported.get(slot) or _waiting(wanted[slot])
+        status = reported.get(slot) or _waiting(
+            wanted[slot], _waiting_reason(view, device, wanted[slot])
+        )
         row = ReplicaRow(
             slot=slot,
             deployment=status.deployment,
@@ -293,7 +295,21 @@ def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:
     return structs.replace(row, rotation=state, reason=reason)
 
 
-def _waiting(place: ReplicaPlace) -> ReplicaStatus:
+def _waiting_reason(view: FleetView, device: DeviceStatus, place: ReplicaPlace) -> str:
+    """Return why a device does not report a replica that is assigned to it."""
+    document = view.ledger.deployments.get(place.deployment)
+    if (
+        document is not None
+        and document.version == place.version
+        and 0 < device.schema < schemas.newest_schema()
+        and device.schema < schemas.required_schema(document)[0]
+    ):
+        problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
+        return f"{problem}; upgrade the device, or deploy again"
+    return "scheduled; waiting for the device to report"
+
+
+def _waiting(place: ReplicaPlace, reason: str) -> ReplicaStatus:
     return ReplicaStatus(
         slot=place.slot,
         deployment=place.deployment,
@@ -302,7 +318,7 @@ def _waiting(place: ReplicaPlace) -> ReplicaStatus:
         state="waiting",
         term=place.term,
         ended=place.ended,
-        reason="scheduled; waiting for the device to report",
+        reason=reason,
     )
 
 

@@ -304,3 +304,18 @@ def test_cost_per_deployment_row_is_independent_of_fleet_size() -> None:
         return call_count.count_calls(lambda: rows.deployment_rows(fleet))
 
     assert work(3, 50) - work(1, 50) == work(3, 5) - work(1, 5)
+
+
+def test_a_waiting_replica_reports_that_its_device_cannot_read_the_revision() -> None:
+    def reason(schema: int, **fields: object) -> str:
+        document = builders.deployment("web", workloads=(builders.workload("web", **fields),))
+        reports = {N1.id: received_report(N1, schemas=schemas.encode_capabilities(schema))}
+        liveness = devices.LivenessData(reports=reports)
+        statuses = devices.device_statuses(ledger_of(enrolled(N1, N2)), liveness, NOW)
+        fleet = view(signed(document), statuses=statuses, **assigned("web/web.1"))
+        (row,) = rows.replica_rows(fleet)
+        return row.reason
+
+    assert "cannot read" in reason(10, networks=("default",))
+    assert "cannot read" not in reason(11, networks=("default",))
+    assert "cannot read" not in reason(10)
