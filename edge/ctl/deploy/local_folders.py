@@ -8,6 +8,7 @@ from stat import S_ISDIR, S_ISREG
 import msgspec
 
 from edge import files, folders
+from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError
 from edge.folders import FolderContents
 from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
@@ -17,7 +18,7 @@ PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64
 GIT_FOLDER = ".git"
 """Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
-TOO_LARGE_MESSAGE = f"it does not fit in a deployment ({folders.BUDGET // KIB}KiB for all folders)"
+TOO_LARGE_MESSAGE = f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all)"
 
 
 def read_folder(top: Path, project: Path) -> FolderContents:

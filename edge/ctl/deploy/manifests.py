@@ -250,6 +250,8 @@ def prepare_from_request(
         request = _downgrade_for_old_machines(opened, request, rows)
     request = _apply_fallback(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
     draft = planner.prepare_deploy(opened, request, rows, is_dry=is_dry, is_yes=is_yes)
+    if not is_dry:  # a plan has the same text as a warning
+        seed_plan.check_outgrown_mounts(draft.plan, draft.impact_input, request.local_folders)
     replaced = overrides.replaced_override_warnings(draft.before, draft.deployment)
     changed_secrets = _changed_secrets(opened, request, is_dry=is_dry)
     progress = rotation.rotation_progress(request.name, rows.replicas)

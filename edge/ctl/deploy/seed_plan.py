@@ -10,6 +10,7 @@ from edge.ctl.deploy.downgrade import COMPOSE_SCHEMA
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
+from edge.errors import ConfigError
 from edge.manifest.drafts import LocalFolder
 from edge.model.folders import Folder
 from edge.names import NodeName
@@ -29,15 +30,22 @@ def add_seed_notes(
     after, notes, warnings = inputs.after, [], []
     seeds = volumes.seeds_by_volume(after.workloads)
     for volume, source in sorted(local.items()):
-        users = [each.name for each in after.workloads if volume in volumes.named_volumes(each)]
-        given = _given_seeds(plan, inputs, volume, users)
+        given = _given_seeds(plan, inputs, volume)
+        new = [node for node, digest in given.items() if digest is None]
         if (seed := seeds.get(volume)) is None:
-            if new := [node for node, digest in given.items() if digest is None]:
+            if refusal := _outgrown_mount_refusal(plan, inputs, volume, source):
+                warnings.append(refusal)
+            elif new:
                 warnings.append(_format_unsent_warning(inputs, volume, source, new))
+            if source.problem and (existing := [node for node in given if node not in new]):
+                copy = _format_copy(after, volume, source, existing)
+                problem = f"edits to {source.path} are not sent"
+                warnings.append(f"{problem}; to overwrite the volume's files, run {copy}")
             continue
         if not seed.entries:  # it only sets the owner
             continue
-        notes.append(f"a new volume {volume} starts with {source.path}: {_list_files(seed)}")
+        subject = f"a new volume {volume} starts with" if new else f"the seed of {volume} is"
+        notes.append(f"{subject} {source.path}: {_list_files(seed)}")
         has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
         current = {None} if has_new_secret else {None, folders.digest(seed)}
         if outdated := [node for node, digest in given.items() if digest not in current]:
@@ -45,10 +53,46 @@ def add_seed_notes(
     return replace(plan, notes=(*plan.notes, *notes), warnings=(*plan.warnings, *warnings))
 
 
-def _given_seeds(
-    plan: DeployPlan, inputs: ImpactInput, volume: str, users: Collection[str]
-) -> dict[str, str | None]:
+def check_outgrown_mounts(
+    plan: DeployPlan, inputs: ImpactInput, local: Mapping[str, LocalFolder]
+) -> None:
+    """Raise if an empty volume would replace a folder that the current revision mounts."""
+    refusals = (_outgrown_mount_refusal(plan, inputs, *each) for each in sorted(local.items()))
+    if message := "\n".join(filter(None, refusals)):
+        raise ConfigError(message)
+
+
+def _outgrown_mount_refusal(
+    plan: DeployPlan, inputs: ImpactInput, volume: str, source: LocalFolder
+) -> str:
+    """Return the error for a new, empty volume in place of a signed read-only folder, or ""."""
+    before = {each.name: each.mounts for each in inputs.before.workloads} if inputs.before else {}
+    users = {
+        workload.name
+        for workload in inputs.after.workloads
+        for each in workload.volumes
+        if each.source == volume
+        and (mount := before.get(workload.name, {}).get(each.target)) is not None
+        and mount.folder is not None
+    }
+    placed = {each.node for each in plan.changes if each.workload in users}
+    # If a device reports no volumes, filling the volume could not end the refusal.
+    known = {str(name) for name, view in inputs.nodes.items() if view.volumes is not None}
+    given = _given_seeds(plan, inputs, volume)
+    nodes = [node for node, digest in given.items() if digest is None and node in placed & known]
+    if not (source.problem and nodes):
+        return ""
+    command = " && ".join(_format_restore(plan.name, volume, source, node) for node in nodes)
+    return (
+        f"cannot deploy {plan.name}: an empty volume would replace {source.path}, which can no "
+        f"longer be sent: {source.problem}. Shrink the folder, or create and fill the volume with "
+        f"`{command}` and deploy again"
+    )
+
+
+def _given_seeds(plan: DeployPlan, inputs: ImpactInput, volume: str) -> dict[str, str | None]:
     """Return, for each device that will mount a volume, its seed's digest; None if it is new."""
+    users = {each.name for each in inputs.after.workloads if volume in volumes.named_volumes(each)}
     before = inputs.before.workloads if inputs.before else ()
     earlier = volumes.seeds_by_volume(before).get(volume)
     old_users = {each.name for each in before if volume in volumes.named_volumes(each)}
@@ -87,12 +131,17 @@ def _format_unsent_warning(
     if view is not None and 0 < view.schema < COMPOSE_SCHEMA:  # it cannot restore a volume
         copy = _format_copy(inputs.after, volume, source, nodes)
         return f"{problem}. To fill it after the deploy, run {copy}"
-    target = f"volume/{name}/{volume}@{nodes[0]}:/"
-    command = shlex.join(("edgectl", "cp", "--archive", "--merge", source.path, target))
+    command = _format_restore(name, volume, source, nodes[0])
     return (
         f"{problem}. To fill it, run `{command}`{_likewise(nodes)} before you deploy, or "
         f"later between `edgectl stop {name}` and `edgectl start {name}`"
     )
+
+
+def _format_restore(deployment: str, volume: str, source: LocalFolder, node: str) -> str:
+    """Return the command that creates and fills a volume that is not in use."""
+    target = f"volume/{deployment}/{volume}@{node}:/"
+    return shlex.join(("edgectl", "cp", "--archive", "--merge", source.path, target))
 
 
 def _format_outdated_warning(
@@ -100,8 +149,9 @@ def _format_outdated_warning(
 ) -> str:
     return (
         f"{source.path} differs from what volume {volume} on {join_truncated(nodes)} was given, "
-        "and a deploy never overwrites a volume. To copy the folder over the volume's files, run "
-        + _format_copy(deployment, volume, source, nodes)
+        "and a deploy never changes a volume. To overwrite the volume's files, run "
+        f"{_format_copy(deployment, volume, source, nodes)}. If no service writes to the folder, "
+        "mount it with `:ro` (`mounts` in a manifest), so that each deploy applies your edits"
     )
 
 

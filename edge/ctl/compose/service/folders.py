@@ -30,5 +30,5 @@ def as_volume(
         # `edge.ctl.compose.seeding` takes out those that cannot be sent.
         yield ManifestField(("seeds", name), service.project.relative_path(folder), mount.at)
     if not has_content:
-        notice = f"{mount.source} becomes the volume {name!r} on the device and starts empty"
+        notice = f"{mount.source} becomes the volume {name!r} on the device"
         yield Notice(notice, mount.at)

@@ -1,15 +1,17 @@
 """What the deploy preview reports about seeds, depending on the volumes that devices have."""
 
 import pytest
+from msgspec.structs import replace
 
 from edge import folders
 from edge.ctl.deploy import seed_plan
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
+from edge.errors import ConfigError
 from edge.manifest.drafts import UNRESOLVED_IMAGE, LocalFolder
 from edge.model import Volume, VolumeStatus, Workload
-from edge.model.folders import Folder, FolderEntry
+from edge.model.folders import Folder, FolderEntry, Mount
 from edge.placement import NodeView
 
 SEED = Folder(entries=(FolderEntry(path="a.conf", text="1"), FolderEntry(path="k", secret="key")))
@@ -26,7 +28,17 @@ def stored(digest):
     return (VolumeStatus(deployment="shop", volume="conf", seed=digest),)
 
 
+def mounted_at(target):
+    mounts = {target: Mount(source="conf", folder=OLD_SEED)}
+    workload = Workload(name="web", image=UNRESOLVED_IMAGE, mounts=mounts)
+    return replace(revision(None), workloads=(workload,))
+
+
 def preview(seed, volumes, before=None, changed_secrets=(), schema=11):
+    return seed_plan.add_seed_notes(*deploy_inputs(seed, volumes, before, schema), changed_secrets)
+
+
+def deploy_inputs(seed, volumes, before, schema=11):
     change = ReplicaChange(
         slot="shop/web.1", workload="web", kind="new", node="n1", before="n1" if before else ""
     )
@@ -34,7 +46,7 @@ def preview(seed, volumes, before=None, changed_secrets=(), schema=11):
     nodes = {"n1": NodeView(name="n1", site="lab", volumes=volumes, schema=schema)}
     inputs = ImpactInput(before=before, after=revision(seed), nodes=nodes)
     local = {"conf": LocalFolder("conf", "" if seed else "too large")}
-    return seed_plan.add_seed_notes(plan, inputs, local, changed_secrets)
+    return plan, inputs, local
 
 
 def test_the_files_of_a_seed_are_listed():
@@ -52,13 +64,40 @@ def test_the_files_of_a_seed_are_listed():
         (SEED, None, revision(SEED), False),
         (SEED, None, revision(OLD_SEED), True),
         (None, (), None, True),
-        (None, stored(""), None, False),
-        (None, None, revision(None), False),
+        (None, stored(""), None, True),
+        (None, None, revision(None), True),
     ],
 )
 def test_warns_of_a_volume_that_will_not_have_its_folder(seed, volumes, before, is_reported):
     warnings = preview(seed, volumes, before).warnings
     assert ["volume/shop/conf@n1:/" in each for each in warnings] == [True] * is_reported
+
+
+def test_an_empty_volume_does_not_replace_a_mounted_folder():
+    command = "edgectl cp --archive --merge conf volume/shop/conf@n1:/"
+    with pytest.raises(ConfigError, match=command) as refusal:
+        seed_plan.check_outgrown_mounts(*deploy_inputs(None, (), mounted_at("/c")))
+    assert preview(None, (), mounted_at("/c")).warnings == (str(refusal.value),)
+
+
+@pytest.mark.parametrize(
+    ("seed", "volumes", "before"),
+    [
+        (None, stored(""), mounted_at("/c")),
+        (None, None, mounted_at("/c")),
+        (None, (), mounted_at("/other")),
+        (None, (), revision(None)),
+        (None, (), None),
+        (SEED, (), mounted_at("/c")),
+    ],
+)
+def test_other_volumes_are_deployed(seed, volumes, before):
+    seed_plan.check_outgrown_mounts(*deploy_inputs(seed, volumes, before))
+
+
+def test_edits_to_an_unsent_folder_get_a_command_for_a_volume_in_use():
+    (warning,) = preview(None, stored(""), revision(None)).warnings
+    assert "edgectl cp conf/. volume/shop/conf@n1:/" in warning
 
 
 def test_an_old_device_gets_a_command_that_it_supports():
