@@ -138,6 +138,8 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """Service → aliases that other services give it in `links`."""
     dependencies: Mapping[str, Mapping[str, ServiceDependency]]
     """Service → the services that must start before it."""
+    override_files: tuple[str, ...] = ()
+    """The files that are merged into the main one, such as a second ``-f FILE``."""
     is_swarm: bool = False
     """Whether the file uses a Swarm-only key, and so behaves as under `docker stack deploy`."""
     extension: Mapping[str, object]

@@ -100,6 +100,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         writable_folders=storage.writable_bind_mount_folders(services),
         link_aliases=_link_aliases(services),
         dependencies=start_order.read_dependencies(services),
+        override_files=tuple(request.options.more_files),
         is_swarm=stack_files.is_stack_file(top, services),
         node=request.options.node,
         extension=_top_level_extension(top),

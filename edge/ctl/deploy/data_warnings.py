@@ -109,6 +109,7 @@ def _unmounted(inputs: ImpactInput) -> Iterator[str]:
     """Warn if a workload replaces the named volume at a mount path, leaving the old data behind."""
     mounted = _named_volumes(inputs.after.workloads)
     targets = {v.target for each in inputs.after.workloads for v in each.volumes}
+    targets |= {target for each in inputs.after.workloads for target in each.mounts}
     for workload in inputs.old_workloads.values():
         dropped = volumes.named_volumes(workload) - mounted
         for volume in workload.volumes:

@@ -21,6 +21,7 @@ from edge.ctl.deploy import (
     downgrade,
     host_labels,
     images,
+    kept_volumes,
     kubernetes,
     local_folders,
     overrides,
@@ -314,11 +315,12 @@ def _fit_compose_to_fleet(
         devices=devices,
         site_ports=swarm_fitting.site_ports(e for e in known.values() if e is not before),
     )
+    workloads, kept = kept_volumes.keep_volumes(request.workloads, fleet.before.values())
     workloads, dropped = swarm_fitting.fit_placements(
-        request.workloads, request.swarm, fleet, is_together=request.together
+        workloads, request.swarm, fleet, is_together=request.together
     )
     workloads, warnings = compose_fitting.fit_workloads(workloads, fleet)
-    return replace(request, workloads=workloads), (*dropped, *warnings)
+    return replace(request, workloads=workloads), (*kept, *dropped, *warnings)
 
 
 def downgrade_on_request(request: DeployRequest) -> DeployRequest:

@@ -1,0 +1,56 @@
+"""Keeps a volume that the previous revision mounted in place of a read-only folder.
+
+Tutti 0.2.0 turned a folder that it could not send into a volume, which the user filled by hand.
+Mounting the local folder there would hide that data.
+"""
+
+from collections.abc import Collection, Sequence
+
+from msgspec.structs import replace
+
+from edge.ctl.compose.service import syntax
+from edge.model import Volume, Workload
+from edge.text_utils import join_truncated
+
+
+def keep_volumes(
+    workloads: Sequence[Workload], before: Collection[Workload]
+) -> tuple[tuple[Workload, ...], tuple[str, ...]]:
+    """Return the workloads with the volumes of the previous revision kept, and warnings."""
+    # A volume that nothing could write to has no data.
+    writable = {v.source for each in before for v in each.volumes if not v.read_only}
+    mounted = {(v.source, v.target) for each in before for v in each.volumes}
+    old_secrets = {path for each in before for path in each.secrets.values()}
+    kept, warnings = [], []
+    for original in workloads:
+        workload = original
+        for target, mount in original.mounts.items():
+            names = [e for e in _volume_names(mount.source) if (e, target) in mounted]
+            if mount.folder is None or not names or names[0] not in writable:
+                continue
+            inside = {path for path in workload.secrets.values() if path.startswith(f"{target}/")}
+            unsent = inside - old_secrets  # they would hide files of the volume
+            workload = _with_volume(workload, Volume(source=names[0], target=target), unsent)
+            warnings.append(
+                f"{workload.name}: {target} keeps the volume {names[0]} and its data, so"
+                f" {join_truncated([mount.source, *sorted(unsent)])} is not sent. Update the volume"
+                " with `edgectl cp`; to mount the local folder instead, rename that folder"
+            )
+        kept.append(workload)
+    return tuple(kept), tuple(warnings)
+
+
+def _volume_names(folder: str) -> tuple[str, str]:
+    """Return the names that `edge.ctl.compose.service.folders` can give a folder's volume."""
+    name = syntax.to_manifest_name(folder) or "folder"
+    return name, syntax.to_manifest_name(f"{name}-folder")
+
+
+def _with_volume(workload: Workload, volume: Volume, unsent: Collection[str]) -> Workload:
+    return replace(
+        workload,
+        volumes=(*workload.volumes, volume),
+        mounts={path: each for path, each in workload.mounts.items() if path != volume.target},
+        secrets={name: path for name, path in workload.secrets.items() if path not in unsent},
+        permissions={path: e for path, e in workload.permissions.items() if path not in unsent},
+    )
