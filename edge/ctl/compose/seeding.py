@@ -149,7 +149,8 @@ def _holds_credential(entry: FolderEntry, known: Collection[str]) -> bool:
     # The patterns would match binary data by chance.
     text = entry.text or (entry.data.decode("latin-1") if b"\0" not in entry.data else "")
     is_key = b"PRIVATE KEY" in entry.data
-    return is_key or credentials.contains_credential(text) or bool(_SQL_PASSWORD.search(text))
+    has_password = credentials.contains_credential(text, [entry.path])
+    return is_key or has_password or bool(_SQL_PASSWORD.search(text))
 
 
 def _secret_name(volume: str, path: str) -> str:
