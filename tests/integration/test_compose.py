@@ -205,6 +205,7 @@ def test_first_placement_of_data_needs_confirmation(lab):
     assert {row["node"] for row in lab.rows("ps", "notes")} == {node}
 
 
+@pytest.mark.long
 def test_health_check_gets_secrets_and_sysctls_are_applied(lab):
     deploy(lab, "mine/router.yaml", "--on", "n2")
     assert exec_in(lab, "router", "cat /proc/sys/net/ipv4/ip_forward") == "1"

@@ -41,8 +41,13 @@ def decrypt(_deployment, _names):
 
 @pytest.fixture
 def runtime(device):
-    """A runtime that can decrypt the seed's secret; it leaves no volumes behind."""
+    """A runtime that can decrypt the seed's secret; it starts without volumes, and leaves none."""
+    remove_volumes(device)
     yield PodmanRuntime(device.box.url, device.host, None, decrypt)
+    remove_volumes(device)
+
+
+def remove_volumes(device):
     device.box.podman("rm", "--all", "--force", "--time=0")
     device.box.podman("volume", "rm", "--all")
 
