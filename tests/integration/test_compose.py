@@ -262,9 +262,9 @@ def test_runs_a_camera_and_a_job_from_a_profile(lab):
     assert saved.stat().st_size
 
 
-def suggested_commands(output: str) -> list[list[str]]:
-    """Return the words of each `edgectl cp` command in a deploy's output, and of those after it."""
-    lines = re.findall(r"`(edgectl cp [^`]*)`", output)
+def suggested_commands(output: str, folder: str = "conf") -> list[list[str]]:
+    """Return the words of each suggested `edgectl cp` of a folder, and of those after it."""
+    lines = re.findall(rf"`(edgectl cp [^`]*/{folder}\b[^`]*)`", output)
     return [shlex.split(command)[1:] for line in lines for command in line.split(" && ")]
 
 
@@ -286,12 +286,14 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
     )
     words = ("seeded/compose.yaml", "--on", "n1")
     preview = lab.edgectl("plan", *words).stdout
-    (fill,) = suggested_commands(preview)
+    (fill,) = suggested_commands(preview, "big")
     lab.edgectl(*fill)
     assert not suggested_commands(deploy(lab, *words))
     first = str(len("one" + key) + 300_000)
     assert exec_in(lab, "seeded", "cat /conf/starts") == first
-    assert not suggested_commands(deploy(lab, *words))
+    output = deploy(lab, *words)
+    assert not suggested_commands(output)
+    assert suggested_commands(output, "big")  # its edits are never sent
 
     for name, text in (("key", "PRIVATE KEY two"), ("a", "two")):
         (project / "conf" / name).write_text(text)
