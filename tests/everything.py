@@ -21,9 +21,12 @@ from tests import night
 
 UNIT = "unit --hypothesis-profile=repeatable --timeout=180 --tmp-in-memory"
 """The timeout is raised because the labs can keep this step waiting for the CPU."""
-FOREGROUND = ("integration", "types", "_sim")
-BACKGROUND = ("_format", "lint", "arch", "docs", UNIT)
-"""These run at low priority, on the CPU time that the labs leave while they wait."""
+FOREGROUND = ("integration",)
+BACKGROUND = ("_format", "lint", "arch", "docs", "types", "_sim", UNIT)
+"""These run at low priority, on the CPU time that the labs leave while they wait.
+
+The unit tests come last, because only they can use both cores once the labs have finished.
+"""
 LOW_PRIORITY = ("nice", "-n", "5")
 RETRIED_RECIPES = ("unit", "integration")
 RETRIED_FILES_MAX = 3

@@ -13,7 +13,7 @@ from tests.support.lab_pool import GROUPS, LabPool, group_of
 from tests.support.podman_box import PodmanBox, podman_box
 from tests.support.podman_device import SERVE, Device, device_on, signed, words
 
-LAB_IMPORTS = {"Lab", "lab", "labs", "real_hub"}
+LAB_IMPORTS = {"Lab", "lab", "lab_fleet", "labs", "real_hub"}
 """A file that imports one of these starts a lab or a hub, and so takes minutes."""
 
 
