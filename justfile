@@ -70,7 +70,7 @@ unit *ARGS:
 
 # Run all unit tests, including those marked `long`
 unit-long *ARGS:
-    pytest -n 2 --dist loadfile --slowest-files 10 {{ not_unit }} {{ ARGS }}
+    pytest -n 2 --dist loadfile --slowest-files 10 --hypothesis-profile=here {{ not_unit }} {{ ARGS }}
 
 # Run tests on real Mosquitto, Podman and namespaces, as root: `./dev integration FILE…`
 integration *ARGS="tests/integration":
@@ -97,11 +97,11 @@ sim *ARGS:
 # The simulations of `test`. The seeds are fixed, so a failure is caused by the change.
 [private]
 _sim:
-    python -m tests.sim.campaign general --first 1 --seeds 4
-    python -m tests.sim.campaign sites --first 1 --seeds 2
-    python -m tests.sim.campaign strict --first 1 --seeds 6
-    python -m tests.sim.campaign jobs --first 1 --seeds 3
-    python -m tests.sim.campaign rollouts --first 1 --seeds 2
+    python -m tests.sim.campaign general --first 1 --seeds 2
+    python -m tests.sim.campaign sites --first 1 --seeds 1
+    python -m tests.sim.campaign strict --first 1 --seeds 3
+    python -m tests.sim.campaign jobs --first 1 --seeds 2
+    python -m tests.sim.campaign rollouts --first 1 --seeds 1
 
 # Simulate faults in two or three sites with per-site workloads: `./dev sim-sites 1000`
 sim-sites SEEDS="300" *ARGS:

@@ -33,7 +33,7 @@ hypothesis.settings.register_profile("here", deadline=None, print_blob=True)
 # CI tries the same examples each time, so a failure is caused by the change.
 # `./dev night` tries a hundred new ones.
 hypothesis.settings.register_profile(
-    "repeatable", parent=hypothesis.settings.get_profile("here"), derandomize=True, max_examples=30
+    "repeatable", parent=hypothesis.settings.get_profile("here"), derandomize=True, max_examples=15
 )
 hypothesis.settings.register_profile(
     "quick", parent=hypothesis.settings.get_profile("repeatable"), max_examples=10

@@ -16,6 +16,7 @@ from tests.support.shop import LIMITS, Shop
 
 REST = Wave(share=10_000)
 ALL = ("n1", "n2", "n3", "n4", "n5", "n6")
+LONG = pytest.mark.long
 SOON = LIMITS.progress_deadline / 2
 """Seconds. A rollout that continues only at its progress deadline counts as stuck."""
 
@@ -62,10 +63,12 @@ def pausing(*waves: Wave, **changes: object) -> Rollout:
     ("waves", "bad"),
     [
         pytest.param((Wave(nodes=("n2",)), REST), ("n2",), id="one device"),
-        pytest.param((Wave(nodes=("n2", "n3")), REST), ("n2", "n3"), id="all failed"),
-        pytest.param((Wave(nodes=ALL[:4]), REST), ("n1", "n2", "n4"), id="most failed"),
-        pytest.param((Wave(nodes=ALL[:3]), REST), ("n1",), id="one of three failed"),
-        pytest.param((Wave(nodes=("n2",)), Wave(share=1), REST), ("n2",), id="an empty wave next"),
+        pytest.param((Wave(nodes=("n2", "n3")), REST), ("n2", "n3"), id="all failed", marks=LONG),
+        pytest.param((Wave(nodes=ALL[:4]), REST), ("n1", "n2", "n4"), id="most failed", marks=LONG),
+        pytest.param((Wave(nodes=ALL[:3]), REST), ("n1",), id="one of three failed", marks=LONG),
+        pytest.param(
+            (Wave(nodes=("n2",)), Wave(share=1), REST), ("n2",), id="an empty wave next", marks=LONG
+        ),
         pytest.param(
             (Wave(nodes=("n2",)), Wave(nodes=("n3", "n4")), REST),
             ("n2", "n3", "n4"),

@@ -1,6 +1,7 @@
 """Rollouts with the real hub and device logic in virtual time."""
 
 import msgspec
+import pytest
 
 from edge.rollout.shapes import Limit, Wave
 from tests.support import builders
@@ -57,6 +58,7 @@ def test_a_rollout_completes_if_the_hub_loses_its_state_in_each_wave() -> None:
     assert shop.count(2) == 6
 
 
+@pytest.mark.long
 def test_a_rollback_continues_after_the_hub_loses_its_state() -> None:
     """The failed device's assignment of the previous revision is enough evidence."""
     shop = Shop()
@@ -134,6 +136,7 @@ def test_a_failed_over_replica_runs_the_revision_of_its_new_devices_wave() -> No
     assert shop.count(2) == 2
 
 
+@pytest.mark.long
 def test_a_new_revision_does_not_inherit_the_previous_failure() -> None:
     """Even if it is deployed during the rollback."""
     shop = Shop()

@@ -168,7 +168,7 @@ def test_newer_revision_starts_from_the_running_revisions(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [0, 1])
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.long), 1])
 def test_thousand_devices_end_with_the_right_verdict(seed: int) -> None:
     """Ten waves, 5 % offline, 2 % already broken; with seed 1 the revision breaks some."""
     world = virtual_fleet.large(seed)

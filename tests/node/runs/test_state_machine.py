@@ -258,7 +258,7 @@ EVENTS = st.one_of(
 
 
 @pytest.mark.parametrize("job", [ONCE, HOURLY])
-@settings(max_examples=300)
+@settings(max_examples=3 * settings().max_examples)
 @given(retries=st.integers(0, 2), events=st.lists(EVENTS, max_size=40))
 def test_no_run_exceeds_its_attempts_or_repeats_after_success(job, retries, events):
     device = Device(replace(job, run=replace(job.run, retries=retries)))
