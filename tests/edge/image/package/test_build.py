@@ -18,15 +18,16 @@ from edge.install import apparmor, packages, steps
 from edge.install.steps import FileSpec, InstallRequirements, SystemState
 
 
-@pytest.fixture(params=[NODE_PACKAGE, HUB_PACKAGE], ids=lambda each: each.name)
-def installed(request, tmp_path) -> tuple[debian.DebianPackage, Path]:
+@pytest.fixture(scope="module", params=[NODE_PACKAGE, HUB_PACKAGE], ids=lambda each: each.name)
+def installed(request, tmp_path_factory) -> tuple[debian.DebianPackage, Path]:
     """Return a package, and the root file system where dpkg unpacked it."""
+    tmp_path = tmp_path_factory.mktemp("deb")
     package, root, deb = request.param, tmp_path / "root", tmp_path / "made.deb"
     (root / package.venv[1:]).mkdir(parents=True)
     build.add_system_files(package, root)
     build.add_control_files(package, root, debian.render_control(package, "1.0", "amd64", 1))
     unpacked = tmp_path / "unpacked"
-    for args in (("--build", root, deb), ("--raw-extract", deb, unpacked)):
+    for args in (("-Znone", "--build", root, deb), ("--raw-extract", deb, unpacked)):
         subprocess.run(["dpkg-deb", *args], check=True, capture_output=True)
     return package, unpacked
 
@@ -121,7 +122,9 @@ PUBLIC = (
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "package", [NODE_PACKAGE, HUB_PACKAGE, EDGECTL_PACKAGE], ids=lambda each: each.name
+    "package",
+    [NODE_PACKAGE, HUB_PACKAGE, pytest.param(EDGECTL_PACKAGE, marks=pytest.mark.long)],
+    ids=lambda each: each.name,
 )
 def test_a_package_can_import_its_modules_and_the_public_ones(package, wheel, tmp_path):
     """``-IS`` hides this checkout, which would supply a module that was left out."""
