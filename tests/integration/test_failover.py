@@ -62,13 +62,8 @@ def site_view(lab: Lab, node: str) -> dict[str, Any]:
     return dict(shown.get("site_view", {"peers": (), "slots": ()}))
 
 
-def peers(lab: Lab, node: str) -> dict[str, str]:
-    """Return the state of each neighbour as a device sees it."""
-    return {each["name"]: each["state"] for each in site_view(lab, node)["peers"]}
-
-
 def slots(lab: Lab, node: str) -> dict[str, dict[str, Any]]:
-    """Return the replica slots as a device sees them."""
+    """Return the replica slots as `edge-node status` prints them; too slow for polling."""
     return {each["slot"]: each for each in site_view(lab, node)["slots"]}
 
 
@@ -91,7 +86,8 @@ def events(lab: Lab, node: str) -> list[str]:
 
 def all_see_each_other(lab: Lab) -> bool:
     return all(
-        peers(lab, node) == {each: "alive" for each in NODES if each != node} for node in NODES
+        sites.peers(lab, node) == {each: "alive" for each in NODES if each != node}
+        for node in NODES
     )
 
 
@@ -104,7 +100,7 @@ def test_every_device_receives_the_site_plan(fleet):
         fleet.edgectl("deploy", fleet.manifest(name, text), "--yes")
     known = {"shop/shop.1", "recorder/recorder.1", "web/web.1"}
     for node in NODES:
-        wait(lambda n=node: known <= set(slots(fleet, n)), f"{node} knows the plan")
+        wait(lambda n=node: known <= set(sites.slots(fleet, n)), f"{node} knows the plan")
     holder = sole_responder(fleet, RECORDER_PORT)
     assert slots(fleet, holder)["recorder/recorder.1"]["lease_left"] > 0
 
@@ -124,7 +120,7 @@ def test_fails_over_without_hub_and_broker_and_leaves_one_copy(fleet, port, slot
     # The third web replica is unschedulable, and that is reported.
     assert len(answering(fleet, WEB_PORT)) == web - 1
     wait(
-        lambda: any(each["homeless"] for each in slots(fleet, taker[0]).values()),
+        lambda: any(each["homeless"] for each in sites.slots(fleet, taker[0]).values()),
         "the unschedulable replica to be reported",
     )
     fleet.lab("boot", holder)
