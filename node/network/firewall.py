@@ -1,14 +1,18 @@
 """Apply the nftables table that enforces network policy, and watch for its removal.
 
 Other programs may flush all tables, as Debian's /etc/nftables.conf does when it is
-loaded. A netlink socket reports that, and the table is then written again.
+loaded. A netlink socket reports that some table has changed. Its events are not parsed, because
+the kernel drops them when a large table fills the socket's buffer. Instead, the kernel is asked
+whether the table still exists.
 """
 
+import errno
 import socket
 import struct
 from contextlib import suppress
 from pathlib import Path
 
+from edge.errors import RuntimeFailure
 from edge.units import KIB
 from node.network import commands, conntrack, nft_table
 from node.network.nft_table import NftTable
@@ -18,10 +22,14 @@ FIRST_LOAD_TIMEOUT = 120.0
 """Seconds. The kernel loads a dozen modules for the table, and a slow device is still booting."""
 NETLINK_NETFILTER = 12
 NFTABLES_NETLINK_GROUP = 1 << 6  # NFNLGRP_NFTABLES is 7
-NFT_MSG_NEWTABLE = 10 << 8  # the high byte is NFNL_SUBSYS_NFTABLES
-NFT_MSG_DELTABLE = NFT_MSG_NEWTABLE | 2
+NFT_MSG_GETTABLE = 10 << 8 | 1  # the high byte is NFNL_SUBSYS_NFTABLES
+NLM_F_REQUEST, NLMSG_ERROR, NFPROTO_INET, NFTA_TABLE_NAME = 1, 2, 1, 1
 NETLINK_HEADER = struct.Struct("=IHHII")
 TABLE_NAME_BYTES = nft_table.TABLE_NAME.rpartition(" ")[2].encode() + b"\0"
+GET_TABLE_REQUEST = struct.Struct("=IHH8xB3xHH8s")
+"""Message length, type and flags; table family; length, type and value of the name attribute."""
+NETLINK_REPLY = struct.Struct("=4xH10xi")
+"""Message type and, in an error message, the negative error number."""
 NETLINK_RECEIVE_BYTES = 64 * KIB
 NETFILTER_DIR = Path("/proc/sys/net/netfilter")
 CONNTRACK_FULL_RATIO = 0.95
@@ -59,12 +67,14 @@ class Firewall:
         Connections made while the table was missing are dropped, because the rules
         check only new connections.
         """
+        self._was_missing |= is_table_missing()
         script = self._rules + nft_table.render_nft_update_script(desired, {})
         commands.run_checked("nft", "-f", "-", text=script)
         for address in nft_table.firewalled_addresses(desired) if self._was_missing else ():
             family = "ipv6" if ":" in address else "ipv4"
             conntrack.delete("--family", family, "--orig-dst", address)
-        self._was_missing = False
+        if desired:  # otherwise the containers' addresses are not known yet
+            self._was_missing = False
         self.applied = desired
 
     def apply_table_changes(self, desired: NftTable) -> None:
@@ -76,23 +86,27 @@ class Firewall:
             commands.run_checked("nft", "-f", "-", text=script)
             self.applied = desired
 
-    def was_table_deleted(self) -> bool:
-        """Return whether the nftables table was deleted since the last call.
-
-        A table that has been recreated since does not count.
-        """
-        deleted = False
+    def discard_events(self) -> None:
+        """Empty the monitor, without blocking. After an overflow, it gets no events until then."""
         while self.monitor is not None:
             try:
-                messages = self.monitor.recv(NETLINK_RECEIVE_BYTES)
-            except BlockingIOError:
-                break
-            except OSError:  # buffer overflow: events were lost, so assume deletion
-                deleted = True
-                break
-            deleted = _is_deleted_after(messages, before=deleted)
-        self._was_missing |= deleted
-        return deleted
+                self.monitor.recv(NETLINK_RECEIVE_BYTES)
+            except OSError as error:
+                if error.errno != errno.ENOBUFS:
+                    return
+
+
+def is_table_missing() -> bool:
+    """Return whether Tutti's table is missing from the kernel; may raise `RuntimeFailure`."""
+    header = (GET_TABLE_REQUEST.size, NFT_MSG_GETTABLE, NLM_F_REQUEST, NFPROTO_INET)
+    name = (4 + len(TABLE_NAME_BYTES), NFTA_TABLE_NAME, TABLE_NAME_BYTES)
+    try:
+        with open_netlink(NETLINK_NETFILTER, 0) as kernel:
+            kernel.send(GET_TABLE_REQUEST.pack(*header, *name))
+            reply = kernel.recv(NETLINK_RECEIVE_BYTES)
+    except OSError as error:
+        raise RuntimeFailure(f"cannot query nftables: {error}") from error
+    return NETLINK_REPLY.unpack_from(reply) == (NLMSG_ERROR, -errno.ENOENT)
 
 
 def conntrack_warning(folder: Path = NETFILTER_DIR) -> str:
@@ -113,16 +127,3 @@ def open_netlink(protocol: int, groups: int) -> socket.socket:
     monitor = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol)
     monitor.bind((0, groups))
     return monitor
-
-
-def _is_deleted_after(messages: bytes, *, before: bool) -> bool:
-    """Return whether Tutti's table is deleted after these netlink messages."""
-    deleted = before
-    while len(messages) >= NETLINK_HEADER.size:
-        length, kind, *_ = NETLINK_HEADER.unpack_from(messages)
-        if length < NETLINK_HEADER.size:
-            break
-        if kind in {NFT_MSG_NEWTABLE, NFT_MSG_DELTABLE} and TABLE_NAME_BYTES in messages[:length]:
-            deleted = kind == NFT_MSG_DELTABLE
-        messages = messages[length + 3 & ~3 :]
-    return deleted

@@ -30,7 +30,7 @@ from node.network.backends import select_backends
 from node.network.conntrack import ConnectionCleaner
 from node.network.dns.records import ServiceNames
 from node.network.dns.service import DnsService
-from node.network.firewall import Firewall, conntrack_warning
+from node.network.firewall import Firewall, conntrack_warning, is_table_missing
 from node.network.inherited import InheritedBackends
 from node.network.nft_table import AllowedServices, FunctionPort, NetworkState, NftTable
 from node.network.overlay import OverlayNetwork
@@ -91,6 +91,9 @@ class NetworkManager:
         self._internal: frozenset[tuple[str, str]] = frozenset()
         self._warning = ""
         self._lock = asyncio.Lock()
+        self._table_lock = asyncio.Lock()
+        """Held only while the table is written, so a restore never waits for DNS or tunnels."""
+        self._ruleset_changed = asyncio.Event()
         self._overlay: OverlayNetwork | None = None
         self.dns = DnsService(agent, self._veths)
         self._allowed_cache: tuple[int, dict[tuple[str, str], ServiceNames]] = (-1, {})
@@ -118,7 +121,8 @@ class NetworkManager:
             return
         self._inherited = InheritedBackends(inherited.parse_backend_maps(listing))
         self._veths.is_ready = True
-        self._watch_nftables()
+        if self._firewall.monitor is not None:
+            asyncio.get_running_loop().add_reader(self._firewall.monitor, self._on_nftables_change)
         link_monitor.watch_interface_deletions(self._wake.set)
 
     def set_overlay(self, site: OverlayNetwork) -> None:
@@ -191,7 +195,11 @@ class NetworkManager:
 
     async def run(self) -> None:
         """Apply container changes to nftables and DNS as they happen, until cancelled."""
-        while self._veths.is_ready:
+        if self._veths.is_ready:
+            await asyncio.gather(self._apply_changes(), self._restore_after_flushes())
+
+    async def _apply_changes(self) -> None:
+        while True:
             is_fresh = False
             try:
                 async with asyncio.timeout(DNS_FILES_REFRESH_INTERVAL):
@@ -213,19 +221,28 @@ class NetworkManager:
             self._agent.emit_event("weak", "network", warning)
         self._warning = warning
 
-    def _watch_nftables(self) -> None:
-        if self._firewall.monitor is not None:
-            loop = asyncio.get_running_loop()
-            loop.add_reader(self._firewall.monitor, self._on_nftables_change)
-
     def _on_nftables_change(self) -> None:
-        """Schedule a full rewrite if another program flushed the tables."""
-        if self._lock.locked():  # mostly our own changes: read them afterwards
-            asyncio.get_running_loop().remove_reader(self._firewall.monitor or -1)
-        elif self._firewall.was_table_deleted():
-            text = "another program flushed nftables; restoring the rules"
-            self._agent.emit_event("damaged", "network", text)
-            self._is_loaded = False
+        self._firewall.discard_events()
+        self._ruleset_changed.set()
+
+    async def _restore_after_flushes(self) -> None:
+        """Write the last table again whenever another program has deleted it.
+
+        No policy is enforced until then, so this does not wait for a slow or failing refresh.
+        """
+        while True:
+            await self._ruleset_changed.wait()
+            async with self._table_lock:
+                self._ruleset_changed.clear()
+                try:
+                    if not is_table_missing():
+                        continue
+                    text = "another program flushed nftables; restoring the rules"
+                    self._agent.emit_event("damaged", "network", text)
+                    await asyncio.to_thread(self._firewall.replace_table, self._firewall.applied)
+                    self._connections.forget_table()
+                except (EdgeError, OSError):  # the refresh tries again, and reports a failure
+                    self._is_loaded = False
             self._wake.set()
 
     async def _refresh(self, *, is_fresh: bool) -> None:
@@ -242,8 +259,6 @@ class NetworkManager:
         except EdgeError:
             self._is_loaded = False  # perhaps the table is gone
             raise
-        finally:
-            self._watch_nftables()
 
     async def _write(self, *, is_fresh: bool) -> None:
         endpoints, allowed = self._veths.endpoints, self._allowed_services()
@@ -254,7 +269,10 @@ class NetworkManager:
         lan = self._overlay.lan_dns_records() if self._overlay else None
         is_starting = self._overlay is not None and self._overlay.is_starting
         state = await self.dns.sync_servers(state, lan, is_starting=is_starting)
-        await self._write_table(state)
+        async with self._table_lock:
+            await self._write_table(state)
+        await self.dns.stop_drained_servers()
+        self._schedule_recheck()
         await self.dns.write_etc_files(state, is_fresh=is_fresh)
 
     async def _write_table(self, state: NetworkState) -> None:
@@ -274,7 +292,9 @@ class NetworkManager:
         if not connections.is_up_to_date(desired, backends):
             await asyncio.to_thread(self._firewall.apply_table_changes, desired)
             await asyncio.to_thread(connections.close_stale_connections, desired, backends)
-        await self.dns.stop_drained_servers()
+
+    def _schedule_recheck(self) -> None:
+        backends = self._connections.backends
         if self._recheck is not None:
             self._recheck.cancel()
         if backends.offline or not backends.is_complete or self.dns.is_changing:

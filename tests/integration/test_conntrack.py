@@ -1,18 +1,21 @@
 """Stale connections, with the real nftables rules and conntrack in network namespaces."""
 
+import asyncio
 import os
 import select
 import socket
 import subprocess
 from contextlib import ExitStack
+from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 from msgspec.structs import replace
 
+from edge.install import oci_hook
 from edge.model import Port, Serve
 from edge.services.policy import Service, ServiceRecord
 from node.containers.network.veth import ContainerEndpoint
-from node.network import inherited, nft_table, stale_connections
+from node.network import inherited, link_monitor, manager, nft_table, stale_connections
 from node.network.conntrack import ConnectionCleaner
 from node.network.firewall import Firewall
 from node.network.nft_table import NetworkState
@@ -208,3 +211,104 @@ def test_backends_are_read_back_from_the_kernel(device):
     table = nft_table.build_table(state)
     names = ("replicas", "replicas_any", "shared_to", "ports", "ports_at")
     assert inherited.parse_backend_maps(listing) == {name: table[name] for name in names}
+
+
+def nft(*args):
+    return subprocess.run(["nft", *args], capture_output=True, text=True, check=True).stdout
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_tracked", [False, True], ids=["untracked", "tracked"])
+@pytest.mark.parametrize("is_last", [False, True], ids=["data", "data-with-fin"])
+def test_denied_connection_made_during_a_flush_delivers_nothing(device, is_tracked, is_last):
+    device.apply(SERVING)
+    with device.entered():
+        nft("flush ruleset")
+        if is_tracked:  # by the host's own firewall
+            nft("table inet host { chain c { type filter hook input priority 0; ct state new; }; }")
+        caller, server = device.connect("web", (SERVER.address, 81))
+        device.firewall.replace_table(device.firewall.applied)
+    caller.send(b"x", socket.MSG_MORE if is_last else 0)
+    if is_last:
+        caller.shutdown(socket.SHUT_WR)
+    assert not select.select([server], [], [], 0.1)[0]
+
+
+@pytest.fixture
+def agent():
+    return MagicMock()
+
+
+@pytest.fixture
+def network(device, agent, monkeypatch):
+    """A network manager with real nftables, whose table overflows a netlink socket's buffer."""
+    monkeypatch.setattr(manager, "NFTABLES_RETRY_DELAY", 3600)
+    monkeypatch.setattr(link_monitor, "watch_interface_deletions", lambda _: None)
+    monkeypatch.setattr(manager, "Firewall", lambda: device.firewall)
+    wake = asyncio.Event()
+    wake.set()
+    made = manager.NetworkManager(agent, MagicMock(), wake)
+    service = replace(SERVICE, serves=tuple(Serve(port=port) for port in range(1, 60)))
+    record = ServiceRecord(name="db", address=service.address, service=service)
+    state = replace(SERVING, allowed={("shop", "web"): (record,)})
+    made.dns = AsyncMock(is_changing=False)
+    made.dns.sync_servers.return_value = state
+    monkeypatch.setattr(made, "_snapshot", lambda *_: state)
+    with device.entered():
+        yield made
+    device.firewall.monitor.close()
+
+
+async def start(network, hooks):
+    (hooks / oci_hook.HOOK_FILE_NAME).touch()
+    await network.create_nftables_table(hooks)
+    task = asyncio.create_task(network.run())
+    await until(lambda: network.dns.write_etc_files.called)
+    return task
+
+
+async def until(condition):
+    async with asyncio.timeout(20):
+        while not condition():  # noqa: ASYNC110 - the kernel's state has to be polled
+            await asyncio.sleep(0.02)
+
+
+def has_policy():
+    return "tutti" in nft("list tables") and CALLER.address in nft("list set inet tutti may_call")
+
+
+@pytest.mark.parametrize(
+    "refresh",
+    ["flushed", *(pytest.param(e, marks=pytest.mark.long) for e in ("stalled", "failed"))],
+)
+def test_table_is_restored_after_a_flush_during_a_refresh(network, tmp_path, refresh):
+    async def scenario():
+        task = await start(network, tmp_path)
+        flushed = asyncio.Event()
+
+        async def flush(*_, **__):
+            network.dns.write_etc_files.side_effect = None
+            nft("flush ruleset")
+            flushed.set()
+            if refresh == "stalled":
+                await asyncio.Event().wait()
+            if refresh == "failed":
+                raise OSError("no space left on device")
+
+        network.dns.write_etc_files.side_effect = flush
+        nft("flush ruleset")
+        await flushed.wait()
+        await until(has_policy)
+        task.cancel()
+
+    asyncio.run(scenario())
+
+
+def test_writing_a_large_table_is_not_mistaken_for_a_flush(network, agent, tmp_path):
+    async def scenario():
+        task = await start(network, tmp_path)
+        await asyncio.sleep(0.1)
+        task.cancel()
+
+    asyncio.run(scenario())
+    agent.emit_event.assert_not_called()
