@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support import manual_node
+from tests.support import manual_node, sites
 from tests.support.labs import Lab, wait
 
 WEB = """
@@ -42,12 +42,29 @@ def state(lab: Lab, name: str) -> str:
     return next(states, "")
 
 
+@pytest.mark.long
 def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
+    """It must first notice that its direct connection is dead."""
     wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=TIMEOUT)
     wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=TIMEOUT)
     assert "through a neighbour" in lab.run("n2", "edge-node status")
     lab.edgectl("deploy", lab.manifest("web", WEB))
     assert lab.fetch("n2") == "web 1 on web-n2"
+
+
+def test_restarted_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
+    manual_node.end_daemon(lab, "n2")
+    lab.lab("start", "n2")
+
+    def is_proxied() -> bool:
+        return "through a neighbour" in sites.status(lab, "n2").get("hub", "")
+
+    wait(is_proxied, "n2 to use the proxy", within=TIMEOUT)
+    wait(lambda: state(lab, "n2") == "ready", "n2 to be back", within=TIMEOUT)
+    assert "through a neighbour" in lab.run("n2", "edge-node status")
+    second = WEB.replace('name = "web"', 'name = "second"').replace("8080", "8081")
+    lab.edgectl("deploy", lab.manifest("second", second))
+    assert lab.fetch("n2", port=8081).startswith("web 1 on ")
 
 
 @pytest.mark.long
