@@ -124,7 +124,7 @@ PARTS = {
     "upgrade": Part(
         20,
         "upgrades from earlier releases, and installation with pip",
-        integration("upgrade pip distribution"),
+        integration("upgrade device_downgrade pip distribution"),
     ),
     "tutorials": Part(5, "the commands of both tutorials", integration("tutorial first_fleet")),
     "interop": Part(25, "third-party programs", ("interop",)),

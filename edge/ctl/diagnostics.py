@@ -23,7 +23,7 @@ from edge.ctl.output import tables
 from edge.ctl.output.findings import Finding, passed_finding, problem_finding, warning_finding
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets import rotation
-from edge.documents import Deployment, schemas
+from edge.documents import Deployment, compatible, schemas
 from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
@@ -361,6 +361,14 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
         yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
 
 
+def _downgraded_devices(fleet: DoctorInput) -> Iterator[Finding]:
+    rows = [each for each in fleet.replicas if each.reason.endswith(compatible.RUNS_COPY_REASON)]
+    for node in sorted({each.node for each in rows})[:MAX_LISTED]:
+        names = join_truncated(sorted({each.deployment for each in rows if each.node == node}))
+        text = f"{node} was downgraded, and runs {names} as Tutti 0.2.0 would"
+        yield warning_finding("replicas", text, f"upgrade edge-node on {node}")
+
+
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:MAX_LISTED]:
         remedies = (
@@ -491,6 +499,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _deployments,
     _workloads,
     _replicas,
+    _downgraded_devices,
     _volumes,
     _alerts,
     _refusals,

@@ -15,7 +15,7 @@ from types import MappingProxyType
 from edge import documents, envelope
 from edge.documents import Document
 from edge.errors import WireError
-from edge.trust import device_rules, operator_rules, root_rules, versions
+from edge.trust import compatible_rules, device_rules, operator_rules, root_rules, versions
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
@@ -63,8 +63,10 @@ def _refusal(context: VerificationInput) -> Refused | None:
     rule = RULES.get(type(document))
     if rule is None:
         return Refused(reason="wrong-kind", problem="this document type cannot be submitted alone")
-    if refused := rule(context) or _future_dated(context):
+    if refused := rule(context) or compatible_rules.check_copy(context) or _future_dated(context):
         return refused
+    if compatible_rules.replaces_stored_copy(context):
+        return None
     head = ledger.head(document.stream)
     if head is None and context.now is None:
         return None  # from local storage: it got here in steps within the limit

@@ -25,7 +25,7 @@ from edge.api.nodes import (
     ReplicaRow,
     VolumeStatusRow,
 )
-from edge.documents import schemas
+from edge.documents import compatible, schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
@@ -268,6 +268,9 @@ def _replicas_on(
             old_running=status.old_running and not is_unreachable,
         )
         row = _with_rotation_state(view, row) if slot in wanted else row
+        if slot in reported and _runs_compatible_copy(view, device, status):
+            reason = "; ".join(filter(None, (row.reason, compatible.RUNS_COPY_REASON)))
+            row = structs.replace(row, reason=reason)
         if alarm and slot not in reported:
             row = structs.replace(row, reason=alarm)
         if is_unreachable:
@@ -279,6 +282,16 @@ def _replicas_on(
             reason = f"no device can take it over: {stuck}" if stuck else row.reason
             row = structs.replace(row, reason=reason)
         yield row
+
+
+def _runs_compatible_copy(view: FleetView, device: DeviceStatus, status: ReplicaStatus) -> bool:
+    """Return whether a downgraded device runs a replica from its revision's copy for 0.2.0."""
+    if device.schema >= schemas.newest_schema():
+        return False
+    revision = view.cache.history.deployment(status.deployment, status.version)
+    if revision is None or not revision.compatible:
+        return False
+    return device.schema < schemas.required_schema(revision)[0]
 
 
 def _with_rotation_state(view: FleetView, row: ReplicaRow) -> ReplicaRow:

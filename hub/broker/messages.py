@@ -145,13 +145,14 @@ def reported_documents(report: Report | None) -> dict[str, Held]:
 def missing_documents(
     documents: Iterable[CachedDocument], held: Mapping[str, Held]
 ) -> Iterator[CachedDocument]:
-    """Yield the signed documents that a device lacks, or has only in an older version.
+    """Yield the signed documents that a device lacks, or has only in an older version or a copy.
 
     ``held`` lists the documents that the device reported as stored.
     """
     for document in documents:
         listed = held.get(document.stream)
-        if listed is None or listed.version < document.counter[0]:
+        is_copy = listed and document.copy_digest and listed.digest == document.copy_digest
+        if listed is None or listed.version < document.counter[0] or is_copy:
             yield document
 
 

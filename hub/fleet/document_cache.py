@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from msgspec import Struct, field
 
 from edge import documents, envelope
-from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust, schemas
+from edge.documents import Deployment, Document, Plan, Secret, Tombstone, Trust, compatible, schemas
 from edge.errors import WireError
 from edge.trust import Ledger
 from edge.units import KIB
@@ -35,6 +35,8 @@ class CachedDocument(Struct, frozen=True, kw_only=True, gc=False):
     """For a deployment, the revision to roll back to; 0 for none."""
     schema: int = schemas.FIRST_SCHEMA
     """The schema version that a device must support to parse the document."""
+    copy_digest: str = ""
+    """For a deployment, the digest of its copy for Tutti 0.2.0; "" for none."""
 
     @property
     def matches_digest(self) -> bool:
@@ -66,6 +68,7 @@ class DocumentCache(Struct):
             is_end=isinstance(document, Tombstone),
             fallback=revision_kept_for_rollback(document),
             schema=schemas.required_schema(document)[0],
+            copy_digest=compatible.copy_digest(document),
         )
         self.newest[document.stream] = cached
         if isinstance(document, Trust):

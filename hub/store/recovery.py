@@ -224,5 +224,5 @@ def _is_newer_or_different(cache: DocumentCache, held: Held) -> bool:
     if cached is None or len(cached.counter) > 1:
         return cached is None  # the hub's own documents have multi-part counters
     if held.version == cached.counter[0]:
-        return held.digest != cached.digest
+        return held.digest not in {cached.digest, cached.copy_digest}
     return held.version > cached.counter[0]

@@ -14,6 +14,8 @@ replicas and the state of rollout health checks. Rules:
   are stored twice, so one bad flash block costs neither membership nor labels.
 - Neighbours' documents are stored once. A damaged one is resent with the site's failover plan,
   which the status report omits while it is incomplete (`node.desired.inventory`).
+- A revision with a copy for Tutti 0.2.0 is stored in ``revisions/``, which 0.2.0 ignores. The copy
+  takes its place in ``documents/``, so the device can be downgraded at any time.
 - An encrypted secret is deleted with its deployment, because a thief would find the key on the same
   disk. Its counter stays, so older versions are still rejected.
 """
@@ -26,9 +28,9 @@ from typing import Any
 import msgspec
 
 from edge import documents, envelope, files, model
-from edge.documents import Deployment, Document, Secret, Tombstone, Trust, kinds
+from edge.documents import Deployment, Document, Secret, Tombstone, Trust, compatible, kinds
 from edge.errors import Damaged, StoreError, WireError
-from edge.trust import Accepted, Head, Known, Ledger, judge
+from edge.trust import Accepted, Head, Known, Ledger, Refused, judge
 from edge.units import MIB
 from node.device import checksum
 
@@ -55,6 +57,7 @@ class StateStore:
         self.folder = folder
         self.documents = folder / "documents"
         self.copies = folder / "copies"
+        self.revisions = folder / "revisions"
         self.damaged: list[str] = []
         """Corrupt files that the last `load` moved to ``damaged/``, for the event log."""
         self.repaired: list[str] = []
@@ -77,12 +80,13 @@ class StateStore:
                 problem = "the fleet's signed key lists or the file `anchor` are damaged"
                 advice = "restore them from a backup, or move the folder aside and enrol again"
                 raise Damaged(f"cannot use {self.folder}: {problem}; {advice}")
-            self._replay(path, ledger)
+            if not self._replay_full_revision(path, ledger):
+                self._replay(path, ledger)
         self._restore_counters(ledger)
 
     def remove_temp_files(self) -> None:
         """Remove leftovers of interrupted writes; the caller must hold the lock."""
-        for folder in (self.folder, self.documents, self.copies):
+        for folder in (self.folder, self.documents, self.copies, self.revisions):
             with suppress(StoreError):  # harmless, and the next start tries again
                 files.remove_temporary_files(folder)
 
@@ -93,7 +97,10 @@ class StateStore:
         """
         written = [verdict for verdict in verdicts if self._is_wanted(verdict)]
         for verdict in written:
-            self._write(self._path(verdict.document), verdict.envelope, ledger)
+            path, copy = self._path(verdict.document), compatible.embedded_copy(verdict.document)
+            if copy:  # after a power cut, `load` restores the copy from the full revision
+                files.write(self.revisions / path.name, verdict.envelope)
+            self._write(path, copy or verdict.envelope, ledger)
             self._track_new_secret(verdict.document)
             if verdict.document.stream in self.missing:
                 ledger.record(verdict)
@@ -107,7 +114,7 @@ class StateStore:
         This works only for kinds of document of which a single version is kept.
         """
         path = self.documents / f"{stream.replace('/', '+')}.json"
-        data = files.read(path, at_most=envelope.ENVELOPE_MAX)
+        data = files.read(self._full_path(path), at_most=envelope.ENVELOPE_MAX)
         if data is None:
             return None
         sealed = envelope.decode(data)
@@ -119,9 +126,8 @@ class StateStore:
         The name must come from a trusted source, because it becomes a file name.
         """
         name = stream.replace("/", "+")
-        paths = [*self.documents.glob(f"{name}.json")]
-        paths += self.documents.glob(f"{name}.[0-9]*.json")
-        contents = (_content(path) for path in sorted(paths, key=_revision))
+        paths = {*self.documents.glob(f"{name}.json"), *self._paths(f"{name}.[0-9]*.json")}
+        contents = (_content(self._full_path(path)) for path in sorted(paths, key=_revision))
         return tuple(each for each in contents if each)
 
     def deployment(self, name: str, version: int) -> Deployment | None:
@@ -131,7 +137,7 @@ class StateStore:
 
     def deployment_signing_keys(self, name: str, version: int) -> frozenset[str]:
         """Return the keys that signed a stored revision; none if it is unreadable."""
-        data = _content(self.documents / f"deployment+{name}.{version}.json")
+        data = _content(self._full_path(self.documents / f"deployment+{name}.{version}.json"))
         try:
             return envelope.signers(envelope.decode(data))
         except WireError:
@@ -141,12 +147,13 @@ class StateStore:
         """Delete deployment revisions and encrypted secrets that are no longer needed."""
         running = tuple(places)
         retained = revisions_to_keep(ledger, running)
-        for path in sorted(self.documents.glob("deployment+*.json")):
+        for path in sorted(self._paths("deployment+*.json")):
             name, version = _revision(path)
             # If the newest revision is damaged, its rollback target is unknown.
             is_unknown = f"deployment/{name}" in self.missing
             if not is_unknown and (name, version) not in retained:
-                files.remove(path)
+                files.remove(path)  # first, so that a power cut leaves no copy on its own
+                files.remove(self.revisions / path.name)
         secrets = obsolete_secrets(ledger, self.missing | self.new_secrets, running)
         if secrets:
             self._write_heads(ledger)  # from now on, the only record of their counters
@@ -236,11 +243,41 @@ class StateStore:
 
     def _in_order(self) -> list[Path]:
         """Return the paths of all stored documents and their backups, in verification order."""
-        names = {each.name for each in self.documents.glob("*.json")}
+        names = {each.name for each in self._paths("*.json")}
         names |= {each.name for each in self.copies.glob("*.json")}
         paths = [self.documents / each for each in names]
         ours = [each for each in paths if _kind(each) in kinds.STORED_KINDS]
         return sorted(ours, key=lambda p: (kinds.verification_order_index(_kind(p)), *_revision(p)))
+
+    def _paths(self, pattern: str) -> set[Path]:
+        """Return the matching paths in ``documents/``, including those of missing copies."""
+        full = (self.documents / each.name for each in self.revisions.glob(pattern))
+        return {*self.documents.glob(pattern), *full}
+
+    def _full_path(self, path: Path) -> Path:
+        """Return the file of the full revision if there is one for ``path``, else ``path``."""
+        full = self.revisions / path.name
+        return full if _kind(path) == "deployment" and full.exists() else path
+
+    def _replay_full_revision(self, path: Path, ledger: Ledger) -> bool:
+        """Load the full revision for ``path`` and repair its copy; return False if none applies."""
+        full = self._full_path(path)
+        if full == path:
+            return False
+        verdict, stored = judge(_content(full), ledger, None), _content(path)
+        copy = b"" if isinstance(verdict, Refused) else compatible.embedded_copy(verdict.document)
+        other = judge(stored, ledger, None) if stored != copy else None
+        if isinstance(other, Accepted) and not compatible.is_copy(other.document):
+            self._try_to_remove(full)  # 0.2.0 accepted another revision with this number
+            return False
+        if isinstance(verdict, Refused):
+            self._try_to_remove(path)  # the less strict copy must not run in its place
+            self._set_aside(full)
+            return True
+        ledger.record(verdict)
+        if copy and stored != copy:
+            self._try_to_write(path, copy)
+        return True
 
     def _replay(self, path: Path, ledger: Ledger) -> None:
         data = _content(path)
@@ -270,6 +307,10 @@ class StateStore:
     def _try_to_write(self, path: Path, data: bytes) -> None:
         with suppress(StoreError):  # a full disk: the next start tries again
             files.write(path, data)
+
+    def _try_to_remove(self, path: Path) -> None:
+        with suppress(StoreError):  # a read-only disk: the next start tries again
+            files.remove(path)
 
     def _set_aside(self, path: Path) -> None:
         """Move a damaged file to ``damaged/`` for later inspection."""

@@ -12,7 +12,7 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import tables
 from edge.ctl.output.exits import not_found
-from edge.documents import Deployment
+from edge.documents import Deployment, compatible
 from edge.model import Workload
 
 
@@ -47,7 +47,7 @@ def deployment(opts: GlobalOptions, name: str) -> None:
         keys = fleet.ledger.signed.get(signed.stream, frozenset())
         signers = sorted(fleet.ledger.operators[key].name for key in keys)
     data = {
-        "deployment": signed,
+        "deployment": compatible.without_copy(signed),
         "operators": signers,
         "replicas": [tables.replica_to_json(row) for row in status.replicas],
         "unplaced": [each.problem for each in status.unplaced],

@@ -5,14 +5,14 @@ from collections.abc import Iterable
 
 import click
 
-from edge.ctl.deploy import data_warnings, network_policy, plan_text
+from edge.ctl.deploy import compatible_copy, data_warnings, network_policy, plan_text
 from edge.ctl.deploy.plan import ReplicaChange
 from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
-from edge.documents import Document
+from edge.documents import Deployment, Document
 from edge.text_utils import join_truncated
 
 
@@ -109,7 +109,16 @@ def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> N
     for document in documents:
         by_stream.setdefault(document.stream, document)
     if by_stream:
-        opened.submit(*by_stream.values())
+        opened.submit(*(_with_compatible_copy(opened, each) for each in by_stream.values()))
+
+
+def _with_compatible_copy(opened: Fleet, document: Document) -> Document:
+    if not isinstance(document, Deployment):
+        return document
+    revision, warning = compatible_copy.add_copy(document, opened.sign)
+    if warning:
+        terminal.print_message(warning)
+    return revision
 
 
 def sign_and_submit_deploy(opened: Fleet, draft: PreparedDeploy) -> None:

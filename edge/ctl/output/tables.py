@@ -14,6 +14,7 @@ from edge import units
 from edge.api.hub import Event
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
+from edge.documents.compatible import RUNS_COPY_REASON
 from edge.events.query import happened_at
 from edge.text_utils import pluralise, replace_unprintable
 from node.device import disk_space
@@ -179,7 +180,8 @@ def _column(title: str, *texts: str) -> list[str]:
 def _replica_note(row: ReplicaRow) -> str:
     note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
-        note = row.scale if row.rotation in {"", "current"} else row.reason
+        is_usual = row.rotation in {"", "current"} and not row.reason.endswith(RUNS_COPY_REASON)
+        note = row.scale if is_usual else row.reason
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
     return "; ".join(filter(None, (note, left)))
 

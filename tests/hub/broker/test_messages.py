@@ -2,7 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge import envelope
-from edge.documents import schemas
+from edge.documents import compatible, schemas
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
 from edge.model import Held, Workload
 from edge.names import FleetName
@@ -14,6 +14,7 @@ from hub.rollouts.health_reports import HealthReportsForDevice
 from hub.store import recovery
 from tests.support import builders
 from tests.support.builders import Device, enrolled, ledger_of, signed
+from tests.support.compatible import revision_with_copy
 from tests.support.fleets import cache_of, received_report, statuses_of
 
 FLEET = FleetName(builders.FLEET)
@@ -184,3 +185,14 @@ def test_device_gets_no_deployment_with_an_unsupported_schema(
     cache = cache_of(signed(newer), signed(ASSIGNED))
     assert sent_streams(n1(), cache)[0] == ["assignment"]
     assert sent_streams(n1(schemas=("2",)), cache)[0] == ["deployment/web", "assignment"]
+
+
+@pytest.mark.parametrize(("schema", "is_sent"), [(10, False), (11, True)])
+def test_a_device_with_only_the_copy_gets_the_revision_once_it_is_upgraded(schema, is_sent):
+    revision = revision_with_copy()
+    cache = cache_of(signed(revision), signed(ASSIGNED))
+    held = Held(stream=revision.stream, version=1, digest=compatible.copy_digest(revision))
+    status = n1(held=(held,), schemas=schemas.encode_capabilities(schema))
+    _, desired = messages.messages_for_device(FLEET, cache, status, ASSIGNED)
+    assert (revision.stream in {each.stream for each in desired.documents}) == is_sent
+    assert recovery.lost_document_names(cache, status.latest.report) == ()

@@ -5,10 +5,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import envelope
+from edge.documents import compatible
 from edge.errors import StoreError
 from node.desired.verification import DocumentVerifier
 from node.device.store import StateStore
 from tests.support import builders as a
+from tests.support.compatible import revision_with_copy
 
 N1, N2 = a.Device("n1"), a.Device("n2")
 
@@ -303,3 +305,58 @@ def test_time_floor_survives_a_restart(tmp_path):
     ledger = empty_ledger()
     StateStore(tmp_path).load(ledger)
     assert ledger.floor == a.NOW
+
+
+REVISION = revision_with_copy()
+COPY, FILE = compatible.embedded_copy(REVISION), "deployment+web.1.json"
+
+
+def loaded(folder):
+    """Return a store and its ledger after a restart."""
+    store, ledger = StateStore(folder), empty_ledger()
+    store.load(ledger)
+    return store, ledger
+
+
+@pytest.mark.parametrize("fault", ["none", "power cut", "damaged"])
+def test_the_full_revision_runs_and_its_copy_is_where_the_old_release_reads(tmp_path, fault):
+    path = filled(tmp_path, a.signed(REVISION)).documents / FILE
+    assert path.read_bytes() == COPY
+    if fault == "power cut":
+        path.unlink()
+    elif fault == "damaged":
+        path.write_bytes(b"\0")
+    store, ledger = loaded(tmp_path)
+    assert ledger.deployments["web"] == store.deployment("web", 1) == REVISION
+    assert store.envelopes("deployment/web") == (a.signed(REVISION),)
+    assert path.read_bytes() == COPY
+
+
+def test_the_copy_does_not_run_in_place_of_a_damaged_revision(tmp_path):
+    (filled(tmp_path, a.signed(REVISION)).revisions / FILE).write_bytes(b"\0")
+    for _ in range(2):
+        store, ledger = loaded(tmp_path)
+        assert (ledger.deployments, store.missing) == ({}, {"deployment/web"})
+    store.save_documents([a.trust.judge(a.signed(REVISION), ledger, a.NOW)], ledger)
+    assert loaded(tmp_path)[1].deployments["web"] == REVISION
+
+
+@pytest.mark.parametrize("version", [1, 2])
+def test_a_revision_that_the_old_release_stored_wins_after_an_upgrade(tmp_path, version):
+    documents, newer = filled(tmp_path, a.signed(REVISION)).documents, a.deployment("web", version)
+    (documents / FILE).unlink()
+    (documents / f"deployment+web.{version}.json").write_bytes(a.signed(newer))
+    store, ledger = loaded(tmp_path)
+    store.prune(ledger, ())
+    assert ledger.deployments["web"] == newer
+    assert store.envelopes("deployment/web") == (a.signed(newer),)
+    assert not store.damaged
+
+
+def test_a_copy_that_the_old_release_received_runs_until_the_full_revision_arrives(tmp_path):
+    (filled(tmp_path).documents / FILE).write_bytes(COPY)
+    store, ledger = loaded(tmp_path)
+    assert compatible.is_copy(ledger.deployments["web"])
+    received = DocumentVerifier(ledger=ledger).receive(envelope.bundle([a.signed(REVISION)]), a.NOW)
+    store.save_documents(received.accepted, ledger)
+    assert ledger.deployments["web"] == loaded(tmp_path)[1].deployments["web"] == REVISION

@@ -71,7 +71,7 @@ SOURCES = {
 }
 SENSITIVE = re.compile(
     r"\.(future|env|files|secrets|command|entrypoint|http|topic|url|log|sealed_log"
-    r"|last_lines|box|keys|registries)\b"
+    r"|last_lines|box|keys|registries|compatible)\b"
 )
 
 

@@ -1,0 +1,152 @@
+"""Downgrades a device that runs a Compose file to the real 0.2.0 daemon, and upgrades it again."""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from edge.documents.compatible import RUNS_COPY_REASON
+from edge.lab.layout import HUB_MACHINE_NAME
+from tests.integration.test_upgrade import RELEASES, SECRET, Mixed, release  # noqa: F401 - fixture
+from tests.support import labs
+from tests.support.labs import Lab, wait
+
+pytestmark = [
+    pytest.mark.long,
+    pytest.mark.timeout(600),
+    pytest.mark.parametrize("release", RELEASES[1:], indirect=True),
+]
+STACK = """
+name: stack
+services:
+  db:
+    image: REGISTRY/web:1
+    expose: [80]
+  web:
+    image: REGISTRY/web:1
+    depends_on: [db]
+    ports: ["8080:80"]
+    environment: {RELEASE: "NUMBER"}
+    secrets: [token]
+    volumes: ["data:/data", "./conf:/conf:ro"]
+volumes:
+  data:
+secrets:
+  token: {file: ./token}
+"""
+READ_ALL = "cat /data/kept /run/secrets/token /conf/a && wget -qO- http://db/"
+
+
+@pytest.fixture
+def mixed(release: Path, tmp_path: Path) -> Iterator[Mixed]:  # noqa: F811 - the imported fixture
+    """An upgraded fleet of one device, with a backup of the old hub and data in the stack."""
+    (tmp_path / "conf").mkdir()
+    (tmp_path / "conf/a").write_text("text")
+    (tmp_path / "token").write_text(SECRET)
+    with labs.subnet() as octet:
+        lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
+        fleet, network = Mixed(lab=lab, old=release), f"10.{octet}.0.0/24"
+        try:
+            fleet.before("lab", "up", "--name", lab.name, "--subnet", network, "--nodes", "1")
+            fleet.stop_process(HUB_MACHINE_NAME)
+            shutil.copytree(fleet.hub, tmp_path / "backup")
+            fleet.upgrade(HUB_MACHINE_NAME)
+            fleet.upgrade("n1")
+            wait_for_schema(lab, is_old=False)
+            deploy(lab, 1)
+            lab.edgectl("exec", "stack/web", "--", "sh", "-c", "printf data > /data/kept")
+            yield fleet
+        finally:
+            lab.edgectl("lab", "down", "--name", lab.name)
+
+
+def deploy(lab: Lab, number: int) -> str:
+    """Deploy a variant of the stack, and return the messages."""
+    file = lab.folder / "compose.yaml"
+    file.write_text(STACK.replace("REGISTRY", lab.registry).replace("NUMBER", str(number)))
+    return lab.edgectl("deploy", str(file), "--yes").stderr
+
+
+def wait_for_schema(lab: Lab, *, is_old: bool) -> None:
+    def has_reported() -> bool:
+        described = lab.rows_or_none("describe", "node", "n1")
+        schema = described["node"]["schema"] if described else 0
+        return schema > 0 and (schema < 11) == is_old
+
+    wait(has_reported, "the device to report its version")
+
+
+def wait_until_serving(lab: Lab, revision: int, *, is_copy: bool = False) -> None:
+    """Wait for the published port, the service name, the secret file and the volume's data."""
+
+    def is_serving() -> bool:
+        rows = lab.rows_or_none("ps", "stack")
+        states = [(each["revision"], each["healthy"]) for each in rows]
+        if states != [(revision, True)] * 2 or not lab.fetch("n1"):
+            return False
+        if (RUNS_COPY_REASON in lab.edgectl("ps", code=None).stdout) != is_copy:
+            return False
+        output = lab.edgectl("exec", "stack/web", "--", "sh", "-c", READ_ALL, code=None).stdout
+        return output == f"data{SECRET}textweb 1 on db-1\n"
+
+    try:
+        wait(is_serving, f"revision {revision} to serve")
+    except AssertionError as error:
+        done = lab.edgectl("exec", "stack/web", "--", "sh", "-c", READ_ALL, code=None)
+        pytest.fail(f"{error}\n{done}\n{lab.edgectl('ps', code=None).stdout}{lab.logs()}")
+
+
+def has_mount(lab: Lab, target: str) -> bool:
+    """Return whether web has a mount: the full revision mounts /conf, and its copy each file."""
+    mounts = lab.edgectl("exec", "stack/web", "--", "cat", "/proc/mounts", code=None).stdout
+    return f" {target} " in mounts
+
+
+def test_a_downgraded_device_keeps_serving(mixed: Mixed):
+    lab = mixed.lab
+    wait_until_serving(lab, 1)
+    assert has_mount(lab, "/conf")
+    assert "unchanged" in deploy(lab, 1)
+
+    mixed.downgrade("n1")
+    wait(lambda: has_mount(lab, "/conf/a"), "the copy's containers")
+    wait_until_serving(lab, 1, is_copy=True)
+    containers = set(lab.containers("n1", "stack"))
+    assert "n1 was downgraded" in lab.edgectl("doctor", code=None).stdout
+    mixed.upgrade(HUB_MACHINE_NAME)  # a restart makes the hub schedule again
+    wait_until_serving(lab, 1, is_copy=True)
+    assert set(lab.containers("n1", "stack")) == containers
+    assert mixed.told("damaged") | mixed.told("behind") == set()
+
+    mixed.upgrade("n1")
+    wait(lambda: has_mount(lab, "/conf"), "the full revision")
+    wait_until_serving(lab, 1)
+
+    mixed.downgrade("n1")
+    wait_until_serving(lab, 1, is_copy=True)
+    deploy(lab, 2)
+    wait_until_serving(lab, 2)
+    mixed.upgrade("n1")
+    wait_for_schema(lab, is_old=False)
+    deploy(lab, 2)
+    wait_until_serving(lab, 3)
+    assert has_mount(lab, "/conf")
+
+
+def test_a_fleet_is_prepared_for_a_hub_downgrade(mixed: Mixed, monkeypatch):
+    lab = mixed.lab
+    monkeypatch.setenv("EDGE_COMPATIBLE_WITH", "0.2.0")
+    deploy(lab, 1)
+    wait_until_serving(lab, 2)
+    containers = set(lab.containers("n1", "stack"))
+
+    mixed.stop_process(HUB_MACHINE_NAME)
+    shutil.rmtree(mixed.hub)
+    shutil.copytree(lab.folder / "backup", mixed.hub)
+    mixed.downgrade(HUB_MACHINE_NAME)
+    wait_until_serving(lab, 2)
+    assert set(lab.containers("n1", "stack")) == containers
+    mixed.downgrade("n1")
+    wait_for_schema(lab, is_old=True)
+    wait_until_serving(lab, 2)
