@@ -39,8 +39,9 @@ def discover(
     env_files = options.env_files or _split(setting("COMPOSE_ENV_FILES", os.environ), ",")
     if not env_files and setting("COMPOSE_DISABLE_ENV_FILE", os.environ).lower() in _TRUE:
         env_files = (EMPTY_FILE,)
-    sources = SourceFiles(files, is_confined=False, named=env_files)
-    values = sources.read_variables(Scope(dict(os.environ)), env_files, "").values
+    sources = SourceFiles(files, ComposeOptions(env_files=env_files))
+    # Loading the project reads these files again, and reports their errors.
+    values = sources.read_variables(Scope(dict(os.environ)), env_files, "", is_lenient=True).values
     names = _split(setting("COMPOSE_FILE", values), values.get("COMPOSE_PATH_SEPARATOR") or ":")
     if not names and default:
         names = (default, *[*filter(os.path.lexists, OVERRIDE_NAMES)][:1])

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import cast
@@ -29,13 +29,22 @@ GENERIC_FILE_STEMS = ("compose", "docker-compose", "stdin")
 """If a Compose file's name starts with one of these, its folder names the deployment."""
 SERVICES_KEY = "services"
 MISSING_FILE_ADVICE = "put the file next to the Compose file, or write `external: true`"
+FALLBACKS = {
+    "the env files outside the project's folder": {"skips_outside_files": True},
+    "the services with `profiles: []`": {"skips_empty_profiles": True},
+    "the env files outside the project's folder and the services with `profiles: []`": {
+        "skips_outside_files": True,
+        "skips_empty_profiles": True,
+    },
+}
+"""Parts of a project that 0.2.0 did not read → the options that skip them."""
 
 
 def convert_and_validate(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> ConversionResult:
     """Convert a Compose file; raise `ManifestError` for all that `load_compose` would reject."""
-    result, parsed = _load(_convert(text, file, files, options), file, files)
+    result, parsed = _load_with_fallback(text, file, files, options)
     unsent = (
         f"warning: {folder.path} is not sent, so volume {volume} starts empty: {folder.problem}; "
         "`edgectl plan` prints the command that fills it"
@@ -47,10 +56,26 @@ def convert_and_validate(
 
 def load_compose(text: str, file: str, files: ProjectFiles, options: ComposeOptions) -> Manifest:
     """Return a Compose file as a manifest with its files, and print the notices."""
-    result, parsed = _load(_convert(text, file, files, options), file, files)
+    result, parsed = _load_with_fallback(text, file, files, options)
     for item in result.notices:
         terminal.print_message(item)
     return parsed
+
+
+def _load_with_fallback(
+    text: str, file: str, files: ProjectFiles, options: ComposeOptions
+) -> tuple[ConversionResult, Manifest]:
+    """Load a project. If only a part that 0.2.0 skipped is invalid, skip it with a warning."""
+    try:
+        return _load(_convert(text, file, files, options), file, files)
+    except ManifestError as error:
+        for skipped, changes in FALLBACKS.items():
+            with suppress(ManifestError):
+                fallback = msgspec.structs.replace(options, **changes)
+                result, parsed = _load(_convert(text, file, files, fallback), file, files)
+                notices = (f"warning: skipping {skipped} because of this error: {error}",)
+                return msgspec.structs.replace(result, notices=notices + result.notices), parsed
+        raise
 
 
 def _convert(

@@ -51,8 +51,7 @@ class LoadedProject(msgspec.Struct, frozen=True, kw_only=True):
 def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> LoadedProject:
     """Load the project whose main Compose file contains ``text``."""
     options, folder = request.options, posixpath.dirname(request.file)
-    named = (*options.more_files, *options.env_files)
-    reader = SourceFiles(files, is_confined=options.is_confined, named=named)
+    reader = SourceFiles(files, options)
     scope = reader.read_variables(Scope(request.environment), options.env_files, folder)
     roots = [references.parse_root(text, request.file)]
     roots += (_read_root(reader, name) for name in options.more_files)
@@ -68,7 +67,7 @@ def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> 
         override = resolver.resolve(each, named_scope, folder, options.without)
         root = resolver.merger.merge(root, override)
     top = YamlCursor(node=merging.remove_resets(root))
-    services = _select_services(top, request)
+    services = _select_services(top, request, reader)
     _check_expanded_size(services)
     errors, warnings = unset_variables.check(services, top)
     for warning in warnings:
@@ -123,7 +122,9 @@ def _check_expanded_size(services: Mapping[str, YamlCursor]) -> None:
                 raise field.error(f"{problem}; mount large settings as files instead")
 
 
-def _select_services(top: YamlCursor, request: ConversionRequest) -> dict[str, YamlCursor]:
+def _select_services(
+    top: YamlCursor, request: ConversionRequest, reader: SourceFiles
+) -> dict[str, YamlCursor]:
     """Return the services that the profiles enable and that are not excluded."""
     fields = top.mapping_entries()
     for key, at in fields.items():
@@ -142,6 +143,10 @@ def _select_services(top: YamlCursor, request: ConversionRequest) -> dict[str, Y
         raise section.error(f"{problem}; the services are {known}")
     services = {name: at for name, at in declared.items() if name not in request.options.without}
     chosen = {name: at for name, at in services.items() if _is_enabled(at, request)}
+    for name, at in services.items() if request.options.skips_empty_profiles else ():
+        if (profiles := at.get("profiles")) is not None and not profiles.as_list():
+            del chosen[name]
+            reader.warn(profiles.error(f"{name} is not deployed until the file's error is fixed"))
     if not chosen:
         raise section.error("no service is enabled: select a profile with --profile")
     if len(chosen) > SERVICES_MAX:

@@ -20,6 +20,10 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the override file and the ``COMPOSE_*`` variables have been applied."""
     is_confined: bool = False
     """Whether to refuse env files and Compose files outside the main file's folder."""
+    skips_outside_files: bool = False
+    """Whether to treat files outside that folder as unreadable, as 0.2.0 did."""
+    skips_empty_profiles: bool = False
+    """Whether ``profiles: []`` disables a service, as it did in 0.2.0."""
 
 
 DEFAULT_COMPOSE_OPTIONS = ComposeOptions()

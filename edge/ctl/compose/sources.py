@@ -8,6 +8,7 @@ from typing import Protocol
 from edge import text_utils
 from edge.ctl.compose.document.env_file import EnvFileParser
 from edge.ctl.compose.document.interpolation import Scope
+from edge.ctl.compose.selection import ComposeOptions
 from edge.errors import ManifestError
 
 DEFAULT_ENV_FILE = ".env"
@@ -31,14 +32,12 @@ class FileReader(Protocol):
 class SourceFiles:
     """The files that define a project, as opposed to those that its services mount."""
 
-    def __init__(self, files: FileReader, *, is_confined: bool, named: Sequence[str]) -> None:
-        """Files outside the project's folder are refused if ``is_confined``, and else reported.
-
-        ``named`` are the files from the command line, which need no report.
-        """
+    def __init__(self, files: FileReader, options: ComposeOptions) -> None:
+        """``options`` decide whether a file outside the project's folder is read."""
         self._files = files
-        self._is_confined = is_confined
-        self._named = named
+        self._options = options
+        self._named = (*options.more_files, *options.env_files)
+        """The files from the command line, which may be in any folder without a notice."""
         self.notices: dict[str, None] = {}
         self.scopes: dict[str, Scope] = {}
         """Compose file → the variables that it was interpolated with."""
@@ -54,9 +53,11 @@ class SourceFiles:
         try:
             content = self._files.read(name)
         except PermissionError as error:
-            if self._is_confined:
+            if self._options.is_confined:
                 advice = "`apply` reads only readable files inside the folder that it applies"
                 raise OSError(EACCES, f"{error.strerror}; {advice}") from error
+            if self._options.skips_outside_files and name not in self._named:
+                raise
             content = self._files.read_outside(name, ("*",) if name in self._named else patterns)
             if name not in self._named:
                 self.notices[f"reading {name}, which is outside the project's folder"] = None

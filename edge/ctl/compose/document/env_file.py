@@ -43,6 +43,8 @@ class EnvFileParser:
         self.warnings: list[ManifestError] = []
         self.scope = Scope(ChainMap(outer.values, self.variables), outer)  # type: ignore[arg-type]
         self._outer: Mapping[str, str] = outer.values
+        self._bare: dict[str, str] = {}
+        """The names that the current file lists without a value; 0.2.0 treated them as empty."""
         self._file = ""
         self._line = 0
 
@@ -53,7 +55,7 @@ class EnvFileParser:
 
         With ``is_raw``, values are not unquoted or interpolated.
         """
-        self._file, self._line, self.assigned = file, 1, set()
+        self._file, self._line, self.assigned, self._bare = file, 1, set(), {}
         try:
             self.scope.budget.spend(len(text))
         except TooLargeError as error:
@@ -104,6 +106,7 @@ class EnvFileParser:
         if not match["sign"]:
             if name in self._outer:
                 self._store(name, self._outer[name])
+            self._bare[name] = ""
             return at
         if quoted := _QUOTED.match(text, at):
             value = quoted[0][1:-1]
@@ -135,6 +138,7 @@ class EnvFileParser:
                 if not self.scope.too_large.maps[0]:
                     self._warn(f"{name} is not set: {error}")
                 self.variables.pop(name, None)
+                self.assigned.add(name)
                 self.scope.too_large[name] = None
             return
         except InterpolationError as error:
@@ -142,6 +146,11 @@ class EnvFileParser:
                 raise
             self._warn(f"{name} is not interpolated: {error}")
             value, unset = template, ()
+        if unset and self._lacks_only_bare_names(template):
+            for variable in unset:
+                advice = "a name without `=` sets nothing, so write NAME=value"
+                self._warn(f"{variable.description}, so it is empty in {name}; {advice}")
+            unset = ()
         for variable in unset:
             is_fatal = variable.is_required or password_variables.is_password(variable, name, value)
             problem = variable.description
@@ -151,6 +160,14 @@ class EnvFileParser:
             if not variable.is_indirect:
                 self._warn(f"{problem}, so it is empty in {name}; {advice}")
         self._store(name, value, unset)
+
+    def _lacks_only_bare_names(self, template: str) -> bool:
+        """Return whether all variables of a value are set if the bare names count as empty."""
+        scope = Scope(ChainMap(self.scope.values, self._bare), self.scope)  # type: ignore[arg-type]
+        try:
+            return bool(self._bare) and not interpolation.interpolate_text(template, scope)[1]
+        except InterpolationError:
+            return False
 
     def _store(self, name: str, value: str, unset: tuple[UnsetVariable, ...] = ()) -> None:
         if not name:

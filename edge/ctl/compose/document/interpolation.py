@@ -165,14 +165,16 @@ class _Expansion:
             raise InterpolationError(f"{problem}; {advice}")
         name, rule, word = match["name"], match["rule"] or "", match["word"]
         value = self._scope.values.get(name)
-        self._substituted += len(value or "") if "+" not in rule else 0
-        if self._substituted > MAX_SUBSTITUTED_LENGTH or name in self._scope.too_large:
+        is_too_large = name in self._scope.too_large
+        is_set = is_too_large or (bool(value) if ":" in rule else value is not None)
+        if "+" in rule:  # the value itself is not used
+            self._expand(word if is_set else "", depth + 1)
+            return
+        self._substituted += len(value or "")
+        if self._substituted > MAX_SUBSTITUTED_LENGTH or is_too_large:
             problem = f"cannot substitute {name}: the result exceeds {MAX_SUBSTITUTED_LENGTH}"
             raise TooLargeError(f"{problem} characters; mount large settings as files instead")
-        is_set = bool(value) if ":" in rule else value is not None
-        if "+" in rule:
-            self._expand(word if is_set else "", depth + 1)
-        elif value is not None and is_set:
+        if value is not None and is_set:
             if cause := self._scope.incomplete.get(name):
                 self._unset.append(replace(cause, offset=self._length + cause.offset))
             self._append(value)

@@ -1,8 +1,9 @@
 """Translates a service's ``environment`` and ``env_file``."""
 
 import posixpath
+import re
 from collections import ChainMap
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from errno import EFBIG, ENOENT, ENOTDIR
 
 from msgspec.structs import replace
@@ -20,6 +21,8 @@ from edge.ctl.compose.document.nodes import (
 from edge.ctl.compose.models import ComposeService, ManifestField, Notice, SecretSource, Translation
 from edge.ctl.compose.service import passwords, syntax
 
+_LITERAL_NAME = re.compile(r"[^$=]+=")
+
 
 def translate_environment(service: ComposeService) -> Iterator[Translation]:
     """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
@@ -32,7 +35,7 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
             unset[name] = entry
         else:
             own[name] = (value, entry)
-    env = _read_env_files(service, {name: text for name, (text, _) in own.items()}) | own
+    env = _read_env_files(service, {name: text for name, (text, _) in own.items()}, unset) | own
     env = {name: entry for name, entry in env.items() if name not in unset}
     if unset:  # one notice for all: hundreds of them would bury the other notices
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
@@ -53,7 +56,11 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
         return at.mapping_entries()
     entries: dict[str, YamlCursor] = {}
     for item in at.items():
-        name, equals, text = item.text().partition("=")
+        # A failed interpolation is reported when the value is used: a merge may replace it.
+        template, error = "", ""
+        if isinstance(item.node, ScalarNode) and _LITERAL_NAME.match(item.node.text):
+            template, error = item.node.text, item.node.interpolation_error
+        name, equals, text = (template or item.text()).partition("=")
         node = ScalarNode(
             text=text,
             is_plain=not equals,
@@ -62,6 +69,7 @@ def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:
                 replace(each, offset=max(0, each.offset - len(name) - 1))
                 for each in (item.node.unset_variables if isinstance(item.node, ScalarNode) else ())
             ),
+            interpolation_error=error,
             file=item.node.file,
             line=item.node.line,
         )
@@ -97,12 +105,12 @@ def _files(service: ComposeService) -> tuple[YamlCursor, ...]:
 
 
 def _read_env_files(
-    service: ComposeService, own: Mapping[str, str]
+    service: ComposeService, own: Mapping[str, str], unset: Collection[str]
 ) -> dict[str, tuple[str, YamlCursor]]:
     """Return the variables of a service's env files, each with the entry that names its file.
 
     A line can refer to the project's variables, to ``environment`` (``own``) and to earlier lines,
-    in that order of precedence.
+    in that order of precedence. The variables in ``unset`` do not reach the container.
     """
     project = service.project.sources.scopes[service.fields.get("env_file", service.at).node.file]
     parser = EnvFileParser(Scope(ChainMap(project.values, own), project))  # type: ignore[arg-type]
@@ -113,10 +121,11 @@ def _read_env_files(
     origins: dict[str, YamlCursor] = {}
     for at in _files(service):
         _read_env_file(service.project.sources, at, parser)
-        if parser.scope.too_large.maps[0]:
-            name = next(iter(parser.scope.too_large.maps[0]))
-            raise at.error(f"the value of {name} is too large: mount large settings as files")
         origins |= dict.fromkeys(parser.assigned, at)
+    for name in parser.scope.too_large.maps[0]:  # only now, because a later file can replace it
+        if name not in unset:
+            problem = f"the value of {name} is too large: mount large settings as files"
+            raise origins[name].error(problem)
     for warning in parser.warnings:
         service.project.sources.warn(warning)
     return {name: (text, origins[name]) for name, text in parser.variables.items()}

@@ -101,16 +101,50 @@ def test_other_files_outside_the_folder_are_refused(edgectl, name):
     Path("../credentials").write_text("A=1")
     Path("link.env").symlink_to("../credentials")
     Path("compose.yaml").write_text(f"services: {{web: {{image: a.b/c, env_file: {name}}}}}")
+    content, messages = edgectl("convert", "compose.yaml", code=1)
+    assert content is None
+    assert f"cannot read {name}" in messages
+
+
+@pytest.mark.parametrize("text", [b"a b c", b"\xff\x80", b"A=" + b"x" * 70_000], ids=len)
+def test_an_invalid_env_file_outside_the_folder_is_skipped_unless_it_is_required(edgectl, text):
+    Path("../shared.env").write_bytes(text)
+    compose = "services: {web: {image: a.b/c, env_file: [{path: ../shared.env, required: %s}]}}"
+    Path("compose.yaml").write_text(compose % "false")
+    content, messages = edgectl("convert", "compose.yaml")
+    assert "env" not in content["workload"]["web"]
+    assert "warning: " in messages
+    Path("compose.yaml").write_text(compose % "true")
     edgectl("convert", "compose.yaml", code=1)
+
+
+def test_an_invalid_linked_env_file_is_skipped_unless_it_is_named(edgectl):
+    Path("../shared.env").write_text("TAG=2\na b c")
+    Path(".env").symlink_to("../shared.env")
+    content, messages = edgectl("convert")
+    assert content["workload"]["web"]["image"] == "a.b/c:1"
+    assert ".env:2: " in messages
+    edgectl("convert", "--env-file", ".env", code=1)
+
+
+@pytest.mark.parametrize("keys", ["command: a", "image: a.b/c, mem_limit: 1"])
+def test_an_invalid_service_with_empty_profiles_is_skipped_with_a_warning(edgectl, keys):
+    compose = f"services: {{web: {{%s}}, broken: {{profiles: [], {keys}}}}}"
+    Path("compose.yaml").write_text(compose % "image: a.b/c")
+    content, messages = edgectl("convert", "compose.yaml")
+    assert list(content["workload"]) == ["web"]
+    assert "warning: compose.yaml:1: services.broken" in messages
+    Path("compose.yaml").write_text(compose % keys)
+    assert "services.web" in edgectl("convert", "compose.yaml", code=1)[1]
 
 
 def test_a_pipe_as_env_file_is_refused(edgectl):
     os.mkfifo("../pipe")
-    edgectl("convert", "--env-file", "../pipe", code=1)
+    assert "../pipe: " in edgectl("convert", "--env-file", "../pipe", code=1)[1]
 
 
 def test_the_options_are_refused_for_a_manifest_or_a_folder(edgectl):
     Path("a.toml").write_text('name = "a"\n[workload.a]\nimage = "a.b/c:1"')
     edgectl("validate", "-f", "a.toml")
-    edgectl("validate", "a.toml", "--env-file", "x", code=1)
+    assert "--env-file" in edgectl("validate", "a.toml", "--env-file", "x", code=1)[1]
     edgectl("plan", ".", "-f", "compose.yaml", code=2)

@@ -28,6 +28,18 @@ def test_an_empty_list_of_profiles_enables_the_service():
     assert service("profiles: []")
 
 
+@pytest.mark.parametrize("line", ["TAG=1${A?}", "TAG=1$A", "TAG=1\nDB_PASSWORD=$A"])
+def test_a_bare_name_in_an_env_file_is_empty_with_a_warning(line):
+    result = converted("services: {web: {image: 'a.b/c:$TAG'}}", {".env": f"A\n{line}"})
+    assert result.content["workload"]["web"]["image"] == "a.b/c:1"
+    assert any(each.startswith("warning: .env:") for each in result.notices)
+
+
+def test_a_bare_name_does_not_satisfy_a_variable_that_must_not_be_empty():
+    with pytest.raises(ManifestError, match=r"^\.env:2: "):
+        converted(ONE, {".env": "A\nB=${A:?}"})
+
+
 def test_env_file_options_replace_the_default_and_build_on_each_other():
     files = {".env": "A=0\nC=0", "a": "A=1\nB=1", "b": "B=${A}2"}
     assert service("environment: [A, B, C]", files, env_files=("a", "b"))["env"] == {
@@ -46,9 +58,32 @@ def test_paths_of_a_later_file_are_relative_to_the_first():
 
 def test_variables_that_double_are_refused_only_if_they_are_used():
     assert service("command: [$A1]", {".env": DOUBLING})["command"] == ["x" * 16]
-    for lines in ("command: [$A40]", "command: ['${A40:-a}']", "env_file: .env"):
+    for lines in (
+        "command: [$A40]",
+        "environment: [A=$A40]",
+        "command: ['${A40:-a}']",
+        "env_file: .env",
+    ):
         with pytest.raises(ManifestError, match=r"compose\.yaml:4: "):
             service(lines, {".env": DOUBLING})
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "environment: {BIG: '${HUGE:+small}'}",
+        "env_file: [first.env, later.env]",
+        "extends: {file: base.yaml, service: base}\nenvironment: [BIG=small]",
+    ],
+)
+def test_a_value_that_is_too_large_is_accepted_if_no_container_gets_it(lines):
+    files = {
+        ".env": f"A={'x' * 40_000}\nHUGE=$A$A",
+        "first.env": "BIG=$A$A",
+        "later.env": "BIG=small",
+        "base.yaml": "services: {base: {environment: [BIG=$HUGE]}}",
+    }
+    assert service(lines, files)["env"]["BIG"] == "small"
 
 
 def test_aliases_of_a_large_value_are_refused():
