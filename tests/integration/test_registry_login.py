@@ -194,9 +194,10 @@ def test_local_podman_and_docker_logins_are_used(shop):
     ca.mkdir(parents=True)
     (ca / "ca.crt").write_text((shop.site.folder / "ca.pem").read_text())
     file = shop.site.folder / "config.json"
-    file.write_text(json.dumps({"auths": {shop.host: {"auth": auth}}}))
     shop.ec("registry", "logout", shop.host)
-    shop.rows("plan", shop.manifest("other"))
+    assert shop.ec("plan", shop.manifest("other"), code=None).returncode != 0
+    file.write_text(json.dumps({"auths": {shop.host: {"auth": auth}}}))
+    assert shop.rows("plan", shop.manifest("other"))
 
 
 def test_a_logout_reaches_every_device(shop):
