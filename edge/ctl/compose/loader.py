@@ -43,7 +43,7 @@ FALLBACKS = {
 def convert_and_validate(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> ConversionResult:
-    """Convert a Compose file; raise `ManifestError` for all that `load_compose` would reject."""
+    """Convert a Compose file; raise the same errors as `load_compose`."""
     result, parsed = _load_with_fallback(text, file, files, options)
     unsent = (
         f"warning: {folder.path} is not sent, so volume {volume} starts empty: {folder.problem}; "
@@ -100,7 +100,7 @@ def _convert(
 def _load(
     result: ConversionResult, file: str, files: ProjectFiles
 ) -> tuple[ConversionResult, Manifest]:
-    """Return a conversion with the seeds that fit beside everything else, and its manifest."""
+    """Return a conversion with the seeds that fit in the deployment, and its manifest."""
     bare = seeding.without_seeds(result)
     parsed, folder = _to_manifest(bare, file, files), Path(file).parent
     if bare.content == result.content:

@@ -27,7 +27,7 @@ from edge.placement.substitution import LABEL_PLACEHOLDER_PATTERN
 from edge.units import KIB
 
 RESERVED_BYTES_PER_WORKLOAD = 3 * KIB
-"""Room for what signing adds, such as image digests and rollout waves."""
+"""Bytes reserved for what signing adds, such as image digests and rollout waves."""
 Outcomes = Mapping[str, Sequence[Translation]]
 
 

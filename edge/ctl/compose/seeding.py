@@ -1,5 +1,6 @@
-"""Decides which local folders of a Compose project are sent as seeds, and seals their credentials.
+"""Chooses the local folders that are sent as seeds, and encrypts their credentials.
 
+A seed is the initial content of a new volume.
 Seeds get the space that the rest of the deployment leaves, the smallest first. A folder that cannot
 be sent is no error: its volume starts empty.
 """
@@ -81,7 +82,9 @@ def choose_seeds(
         if skipped:
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
-            notices.append(f"warning: {place}: {path} lacks {join_truncated(skipped)}: {why}")
+            notices.append(
+                f"warning: {place}: {path} is sent without {join_truncated(skipped)}: {why}"
+            )
     empty = {each.volume for each in candidates if each.is_empty}
     content, secrets = without_seeds(result).content, list(result.secrets)
     room = _free_bytes(bare)
@@ -121,7 +124,7 @@ def _explain(error: OSError) -> str:
 
 
 def _candidate(volume: str, source: str, folder: Folder, known: Collection[str]) -> _Candidate:
-    """Choose the files to seal; raise `OSError` if one cannot be sealed."""
+    """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
     secrets, entries = {}, []
     for entry in folder.entries:
         if not _holds_credential(entry, known):

@@ -4,7 +4,7 @@ import msgspec
 
 
 class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The options that say how to read a Compose file, and where to run its services."""
+    """The options for how to read a Compose file, and where to run its services."""
 
     profiles: frozenset[str] = frozenset()
     without: frozenset[str] = frozenset()

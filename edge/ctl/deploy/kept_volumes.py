@@ -1,4 +1,4 @@
-"""Keeps a volume that the previous revision mounted in place of a read-only folder.
+"""Keeps an existing volume where a new revision would mount a read-only folder instead.
 
 Tutti 0.2.0 turned a folder that it could not send into a volume, which the user filled by hand.
 Mounting the local folder there would hide that data.

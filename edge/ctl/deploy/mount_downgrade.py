@@ -1,4 +1,4 @@
-"""The steps of `edge.ctl.deploy.downgrade` for mounted files, folders and host paths."""
+"""Downgrades mounts and host paths for Tutti 0.2.0; see `edge.ctl.deploy.downgrade`."""
 
 from msgspec.structs import replace
 
@@ -22,7 +22,7 @@ def without_mounts(workload: Workload) -> tuple[Workload, str]:
         fits = len(sizes) <= MAX_FILE_COUNT and sum(sizes) <= FILES_MAX
         if fits and max(sizes, default=0) <= FILE_MAX and not any(e.data for e in entries.values()):
             texts = added
-            losses += [f"{target} is mounted file by file, over the image's"] * bool(mount.folder)
+            losses += [f"{target} is merged with the image's files"] * bool(mount.folder)
             losses += [f"{at} is not executable" for at, e in entries.items() if e.is_executable]
         elif mount.folder is not None:
             name = syntax.to_manifest_name(mount.source) or "folder"

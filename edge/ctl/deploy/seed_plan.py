@@ -1,4 +1,7 @@
-"""What a deploy does with local folders: which volumes it seeds, and which it leaves alone."""
+"""Reports which volumes a deploy fills from local folders, and which it leaves unchanged.
+
+A seed is the copy of a local folder that a new volume starts with.
+"""
 
 import shlex
 from collections.abc import Collection, Mapping
@@ -30,25 +33,29 @@ def add_seed_notes(
     after, notes, warnings = inputs.after, [], []
     seeds = volumes.seeds_by_volume(after.workloads)
     for volume, source in sorted(local.items()):
-        given = _given_seeds(plan, inputs, volume)
-        new = [node for node, digest in given.items() if digest is None]
+        digests = _seed_digests_by_device(plan, inputs, volume)
+        new = [node for node, digest in digests.items() if digest is None]
         if (seed := seeds.get(volume)) is None:
             if refusal := _outgrown_mount_refusal(plan, inputs, volume, source):
                 warnings.append(refusal)
             elif new:
                 warnings.append(_format_unsent_warning(inputs, volume, source, new))
-            if source.problem and (existing := [node for node in given if node not in new]):
+            if source.problem and (existing := [node for node in digests if node not in new]):
                 copy = _format_copy(after, volume, source, existing)
                 problem = f"edits to {source.path} are not sent"
                 warnings.append(f"{problem}; to overwrite the volume's files, run {copy}")
             continue
         if not seed.entries:  # it only sets the owner
             continue
-        subject = f"a new volume {volume} starts with" if new else f"the seed of {volume} is"
+        subject = (
+            f"a new volume {volume} starts with"
+            if new
+            else f"the initial content of volume {volume} is"
+        )
         notes.append(f"{subject} {source.path}: {_list_files(seed)}")
         has_new_secret = any(f"{after.name}/{e.secret}" in changed_secrets for e in seed.entries)
         current = {None} if has_new_secret else {None, folders.digest(seed)}
-        if outdated := [node for node, digest in given.items() if digest not in current]:
+        if outdated := [node for node, digest in digests.items() if digest not in current]:
             warnings.append(_format_outdated_warning(after, volume, source, outdated))
     return replace(plan, notes=(*plan.notes, *notes), warnings=(*plan.warnings, *warnings))
 
@@ -76,10 +83,10 @@ def _outgrown_mount_refusal(
         and mount.folder is not None
     }
     placed = {each.node for each in plan.changes if each.workload in users}
-    # If a device reports no volumes, filling the volume could not end the refusal.
+    # If a device reports no volumes, filling the volume would not clear this error.
     known = {str(name) for name, view in inputs.nodes.items() if view.volumes is not None}
-    given = _given_seeds(plan, inputs, volume)
-    nodes = [node for node, digest in given.items() if digest is None and node in placed & known]
+    digests = _seed_digests_by_device(plan, inputs, volume)
+    nodes = [node for node, digest in digests.items() if digest is None and node in placed & known]
     if not (source.problem and nodes):
         return ""
     command = " && ".join(_format_restore(plan.name, volume, source, node) for node in nodes)
@@ -90,24 +97,26 @@ def _outgrown_mount_refusal(
     )
 
 
-def _given_seeds(plan: DeployPlan, inputs: ImpactInput, volume: str) -> dict[str, str | None]:
+def _seed_digests_by_device(
+    plan: DeployPlan, inputs: ImpactInput, volume: str
+) -> dict[str, str | None]:
     """Return, for each device that will mount a volume, its seed's digest; None if it is new."""
     users = {each.name for each in inputs.after.workloads if volume in volumes.named_volumes(each)}
     before = inputs.before.workloads if inputs.before else ()
     earlier = volumes.seeds_by_volume(before).get(volume)
     old_users = {each.name for each in before if volume in volumes.named_volumes(each)}
     old_nodes = {each.before for each in plan.changes if each.workload in old_users}
-    given: dict[str, str | None] = {}
+    digests: dict[str, str | None] = {}
     for node in sorted({e.node for e in plan.changes if e.node and e.workload in users}):
         view = inputs.nodes.get(NodeName(node))
         if view is not None and view.volumes is not None:
             stored = (e for e in view.volumes if (e.deployment, e.volume) == (plan.name, volume))
-            given[node] = next((each.seed for each in stored), None)
-        elif node in old_nodes:  # no device reports its volumes while the fleet has an old one
-            given[node] = folders.digest(earlier) if earlier else ""
+            digests[node] = next((each.seed for each in stored), None)
+        elif node in old_nodes:  # devices report no volumes while any of them runs 0.2.0
+            digests[node] = folders.digest(earlier) if earlier else ""
         else:
-            given[node] = None
-    return given
+            digests[node] = None
+    return digests
 
 
 def _list_files(seed: Folder) -> str:
@@ -133,7 +142,7 @@ def _format_unsent_warning(
         return f"{problem}. To fill it after the deploy, run {copy}"
     command = _format_restore(name, volume, source, nodes[0])
     return (
-        f"{problem}. To fill it, run `{command}`{_likewise(nodes)} before you deploy, or "
+        f"{problem}. To fill it, run `{command}`{_other_devices_hint(nodes)} before you deploy, or "
         f"later between `edgectl stop {name}` and `edgectl start {name}`"
     )
 
@@ -148,8 +157,9 @@ def _format_outdated_warning(
     deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]
 ) -> str:
     return (
-        f"{source.path} differs from what volume {volume} on {join_truncated(nodes)} was given, "
-        "and a deploy never changes a volume. To overwrite the volume's files, run "
+        f"{source.path} differs from the initial content of volume {volume} on "
+        f"{join_truncated(nodes)}, and a deploy never changes an existing volume. "
+        "To overwrite the volume's files, run "
         f"{_format_copy(deployment, volume, source, nodes)}. If no service writes to the folder, "
         "mount it with `:ro` (`mounts` in a manifest), so that each deploy applies your edits"
     )
@@ -161,8 +171,8 @@ def _format_copy(deployment: Deployment, volume: str, source: LocalFolder, nodes
     services = (e for e in deployment.workloads if volume in volumes.named_volumes(e) and not e.run)
     commands = [shlex.join(("edgectl", "cp", f"{source.path}/.", target))]
     commands += (f"edgectl restart {deployment.name}/{each.name}" for each in services)
-    return f"`{' && '.join(commands)}`{_likewise(nodes)}"
+    return f"`{' && '.join(commands)}`{_other_devices_hint(nodes)}"
 
 
-def _likewise(nodes: list[str]) -> str:
-    return " (and likewise for the other devices)" if nodes[1:] else ""
+def _other_devices_hint(nodes: list[str]) -> str:
+    return " (repeat for each of the other devices)" if nodes[1:] else ""

@@ -147,9 +147,8 @@ class EnvFileParser:
             self._warn(f"{name} is not interpolated: {error}")
             value, unset = template, ()
         if unset and self._lacks_only_bare_names(template):
-            for variable in unset:
-                advice = "a name without `=` sets nothing, so write NAME=value"
-                self._warn(f"{variable.description}, so it is empty in {name}; {advice}")
+            advice = "a name without `=` sets nothing, so write NAME=value"
+            self._warn(f"{unset[0].description}, so it is empty in {name}; {advice}")
             unset = ()
         for variable in unset:
             is_fatal = variable.is_required or password_variables.is_password(variable, name, value)

@@ -139,7 +139,7 @@ def _permissions(path: str, at: YamlCursor, *, has_default: bool) -> Iterator[Tr
         else:
             table[key] = f"{number & PERMISSION_BITS:04o}"
             if number > PERMISSION_BITS:
-                yield Notice(f"{path} gets no set-uid, set-gid or sticky bit", value)
+                yield Notice(f"setuid, setgid and sticky bits are ignored for {path}", value)
     if table or has_default:
         yield ManifestField(("permissions", path), {"mode": DEFAULT_MODE} | table, at)
 

@@ -48,7 +48,9 @@ def _sysctls(service: ComposeService) -> Iterator[Translation]:
     mode = service.get("x-edge", "network") or service.fields.get("network_mode")
     if mode is not None and ":" in mode.text():  # the network's owner sets the kernel parameters
         if at is not None:
-            yield Notice("warning: sysctls are ignored: set them on the network's service", at)
+            yield Notice(
+                "warning: sysctls are ignored: set them on the service in `network_mode`", at
+            )
         return
     if mode is not None and mode.text() == "host":
         if at is not None:

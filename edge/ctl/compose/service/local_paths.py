@@ -74,4 +74,6 @@ def _read_only_folder(
     yield FolderMount(("mounts", mount.target), source, mount.at, folder, volume)
     if skipped:
         why = "only files, folders and links within the project are sent"
-        yield Notice(f"warning: {mount.source} lacks {join_truncated(skipped)}: {why}", mount.at)
+        yield Notice(
+            f"warning: {mount.source} is sent without {join_truncated(skipped)}: {why}", mount.at
+        )

@@ -78,7 +78,9 @@ def _shared_network(service: ComposeService, mode: YamlCursor) -> Iterator[Trans
     yield ManifestField(("network",), "none", mode)
     yield ManifestField(("network_from",), service.project.workloads[name], mode)
     for key in sorted({"ports", "extra_hosts", "hostname", "networks"} & service.fields.keys()):
-        yield Notice(f"warning: {key} is ignored; move it to {name}", service.fields[key])
+        yield Notice(
+            f"warning: {key} is ignored; move it to the service {name}", service.fields[key]
+        )
 
 
 def _translate_aliases(service: ComposeService) -> Iterator[Translation]:
@@ -87,7 +89,7 @@ def _translate_aliases(service: ComposeService) -> Iterator[Translation]:
     for name in kept:
         yield ManifestField.list_item("aliases", name, aliases[name])
     if lost := [name for name in aliases if name not in kept]:
-        problem = f"cannot be called as {join_truncated(lost)}"
+        problem = f"other services cannot reach it as {join_truncated(lost)}"
         advice = f"write at most {ALIASES_MAX} aliases that are valid host names"
         yield Notice(f"warning: {problem}; {advice}", aliases[lost[0]])
 

@@ -66,7 +66,7 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
         text = f"network {key} is not declared: add `{key}:` under the top-level `networks`"
         yield Notice(f"warning: {text}", entry)
     elif (driver := _text(definition, "driver")) in LAN_DRIVERS:
-        text = f"gets no LAN address of its own from the {driver} network {key}"
+        text = f"the service gets no LAN address of its own from the {driver} network {key}"
         yield Notice(f"warning: {text}; {PUBLISH_ADVICE}", settings["driver"])
         return
     elif external and is_external:
@@ -81,7 +81,9 @@ def _network_notices(service: ComposeService, key: str, entry: YamlCursor) -> It
 
 def _external_notices(service: ComposeService, name: str, at: YamlCursor) -> Iterator[Notice]:
     if name == "host":
-        yield Notice("warning: is not on the device's network; write `network_mode: host`", at)
+        yield Notice(
+            "warning: the service is not on the device's network; write `network_mode: host`", at
+        )
     elif _entries(service.fields.get("x-edge")).keys().isdisjoint({"calls", "accepts"}):
         text = f"the external network {name} does not connect it to other deployments"
         yield Notice(f"warning: {text}. {cross_deployment_advice(service)}", at)
@@ -92,7 +94,7 @@ def cross_deployment_advice(service: ComposeService) -> str:
     own = f"{service.project.name}/{service.workload}"
     return (
         "To let one call it, write `expose: [PORT]` and `x-edge: {accepts: [DEPLOYMENT/SERVICE]}` "
-        f"here, and `x-edge: {{calls: [{own}]}}` in the caller; swap the sides to call out"
+        f"here, and `x-edge: {{calls: [{own}]}}` in the caller; swap them to call the other way"
     )
 
 

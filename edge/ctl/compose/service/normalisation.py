@@ -83,7 +83,7 @@ def _limited(field: ManifestField) -> Iterator[Translation]:
     yield field if number <= limit else replace(field, value=int(limit))
     if number > limit:
         unit = " s" if isinstance(value, str) else ""
-        yield Notice(f"warning: {value} is lowered to {limit:.0f}{unit}, the maximum", field.at)
+        yield Notice(f"warning: {value} is reduced to {limit:.0f}{unit}, the maximum", field.at)
 
 
 def _shared_memory(tmpfs: ManifestField) -> Translation:

@@ -13,7 +13,7 @@ JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
 LONG_RUNNING_SERVICE_KEYS = ("ports", "expose", "healthcheck")
 """Keys that mark a service as a long-running server."""
 DEFAULT_JOB_RETRIES, MAX_JOB_RETRIES = 10, 100
-"""Retries of a failed job. Compose retries for ever, even if the job can never succeed."""
+"""Retries of a failed job. Compose retries forever, even if the job can never succeed."""
 JOB_TIMEOUT = "24h"
 """The time limit for a Compose service that runs as a one-off job. Compose itself has none."""
 STRING_KEYS = ("user", "working_dir", "hostname", "stop_signal")
@@ -102,7 +102,7 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
 def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:
     """Return the ``deploy.restart_policy`` condition if it is ``none``.
 
-    ``on-failure`` does not count there, because Swarm files use it for every server.
+    ``on-failure`` does not count there, because Swarm files use it forevery server.
     """
     at = service.get("deploy", "restart_policy", "condition")
     return at if at is not None and at.text() == "none" else None

@@ -44,14 +44,15 @@ def _volumes_from(service: ComposeService, at: YamlCursor) -> Iterator[Translati
     other = service.project.services.get(name)
     volumes = other.get("volumes") if other and not other.get("volumes_from") else None
     if volumes is None:
+        rule = "it must be a service of this deployment with `volumes` and no `volumes_from`"
         advice = "give both services the same named volume under `volumes`"
-        raise at.error(f"cannot tell which volumes {reference} has: {advice}")
+        raise at.error(f"cannot use volumes_from {reference}: {rule}; {advice}")
     for entry in volumes.items():
         if not entry.is_map or mounts.mount_type(entry) != "tmpfs":
             mount = mounts.parse_mount(name, entry)
             is_read_only = mount.is_read_only or at.text().endswith(":ro")
             yield from _mount(service, replace(mount, is_read_only=is_read_only))
-    problem = f"a VOLUME that only the image of {name} declares is not shared"
+    problem = f"a VOLUME from the image of {name} is not shared"
     yield Notice(f"warning: {problem}; list it under the `volumes` of {name}", at)
 
 

@@ -58,7 +58,9 @@ def _required_label(constraint: str, *, has_secrets: bool) -> tuple[str, str] | 
         raise ValueError(f"devices cannot be excluded; {LABEL_ADVICE}")
     key, value = _to_label(attribute, value)
     if has_secrets and key.startswith(names.FACT_PREFIX):
-        raise ValueError(f"a device could misreport this to get the secrets; {LABEL_ADVICE}")
+        raise ValueError(
+            f"a device reports this itself, and could fake it to get secrets; {LABEL_ADVICE}"
+        )
     if not (value and names.LABEL_KEY.fullmatch(key) and names.LABEL_VALUE.fullmatch(value)):
         raise ValueError(f"no device can have such a name or label; {LABEL_ADVICE}")
     return key, value

@@ -128,7 +128,9 @@ def _place_services(
         if project.node or is_together:
             why = "--on chooses the device" if project.node else "all services must share a device"
             if is_global:
-                service.notify(f"the service runs once, because {why}", service.deploy("mode"))
+                service.notify(
+                    f"the service runs one replica, because {why}", service.deploy("mode")
+                )
             if labels[name] and (project.node or has_conflict):
                 service.notify(f"placement is ignored, because {why}", service.deploy("placement"))
                 labels[name] = {}
@@ -203,7 +205,7 @@ def _max_per_device(service: _Service) -> int:
     limit = int(text_at(at)) if updates.is_count(text_at(at)) else 0
     if 0 < limit < service.table["replicas"]:
         effect = "replicas are spread evenly, but a failover or a drain can exceed this limit"
-        service.notify(f"max_replicas_per_node: {effect}; `mode: global` never does", at)
+        service.notify(f"max_replicas_per_node: {effect}; `mode: global` runs one per device", at)
     return limit
 
 

@@ -53,7 +53,7 @@ def translate_rollout(
         starts_first=any(each.starts_first for each in configs.values()),
     )
     notices = [(name, each) for name in sections for each in _differences(services[name])]
-    shared = f"all services share one rollout, with other values than these; {ADVICE}"
+    shared = f"all services share one rollout, so the most cautious values apply; {ADVICE}"
     notices += [
         (name, Notice(shared, sections[name])) for name, e in configs.items() if e != common
     ]
@@ -101,7 +101,7 @@ def _differences(service: YamlCursor) -> Iterator[Notice]:
         yield Notice("update_config is ignored: write a mapping of `key: value` entries", update)
     back = find(service, "deploy", "rollback_config")
     if back is not None and _read(back) != msgspec.structs.replace(_read(update), rolls_back=False):
-        advice = "a rollback has no pace or order of its own; write them under `update_config`"
+        advice = "a rollback uses the settings of `update_config`; write them there"
         yield Notice(f"rollback_config is ignored: {advice}", back)
 
 
