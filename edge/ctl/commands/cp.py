@@ -44,8 +44,22 @@ REMOTE_PATH_PATTERN = re.compile(r"([a-z0-9][a-z0-9./@-]*):(.*)", re.DOTALL)
     is_flag=True,
     help="With --archive, restore into a volume that has files and is not in use.",
 )
+@click.option(
+    "--exclude",
+    multiple=True,
+    metavar="NAME",
+    help="When copying a local folder, skip the files and folders with this name, at any depth.",
+)
 @global_options
-def cp(opts: GlobalOptions, source: str, target: str, *, is_archive: bool, merge: bool) -> None:
+def cp(  # noqa: PLR0913 - one for each option
+    opts: GlobalOptions,
+    source: str,
+    target: str,
+    exclude: tuple[str, ...],
+    *,
+    is_archive: bool,
+    merge: bool,
+) -> None:
     """Copy files between this machine and a container or volume.
 
     Either SOURCE or TARGET must be remote: WORKLOAD:/PATH for a container, or
@@ -61,6 +75,9 @@ def cp(opts: GlobalOptions, source: str, target: str, *, is_archive: bool, merge
         raise CommandExit(ExitCode.USAGE, "cannot copy: exactly one path must be WORKLOAD:/PATH")
     if merge and not (is_archive and end):
         raise CommandExit(ExitCode.USAGE, "cannot use --merge except to restore with --archive")
+    if exclude and (start or not Path(source).is_dir() or "/" in "".join(exclude)):
+        problem = "cannot use --exclude except to copy a local folder"
+        raise CommandExit(ExitCode.USAGE, f"{problem}, with a name that has no slash")
     for name, path in filter(None, (start, end)):
         if is_archive and not (_is_volume(name) and path == "/"):
             problem = "cannot use --archive except for a whole volume"
@@ -69,11 +86,11 @@ def cp(opts: GlobalOptions, source: str, target: str, *, is_archive: bool, merge
         if is_archive and start is not None:
             _save_volume(fleet, start[0], Path(target))
         elif is_archive and end is not None:
-            _restore_volume(fleet, Path(source), end[0], merge=merge)
+            _restore_volume(fleet, Path(source), end[0], exclude, merge=merge)
         elif start is not None:
             _download(fleet, *start, Path(target))
         elif end is not None:
-            _upload(fleet, source, *end)
+            _upload(fleet, source, *end, exclude)
 
 
 def _parse_remote(text: str) -> tuple[str, str] | None:
@@ -116,7 +133,9 @@ def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
     terminal.print_message(f"saved {volume.title} on {node} to {target}")
 
 
-def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> None:
+def _restore_volume(
+    fleet: Fleet, source: Path, name: str, exclude: tuple[str, ...], *, merge: bool
+) -> None:
     names = ["."] if source.is_dir() else archive.require_complete_tar(source)
     volume, node = _locate_volume(fleet, name)
     request = RestoreVolumeRequest(
@@ -127,7 +146,7 @@ def _restore_volume(fleet: Fleet, source: Path, name: str, *, merge: bool) -> No
     )
     with call_client.open_call(fleet, node, "volume-restore", request) as stream:
         if source.is_dir():
-            for skipped in archive.pack(source, ".", stream, keeps_owners=True):
+            for skipped in archive.pack(source, ".", stream, exclude, keeps_owners=True):
                 terminal.print_message(f"skipped {skipped}")
         else:
             archive.send_file(source, stream)
@@ -163,7 +182,9 @@ def _download(fleet: Fleet, remote: str, path: str, target: Path) -> None:
     terminal.print_message(f"copied {path} from {remote_name} to {destination}")
 
 
-def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
+def _upload(
+    fleet: Fleet, source_text: str, remote: str, path: str, exclude: tuple[str, ...]
+) -> None:
     source = Path(source_text)
     stream, remote_name = _call(fleet, remote, path, is_in=True)
     with stream:
@@ -171,7 +192,7 @@ def _upload(fleet: Fleet, source_text: str, remote: str, path: str) -> None:
         name = source.resolve().name if target.is_folder else PurePosixPath(path).name
         if source_text.endswith(FOLDER_CONTENTS_SUFFIXES) and target.is_folder:
             name = "."
-        for skipped in archive.pack(source, name, stream):
+        for skipped in archive.pack(source, name, stream, exclude):
             terminal.print_message(f"skipped {skipped}")
         stream.send_eof()
         stream.wait_for_end()

@@ -10,7 +10,6 @@ import shutil
 import tarfile
 import tempfile
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
@@ -58,12 +57,25 @@ class StreamFile:
         return content[:size]
 
 
-def pack(source: Path, name: str, stream: ByteStream, *, keeps_owners: bool = False) -> list[str]:
+def pack(
+    source: Path,
+    name: str,
+    stream: ByteStream,
+    exclude: tuple[str, ...] = (),
+    *,
+    keeps_owners: bool = False,
+) -> list[str]:
     """Send a file or folder as a tar archive whose top entry is ``name``; keep inner symlinks.
 
-    Returns a message for each skipped entry.
+    Leaves out the inner entries named in ``exclude``. Returns a message for each other skipped one.
     """
     skipped: list[str] = []
+
+    def select(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        if member.name != name and member.name.rpartition("/")[2] in exclude:
+            return None
+        return _filter_member(skipped, member, keeps_owner=keeps_owners)
+
     resolved = source.resolve()
     if not resolved.exists():
         raise ConfigError(f"cannot copy {source}: there is no such file")
@@ -72,9 +84,7 @@ def pack(source: Path, name: str, stream: ByteStream, *, keeps_owners: bool = Fa
         with tarfile.open(
             fileobj=file, mode="w|", format=PAX_FORMAT, bufsize=BLOCK_SIZE
         ) as archive:
-            archive.add(
-                resolved, name, filter=partial(_filter_member, skipped, keeps_owner=keeps_owners)
-            )
+            archive.add(resolved, name, filter=select)
     except OSError as error:
         problem = f"cannot copy {error.filename or source}: {error.strerror or error}"
         raise ConfigError(problem) from error

@@ -178,3 +178,12 @@ def test_interrupted_save_keeps_the_previous_archive(tmp_path):
     with pytest.raises(WireError):
         archive.save(Broken(bytes(100_000)), path)
     assert [(e.name, e.read_bytes()) for e in tmp_path.iterdir()] == [("saved.tar", b"first")]
+
+
+def test_excluded_names_are_left_out_at_any_depth(tmp_path):
+    for name in (".git/config", "sub/.git", "sub/.gitignore"):
+        (tmp_path / "a" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "a" / name).touch()
+    archive.pack(tmp_path / "a", ".", stream := LoopbackStream(), (".git",))
+    with tarfile.open(fileobj=io.BytesIO(b"".join(stream.waiting))) as tar:
+        assert tar.getnames() == [".", "./sub", "./sub/.gitignore"]
