@@ -213,7 +213,8 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
     )
     inputs = planner.fetch_fleet_state(fleet, name, old.workloads)
     draft = planner.prepare_deploy(fleet, content, inputs, is_dry=False, is_yes=is_yes)
-    warnings = (*undo.override_warnings(newest, workloads), *draft.plan.warnings)
+    sealed = undo.sealed_file_warnings(workloads if number != newest.version else ())
+    warnings = (*undo.override_warnings(newest, workloads), *sealed, *draft.plan.warnings)
     plan = msgspec.structs.replace(draft.plan, warnings=warnings)
     return msgspec.structs.replace(draft, plan=plan)
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from edge import secret_files
 from edge.api.deployments import Revision
 from edge.ctl.deploy import overrides
 from edge.ctl.deploy.wave_resolution import RolloutDevice
@@ -18,6 +19,7 @@ from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import locality
 from edge.rollout.shapes import Rollout, Wave
+from edge.text_utils import join_truncated
 
 AncestorLoader = Callable[[Deployment, int], Deployment]
 """Returns the verified revision with a given number, from a later verified revision."""
@@ -95,6 +97,19 @@ def override_warnings(newest: Deployment, restored: Iterable[Workload]) -> Itera
             yield f"{new.name} {override}; this undo keeps that"
         elif override or overrides.describe_override(new):
             yield f"this undo changes {new.name} from {before} to {after}"
+
+
+def sealed_file_warnings(restored: Iterable[Workload]) -> Iterator[str]:
+    """Yield a warning for each workload with mounted files that are stored as secrets."""
+    for workload in restored:
+        folders = tuple(f"{target}/" for target in workload.mounts)
+        paths = {path for path in workload.secrets.values() if path.startswith(folders)}
+        if paths := paths | secret_files.world_readable_secret_paths(workload):
+            yield (
+                f"{workload.name}: this undo does not roll back files that are stored as secrets: "
+                f"{join_truncated(sorted(paths))}. If they changed since that revision, restore "
+                "the old files locally and deploy instead"
+            )
 
 
 def recompute_rollout_waves(

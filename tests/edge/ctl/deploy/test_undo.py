@@ -6,6 +6,8 @@ from edge.api.deployments import Revision
 from edge.ctl.deploy import overrides, undo
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.manifest.drafts import UNRESOLVED_IMAGE
+from edge.model import Workload
 from edge.rollout import waves
 from edge.rollout.shapes import Wave
 from tests.support import builders as a
@@ -136,3 +138,10 @@ def test_warns_before_it_stops_a_workload():
     newest = a.deployment("web", 3, workloads=(NEW,))
     assert len(list(undo.override_warnings(newest, [stop(OLD)]))) == 1
     assert list(undo.override_warnings(newest, [OLD])) == []
+
+
+def test_warns_of_mounted_files_that_are_secrets():
+    plain = Workload(name="web", image=UNRESOLVED_IMAGE, secrets={"key": "/run/secrets/key"})
+    sealed = Workload(name="py", image=UNRESOLVED_IMAGE, secrets={"readable-cfg": "/app/cfg.py"})
+    (warning,) = undo.sealed_file_warnings([plain, sealed])
+    assert "/app/cfg.py" in warning
