@@ -183,3 +183,12 @@ def test_confirmed_deploy_reports_where_the_data_is_stored(answer, capfd):
 )
 def test_no_confirmation_if_there_is_no_device_to_choose(made):
     submission.confirm_data_location(made, is_yes=False, advice="")
+
+
+def test_a_shared_reason_is_printed_once():
+    unplaced = tuple(f"cannot place shop/{name}.1: port 80 is taken (n1)" for name in "ab")
+    with pytest.raises(CommandExit) as caught:
+        submission.check_schedulable(
+            draft(hopeless=("a", "b"), unplaced=unplaced), allow_unplaced=False
+        )
+    assert [str(caught.value).count(each) for each in ("port 80", "a.1", "b.1")] == [1, 1, 1]
