@@ -82,8 +82,12 @@ def _convert(
     text: str, file: str, files: ProjectFiles, options: ComposeOptions
 ) -> ConversionResult:
     stem = Path(file).name.partition(".")[0]
-    name = Path(file).resolve().parent.name if stem.startswith(GENERIC_FILE_STEMS) else stem
-    request = ConversionRequest(file=file, name=name, environment=dict(os.environ), options=options)
+    name = link_name = stem
+    if stem.startswith(GENERIC_FILE_STEMS):
+        name, link_name = Path(file).resolve().parent.name, _unresolved_folder(file).name
+    request = ConversionRequest(
+        file=file, name=name, link_name=link_name, environment=dict(os.environ), options=options
+    )
     result = project.convert_project(text, request, files)
     manifest_text = toml.format_manifest(seeding.without_seeds(result).content)
     if (size := len(manifest_text.encode())) > MAX_MANIFEST_BYTES:
@@ -95,6 +99,15 @@ def _convert(
     return msgspec.structs.replace(
         result, notices=(*result.notices, *_override_notices(file, options))
     )
+
+
+def _unresolved_folder(file: str) -> Path:
+    """Return a file's folder as the shell shows it, without following symbolic links."""
+    start = Path()
+    with suppress(OSError):
+        shown = Path(os.environ.get("PWD", ""))
+        start = shown if shown.samefile(start) else start
+    return Path(os.path.normpath(start.absolute() / file)).parent
 
 
 def _load(

@@ -33,6 +33,8 @@ class ConversionRequest(msgspec.Struct, frozen=True, kw_only=True):
     environment: Mapping[str, str] = {}
     """The process environment, which overrides the ``.env`` file."""
     options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS
+    link_name: str = ""
+    """What ``name`` would be if symbolic links were not followed."""
 
 
 class LoadedProject(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,7 +57,16 @@ def load_project(text: str, request: ConversionRequest, files: ProjectFiles) -> 
     scope = reader.read_variables(Scope(request.environment), options.env_files, folder)
     roots = [references.parse_root(text, request.file)]
     roots += (_read_root(reader, name) for name in options.more_files)
-    name = options.project_name or _declared_name(roots, scope) or request.name
+    chosen = options.project_name or _declared_name(roots, scope)
+    name = chosen or request.name
+    if not chosen and request.link_name not in {"", name}:
+        problem = (
+            f"the project is named {name!r} after the target of a symbolic link, but Docker "
+            f"Compose would name it {request.link_name!r}. If the link changes, a deploy creates "
+            "a second deployment with empty volumes"
+        )
+        advice = f"write `name: {syntax.to_manifest_name(name)}` at the top of the file"
+        reader.warn(ManifestError(f"{problem}; {advice}", file=request.file))
     if not syntax.to_manifest_name(name):
         problem = "cannot deploy without a name: write `name: …` at the top"
         raise ManifestError(f"{problem}, in Latin letters or digits", file=request.file, line=1)
