@@ -38,6 +38,8 @@ class LocalFolder:
     path: str
     problem: str = ""
     """Why the folder cannot be sent; "" if it can."""
+    is_read_only: bool = False
+    """Whether every service mounts the folder read-only, so that its volume has no newer data."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -262,7 +262,7 @@ def test_runs_a_camera_and_a_job_from_a_profile(lab):
     assert saved.stat().st_size
 
 
-def suggested_commands(output: str, folder: str = "conf") -> list[list[str]]:
+def suggested_commands(output: str, folder: str) -> list[list[str]]:
     """Return the words of each suggested `edgectl cp` of a folder, and of those after it."""
     lines = re.findall(rf"`(edgectl cp [^`]*/{folder}\b[^`]*)`", output)
     return [shlex.split(command)[1:] for line in lines for command in line.split(" && ")]
@@ -271,7 +271,12 @@ def suggested_commands(output: str, folder: str = "conf") -> list[list[str]]:
 @pytest.mark.long
 def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
     project, key = lab.folder / "seeded", "PRIVATE KEY one"
-    for name, text in {"conf/a": "one", "conf/key": key, "big/b": "b" * 300_000}.items():
+    for name, text in {
+        "conf/a": "one",
+        "conf/key": key,
+        "big/b": "b" * 300_000,
+        "big/.git/config": "",
+    }.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
         (project / name).write_text(text)
     (project / "compose.yaml").write_text(
@@ -279,38 +284,62 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
   app:
     image: alpine:3.20
     user: "1234"
-    command: [sh, -c, "cat /conf/a /conf/key /big/b | wc -c >>/conf/starts; exec sleep 1000"]
+    command: [sh, -c, "cat /conf/a /conf/key | wc -c >>/conf/starts; exec sleep 1000"]
     stop_signal: SIGKILL
     volumes: ["./conf:/conf", "./big:/big"]
 """
     )
     words = ("seeded/compose.yaml", "--on", "n1")
-    preview = lab.edgectl("plan", *words).stdout
-    (fill,) = suggested_commands(preview, "big")
-    lab.edgectl(*fill)
-    assert not suggested_commands(deploy(lab, *words))
-    first = str(len("one" + key) + 300_000)
-    assert exec_in(lab, "seeded", "cat /conf/starts") == first
     output = deploy(lab, *words)
-    assert not suggested_commands(output)
-    assert suggested_commands(output, "big")  # its edits are never sent
+    assert exec_in(lab, "seeded", "cat /conf/starts") == str(len("one" + key))
+    for command in suggested_commands(output, "big"):
+        lab.edgectl(*command)
+    assert exec_in(lab, "seeded", "echo >>/big/b && touch /big/c && ls -A /big").split() == [
+        "b",
+        "c",
+    ]
+    assert "big/." not in deploy(lab, *words)  # it would overwrite newer data
 
+    def is_reported() -> bool:
+        return "volume/seeded/conf@n1" in deploy(lab, *words)
+
+    assert not is_reported()
     for name, text in (("key", "PRIVATE KEY two"), ("a", "two")):
         (project / "conf" / name).write_text(text)
         starts = exec_in(lab, "seeded", "cat /conf/starts")
-        assert suggested_commands(deploy(lab, *words))
-        commands = wait(lambda: suggested_commands(deploy(lab, *words)), "the second warning")
+        assert is_reported()
+        wait(is_reported, "the second warning")
         assert exec_in(lab, "seeded", "cat /conf/starts") == starts
         assert exec_in(lab, "seeded", f"cat /conf/{name}") != text
-        for command in commands:
-            lab.edgectl(*command)
-        wait(lambda: not suggested_commands(deploy(lab, *words)), "the warning to end")
+        lab.edgectl("cp", f"seeded/conf/{name}", "volume/seeded/conf@n1:/")
+        wait(lambda: not is_reported(), "the warning to end")
         assert exec_in(lab, "seeded", f"cat /conf/{name}") == text
 
     lab.edgectl("delete", "seeded", "--yes")
     (project / "conf/a").write_text("three")
-    assert suggested_commands(deploy(lab, *words))
+    assert is_reported()
     assert exec_in(lab, "seeded", "cat /conf/a") == "two"
+
+
+@pytest.mark.long
+def test_an_outgrown_folder_is_refused_until_a_named_volume_replaces_it(lab):
+    project, words = lab.folder / "grown", ("grown/compose.yaml", "--on", "n1")
+    (project / "src/.git").mkdir(parents=True)
+    (project / "src/a").write_text("old")
+    service = "image: 'alpine:3.20', command: [sleep, '1000'], stop_signal: SIGKILL"
+    text = f"services: {{app: {{{service}, volumes: ['./src:/src:ro']}}}}\n"
+    (project / "compose.yaml").write_text(text)
+    deploy(lab, *words)
+    lab.edgectl("cp", "--archive", "grown/src", "volume/grown/src@n1:/")
+    (project / "src/a").write_text("new")
+    (project / "src/b").write_text("b" * 300_000)
+    refusal = lab.edgectl("deploy", *words, "--yes", code=None)
+    assert refusal.returncode
+    (fill,) = suggested_commands(refusal.stderr, "src")
+    lab.edgectl(*fill)
+    (project / "compose.yaml").write_text(text.replace("./src", "src-2") + "volumes: {src-2: {}}")
+    deploy(lab, *words)
+    assert exec_in(lab, "grown", "ls -A /src; cat /src/a").split() == ["a", "b", "new"]
 
 
 @pytest.mark.long

@@ -73,6 +73,8 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     """Inline configs that must be written next to the manifest, by file name."""
     swarm: Mapping[str, SwarmPlacement] = {}
     """Workload name → its placement settings that come from Swarm's keys."""
+    writable_folders: frozenset[str] = frozenset()
+    """The local folders that some service may write to."""
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -112,7 +114,9 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     notices = (*loaded.sources.notices, *result.notices)
     if not request.options.is_discovered:
         notices += (*diagnostics.ignored_variable_notices(loaded.variables),)
-    return msgspec.structs.replace(result, notices=notices)
+    return msgspec.structs.replace(
+        result, notices=notices, writable_folders=project.writable_folders
+    )
 
 
 def _workload_names(services: Mapping[str, YamlCursor]) -> dict[str, str]:

@@ -69,9 +69,10 @@ def choose_seeds(
     """
     base = posixpath.dirname(bare.file)
     known = {value.decode(errors="replace").strip() for value in bare.given.values()} - {""}
-    candidates, local, origins, notices = [], {}, {}, []
+    candidates, local, origins, is_read_only, notices = [], {}, {}, {}, []
     for volume, (source, at) in _requested_seeds(result).items():
         path, origins[volume] = posixpath.normpath(posixpath.join(base, source)), at
+        is_read_only[volume] = path not in result.writable_folders
         try:
             folder, skipped = files.read_folder(path)
             candidates.append(_candidate(volume, source, folder, known))
@@ -95,7 +96,11 @@ def choose_seeds(
             continue
         content, room = extended, room - each.size
         secrets += _secret_sources(each, path, origins[each.volume])
-    local = {volume: folder for volume, folder in local.items() if volume not in empty}
+    local = {
+        volume: LocalFolder(folder.path, folder.problem, is_read_only[volume])
+        for volume, folder in local.items()
+        if volume not in empty
+    }
     notices[:0] = result.notices
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 

@@ -31,10 +31,12 @@ def keep_volumes(
             inside = {path for path in workload.secrets.values() if path.startswith(f"{target}/")}
             unsent = inside - old_secrets  # they would hide files of the volume
             workload = _with_volume(workload, Volume(source=names[0], target=target), unsent)
+            paths = join_truncated(sorted(unsent))
+            secrets = f" Its secret files are not sent either: {paths}." if unsent else ""
             warnings.append(
-                f"{workload.name}: {target} keeps the volume {names[0]} and its data, so"
-                f" {join_truncated([mount.source, *sorted(unsent)])} is not sent. Update the volume"
-                " with `edgectl cp`; to mount the local folder instead, rename that folder"
+                f"{workload.name}: {mount.source} is not sent, because {target} stays on the"
+                f" existing volume {names[0]}.{secrets} Update the volume with `edgectl cp`; to"
+                " mount the local folder instead, rename that folder"
             )
         kept.append(workload)
     return tuple(kept), tuple(warnings)

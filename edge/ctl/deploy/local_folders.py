@@ -1,6 +1,8 @@
 """Reads and writes the signed folders of a deployment on the operator's machine."""
 
+import os
 from collections.abc import Iterator
+from contextlib import suppress
 from errno import EFBIG
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
@@ -12,10 +14,11 @@ from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError
 from edge.folders import FolderContents
 from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
-from edge.units import KIB
+from edge.units import KIB, format_size
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64
+MAX_MEASURED_FILES = 10_000
 GIT_FOLDER = ".git"
 """Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
 TOO_LARGE_MESSAGE = f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all)"
@@ -35,7 +38,7 @@ def read_folder(top: Path, project: Path) -> FolderContents:
             entries.append(item)
         size += len(msgspec.json.encode(item))
         if size > folders.BUDGET or len(entries) > MAX_FOLDER_ENTRIES:
-            raise OSError(EFBIG, TOO_LARGE_MESSAGE)
+            raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; {_describe_size(top)}")
     return FolderContents(Folder(entries=tuple(entries)), tuple(skipped))
 
 
@@ -84,6 +87,25 @@ def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[Fol
             yield folders.file_entry(path, mode & PERMISSION_BITS, content)
         else:
             yield path
+
+
+def _describe_size(top: Path) -> str:
+    """Return a folder's size and largest file, from at most `MAX_MEASURED_FILES` files."""
+    sizes: dict[Path, int] = {}
+    for parent, subfolders, names in os.walk(top):
+        subfolders[:] = (each for each in subfolders if each != GIT_FOLDER)
+        for path in (Path(parent, each) for each in names):
+            with suppress(OSError):
+                sizes[path] = path.stat().st_size
+        if len(sizes) > MAX_MEASURED_FILES:
+            return f"it has more than {MAX_MEASURED_FILES} files"
+    if not sizes:
+        return "it has too many subfolders or links"
+    largest = max(sizes, key=sizes.__getitem__)
+    return (
+        f"it has {format_size(sum(sizes.values()))} in {len(sizes)} file{'s' * (len(sizes) > 1)}, "
+        f"and the largest is {str(largest.relative_to(top))!r} ({format_size(sizes[largest])})"
+    )
 
 
 def _link_target(link: Path) -> Path | None:

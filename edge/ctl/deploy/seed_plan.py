@@ -9,8 +9,8 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from edge import folders
-from edge.ctl.deploy.downgrade import COMPOSE_SCHEMA
 from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.local_folders import GIT_FOLDER
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
 from edge.errors import ConfigError
@@ -21,6 +21,8 @@ from edge.placement import volumes
 from edge.text_utils import join_truncated
 
 MAX_LISTED_FILES = 100
+MAX_VOLUME_STEM = 50  # leaves room for a revision number
+COPY_COMMAND = ("edgectl", "cp", "--exclude", GIT_FOLDER)
 
 
 def add_seed_notes(
@@ -35,15 +37,15 @@ def add_seed_notes(
     for volume, source in sorted(local.items()):
         digests = _seed_digests_by_device(plan, inputs, volume)
         new = [node for node, digest in digests.items() if digest is None]
+        if refusal := _outgrown_mount_refusal(plan, inputs, volume, source):
+            warnings.append(refusal)
+            continue
         if (seed := seeds.get(volume)) is None:
-            if refusal := _outgrown_mount_refusal(plan, inputs, volume, source):
-                warnings.append(refusal)
-            elif new:
+            if new:
                 warnings.append(_format_unsent_warning(inputs, volume, source, new))
             if source.problem and (existing := [node for node in digests if node not in new]):
-                copy = _format_copy(after, volume, source, existing)
-                problem = f"edits to {source.path} are not sent"
-                warnings.append(f"{problem}; to overwrite the volume's files, run {copy}")
+                advice = _format_update_advice(after, volume, source, existing)
+                warnings.append(f"edits to {source.path} are not sent: {source.problem}. {advice}")
             continue
         if not seed.entries:  # it only sets the owner
             continue
@@ -63,7 +65,7 @@ def add_seed_notes(
 def check_outgrown_mounts(
     plan: DeployPlan, inputs: ImpactInput, local: Mapping[str, LocalFolder]
 ) -> None:
-    """Raise if an empty volume would replace a folder that the current revision mounts."""
+    """Raise if an empty or old volume would replace a folder that is mounted now."""
     refusals = (_outgrown_mount_refusal(plan, inputs, *each) for each in sorted(local.items()))
     if message := "\n".join(filter(None, refusals)):
         raise ConfigError(message)
@@ -72,29 +74,48 @@ def check_outgrown_mounts(
 def _outgrown_mount_refusal(
     plan: DeployPlan, inputs: ImpactInput, volume: str, source: LocalFolder
 ) -> str:
-    """Return the error for a new, empty volume in place of a signed read-only folder, or ""."""
-    before = {each.name: each.mounts for each in inputs.before.workloads} if inputs.before else {}
-    users = {
-        workload.name
-        for workload in inputs.after.workloads
-        for each in workload.volumes
-        if each.source == volume
-        and (mount := before.get(workload.name, {}).get(each.target)) is not None
-        and mount.folder is not None
-    }
-    placed = {each.node for each in plan.changes if each.workload in users}
-    # If a device reports no volumes, filling the volume would not clear this error.
-    known = {str(name) for name, view in inputs.nodes.items() if view.volumes is not None}
-    digests = _seed_digests_by_device(plan, inputs, volume)
-    nodes = [node for node, digest in digests.items() if digest is None and node in placed & known]
-    if not (source.problem and nodes):
+    """Return the error for an empty or outdated volume in place of a signed folder, or ""."""
+    if not _replaces_sent_folder(inputs, volume, source):
         return ""
-    command = " && ".join(_format_restore(plan.name, volume, source, node) for node in nodes)
+    digests = _seed_digests_by_device(plan, inputs, volume)
+    if (seed := volumes.seeds_by_volume(inputs.after.workloads).get(volume)) is not None:
+        current = {None, folders.digest(seed)}
+        nodes = [node for node, digest in digests.items() if digest not in current]
+        if not nodes:
+            return ""
+        return (
+            f"cannot deploy {plan.name}: the old volume {volume} on {join_truncated(nodes)} would "
+            f"replace {source.path}. Rename the folder, or delete the volume's data with "
+            f"`edgectl volumes remove {plan.name}/{volume}@{nodes[0]}`{_other_devices_hint(nodes)}"
+        )
+    # An existing volume does not help, as its age is unknown. For the same reason, the command
+    # has no --merge and so refuses a volume that has files.
+    named, nodes = f"{volume[:MAX_VOLUME_STEM]}-{plan.version}", [*digests] or ["NODE"]
+    target = f"volume/{plan.name}/{named}@{nodes[0]}:/"
+    command = shlex.join((*COPY_COMMAND, "--archive", source.path, target))
     return (
-        f"cannot deploy {plan.name}: an empty volume would replace {source.path}, which can no "
-        f"longer be sent: {source.problem}. Shrink the folder, or create and fill the volume with "
-        f"`{command}` and deploy again"
+        f"cannot deploy {plan.name}: {source.path} can no longer be sent"
+        f"{source.problem and ': '}{source.problem}. Fix that, or mount a named volume {named} in "
+        f"its place and fill it before you deploy, with `{command}`{_other_devices_hint(nodes)}. "
+        "The files keep their local owners and modes, so the container's user needs access to them"
     )
+
+
+def _replaces_sent_folder(inputs: ImpactInput, volume: str, source: LocalFolder) -> bool:
+    """Return whether the current revision mounts a signed folder that becomes this volume."""
+    before = inputs.before.workloads if inputs.before else ()
+    sent = {
+        (each.name, target): mount.source
+        for each in before
+        for target, mount in each.mounts.items()
+        if mount.folder is not None
+    }
+    places = {
+        (w.name, e.target) for w in inputs.after.workloads for e in w.volumes if e.source == volume
+    }
+    is_new = not any(volume in volumes.named_volumes(each) for each in before)
+    is_same_folder = any(f"/{source.path}".endswith(f"/{each}") for each in sent.values())
+    return bool(places & sent.keys()) or (is_new and is_same_folder and bool(source.problem))
 
 
 def _seed_digests_by_device(
@@ -132,25 +153,34 @@ def _format_unsent_warning(
     inputs: ImpactInput, volume: str, source: LocalFolder, nodes: list[str]
 ) -> str:
     """Return the warning for a volume that starts empty, with the command that fills it."""
-    name, view = inputs.after.name, inputs.nodes.get(NodeName(nodes[0]))
     problem = (
         f"{source.path} is not sent, so volume {volume} on {join_truncated(nodes)} starts empty"
     )
     problem += f": {source.problem}" if source.problem else ""  # else an earlier warning says why
-    if view is not None and 0 < view.schema < COMPOSE_SCHEMA:  # it cannot restore a volume
-        copy = _format_copy(inputs.after, volume, source, nodes)
-        return f"{problem}. To fill it after the deploy, run {copy}"
-    command = _format_restore(name, volume, source, nodes[0])
+    copy = _format_copy(inputs.after, volume, source, nodes)
+    advice = f"{problem}. To fill it after the deploy, run {copy}"
+    if source.is_read_only:
+        return advice
     return (
-        f"{problem}. To fill it, run `{command}`{_other_devices_hint(nodes)} before you deploy, or "
-        f"later between `edgectl stop {name}` and `edgectl start {name}`"
+        f"{advice}. For a database, add --archive and copy before the deploy instead; the files "
+        "then keep their local owners, so the container's user needs access to them"
     )
 
 
-def _format_restore(deployment: str, volume: str, source: LocalFolder, node: str) -> str:
-    """Return the command that creates and fills a volume that is not in use."""
-    target = f"volume/{deployment}/{volume}@{node}:/"
-    return shlex.join(("edgectl", "cp", "--archive", "--merge", source.path, target))
+def _format_update_advice(
+    deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]
+) -> str:
+    """Return how to update a volume; a folder that services write to gets no ready command."""
+    if not source.is_read_only:
+        return (
+            "The volume may hold newer data, so copy only the files that you changed, with "
+            f"`edgectl cp FILE volume/{deployment.name}/{volume}@{nodes[0]}:/PATH`"
+            f"{_other_devices_hint(nodes)}. Copying deletes nothing"
+        )
+    return (
+        f"To update the volume, run {_format_copy(deployment, volume, source, nodes)}. Copying "
+        "overwrites files of the same name and deletes nothing"
+    )
 
 
 def _format_outdated_warning(
@@ -159,17 +189,20 @@ def _format_outdated_warning(
     return (
         f"{source.path} differs from the initial content of volume {volume} on "
         f"{join_truncated(nodes)}, and a deploy never changes an existing volume. "
-        "To overwrite the volume's files, run "
-        f"{_format_copy(deployment, volume, source, nodes)}. If no service writes to the folder, "
+        f"{_format_update_advice(deployment, volume, source, nodes)}. "
+        "If no service writes to the folder, "
         "mount it with `:ro` (`mounts` in a manifest), so that each deploy applies your edits"
     )
 
 
 def _format_copy(deployment: Deployment, volume: str, source: LocalFolder, nodes: list[str]) -> str:
-    """Return the commands that copy a folder into a volume in use, and restart its services."""
+    """Return the commands that copy a folder into a volume in use, and restart its services.
+
+    Unlike `--archive`, a plain copy gives the files to the container's user.
+    """
     target = f"volume/{deployment.name}/{volume}@{nodes[0]}:/"
     services = (e for e in deployment.workloads if volume in volumes.named_volumes(e) and not e.run)
-    commands = [shlex.join(("edgectl", "cp", f"{source.path}/.", target))]
+    commands = [shlex.join((*COPY_COMMAND, f"{source.path}/.", target))]
     commands += (f"edgectl restart {deployment.name}/{each.name}" for each in services)
     return f"`{' && '.join(commands)}`{_other_devices_hint(nodes)}"
 

@@ -1,6 +1,7 @@
 """A Compose file's writable folders become seeded volumes."""
 
 import os
+from pathlib import Path
 
 import msgspec
 import pytest
@@ -194,3 +195,28 @@ def test_a_manifest_with_a_wrong_seed_is_refused_with_its_line(tmp_path, lines):
     with pytest.raises(ManifestError) as caught:
         manifests.load_manifest(tmp_path / "shop.toml")
     assert caught.value.line > 4
+
+
+def test_an_unsent_folder_reports_its_largest_file_and_whether_it_is_written(project):
+    files = {f"{name}/big.bin": b"x" * 400_000 for name in ("site", "data")}
+    local = project(files, web=["./site:/www:ro", "./data:/data"]).local_folders
+    assert {name: e.is_read_only for name, e in local.items()} == {"site": True, "data": False}
+    assert all("big.bin" in each.problem for each in local.values())
+
+
+@pytest.mark.parametrize(
+    ("head", "folder", "is_warned"),
+    [("", "current", True), ("", "r1", False), ("name: r1\n", "current", False)],
+)
+def test_a_linked_project_keeps_its_name_with_a_warning(
+    tmp_path, monkeypatch, head, folder, is_warned
+):
+    (tmp_path / "r1").mkdir()
+    (tmp_path / "r1/compose.yaml").write_text(head + "services: {web: {image: a.b/c}}")
+    (tmp_path / "current").symlink_to("r1")
+    monkeypatch.chdir(tmp_path / folder)
+    monkeypatch.setenv("PWD", str(tmp_path / folder))
+    for path in (Path("compose.yaml"), tmp_path / folder / "compose.yaml"):
+        result = manifests.convert_compose(path, ComposeOptions())
+        assert result.content["name"] == "r1"
+        assert any("name: r1" in each for each in result.notices) == is_warned

@@ -73,19 +73,25 @@ def test_warns_of_a_volume_that_will_not_have_its_folder(seed, volumes, before, 
     assert ["volume/shop/conf@n1:/" in each for each in warnings] == [True] * is_reported
 
 
-def test_an_empty_volume_does_not_replace_a_mounted_folder():
-    command = "edgectl cp --archive --merge conf volume/shop/conf@n1:/"
-    with pytest.raises(ConfigError, match=command) as refusal:
-        seed_plan.check_outgrown_mounts(*deploy_inputs(None, (), mounted_at("/c")))
-    assert preview(None, (), mounted_at("/c")).warnings == (str(refusal.value),)
+@pytest.mark.parametrize(
+    ("seed", "volumes", "target"),
+    [
+        (None, (), "/c"),
+        (None, stored(""), "/c"),
+        (None, None, "/c"),
+        (None, stored(""), "/other"),
+        (SEED, stored(folders.digest(OLD_SEED)), "/c"),
+    ],
+)
+def test_an_empty_or_old_volume_does_not_replace_a_mounted_folder(seed, volumes, target):
+    with pytest.raises(ConfigError) as refusal:
+        seed_plan.check_outgrown_mounts(*deploy_inputs(seed, volumes, mounted_at(target)))
+    assert preview(seed, volumes, mounted_at(target)).warnings == (str(refusal.value),)
 
 
 @pytest.mark.parametrize(
     ("seed", "volumes", "before"),
     [
-        (None, stored(""), mounted_at("/c")),
-        (None, None, mounted_at("/c")),
-        (None, (), mounted_at("/other")),
         (None, (), revision(None)),
         (None, (), None),
         (SEED, (), mounted_at("/c")),
@@ -95,14 +101,17 @@ def test_other_volumes_are_deployed(seed, volumes, before):
     seed_plan.check_outgrown_mounts(*deploy_inputs(seed, volumes, before))
 
 
-def test_edits_to_an_unsent_folder_get_a_command_for_a_volume_in_use():
-    (warning,) = preview(None, stored(""), revision(None)).warnings
-    assert "edgectl cp conf/. volume/shop/conf@n1:/" in warning
+@pytest.mark.parametrize("is_read_only", [True, False])
+def test_only_a_read_only_folder_gets_a_command_that_overwrites_its_volume(is_read_only):
+    plan, inputs, _ = deploy_inputs(None, stored(""), revision(None))
+    local = {"conf": LocalFolder("conf", "too large", is_read_only)}
+    (warning,) = seed_plan.add_seed_notes(plan, inputs, local, ()).warnings
+    assert ("conf/. volume/shop/conf@n1:/" in warning) == is_read_only
 
 
-def test_an_old_device_gets_a_command_that_it_supports():
-    (new,), (old,) = (preview(None, None, schema=number).warnings for number in (11, 10))
-    assert ("--archive" in new, "--archive" in old) == (True, False)
+def test_a_new_volume_is_filled_by_a_plain_copy_without_git():
+    (warning,) = preview(None, ()).warnings
+    assert "edgectl cp --exclude .git conf/. volume/shop/conf@n1:/" in warning
 
 
 def test_a_new_value_of_a_sealed_file_is_a_difference():
