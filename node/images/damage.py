@@ -16,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from node.images import podman_store
+from edge.blobs import podman_store
 
 TAR_SPLIT_FILE_TYPE = 1  # in tar-split
 READ_CHUNK_BYTES = 64 * 1024

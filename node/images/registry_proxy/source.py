@@ -11,11 +11,11 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from edge.blobs import podman_store
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable, WireError
 from edge.registry import mirrors
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
-from node.images import podman_store
 from node.images.registry_proxy import manifest
 from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
 from node.images.registry_proxy.messages import ServeImageRequest

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from node.images import podman_store
+from edge.blobs import podman_store
 
 LISTED = b"""[
  {"id":"a","diff-digest":"sha256:plain","compressed-diff-digest":"sha256:packed"},
