@@ -20,6 +20,14 @@ class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
     """For an image: the ID of its top layer."""
     compressed_diff_digest: str = ""
     diff_digest: str = ""
+    diff_size: int = 0
+    """For a layer: the size of its uncompressed tar."""
+    flags: Mapping[str, object] | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether this is an image layer that Podman has finished writing."""
+        return bool(self.diff_digest) and not (self.flags or {}).get("incomplete")
 
 
 def stored_layers(store: Path) -> Mapping[str, StorageEntry]:

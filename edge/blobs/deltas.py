@@ -1,0 +1,129 @@
+"""Makes deltas: packs that reuse the content of blobs which the reader already has.
+
+Only this module knows that layers are tar archives. It pairs each file with its predecessor in a
+base, and uses that as the compression prefix. It can be improved without upgrading any device.
+"""
+
+import bisect
+import io
+import re
+import tarfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import BinaryIO, NamedTuple
+
+from edge.blobs import packs
+from edge.blobs.packs import PIECE_BYTES, BaseRange, Header, Piece, ReadRange
+
+MARGIN_BYTES = 2 << 20
+"""How far data may have moved inside a large file, in either direction."""
+QUICK_LEVEL = 3
+GOOD_RATIO = 0.002
+"""If the quick zstd level shrinks a piece to this fraction, the slow level is not tried."""
+VERSION_PATTERN = re.compile(r"[0-9a-f]{8,}|\d+")
+"""Matches the parts of a file name that change between versions: ``libblas-6bb31eeb.so.3``."""
+
+
+class _Member(NamedTuple):
+    keys: tuple[object, ...]
+    """The keys by which a predecessor is looked up, best first."""
+    start: int
+    end: int
+
+
+class _Match(NamedTuple):
+    start: int
+    end: int
+    predecessor: BaseRange
+
+
+def pack_delta(
+    blob: BinaryIO, bases: Mapping[str, BinaryIO], level: int = packs.STORAGE_LEVEL
+) -> Iterator[bytes]:
+    """Yield the records of a blob's pack for a reader that has ``bases``, by digest.
+
+    All files must be seekable. The header lists only the bases that the pack uses.
+    """
+    digests = list(bases)[: packs.BASES_MAX]
+    matches = _match_members(blob, [bases[each] for each in digests])
+    used = sorted({each.predecessor[0] for each in matches})
+    positions = {index: position for position, index in enumerate(used)}
+    readers = [file_reader(bases[digests[index]]) for index in used]
+    yield packs.encode_record(Header(tuple(digests[index] for index in used)))
+    offset = blob.seek(0)
+    while part := blob.read(PIECE_BYTES):
+        ranges = tuple(
+            (positions[index], start, length)
+            for index, start, length in _prefix_ranges(matches, offset, offset + len(part))
+        )
+        prefix = packs.read_prefix(ranges, readers)
+        frame = packs.compress(part, min(level, QUICK_LEVEL), prefix)
+        if level > QUICK_LEVEL and len(frame) > GOOD_RATIO * len(part):
+            frame = min(frame, packs.compress(part, level, prefix), key=len)
+        yield packs.encode_record(Piece(ranges, frame))
+        offset += len(part)
+
+
+def file_reader(file: BinaryIO) -> ReadRange:
+    """Return a function that reads byte ranges of a seekable file."""
+
+    def read(offset: int, length: int) -> bytes:
+        file.seek(offset)
+        return file.read(length)
+
+    return read
+
+
+def _match_members(blob: BinaryIO, bases: Sequence[BinaryIO]) -> list[_Match]:
+    """Return the members of a blob that have a predecessor, in order. Later bases win."""
+    known: dict[object, BaseRange] = {}
+    for index, base in enumerate(bases):
+        for keys, start, end in _members(base):
+            known |= dict.fromkeys(keys, (index, start, end - start))
+    return [
+        _Match(start, end, predecessor)
+        for keys, start, end in _members(blob)
+        if (predecessor := next((known[key] for key in keys if key in known), None))
+    ]
+
+
+def _members(blob: BinaryIO) -> Iterator[_Member]:
+    """Yield the members of a tar archive with their headers; any other blob is one member."""
+    size = blob.seek(0, io.SEEK_END)
+    blob.seek(0)
+    start = 0
+    with (
+        suppress(tarfile.TarError, ValueError, RecursionError),
+        tarfile.open(fileobj=blob, mode="r:") as archive,
+    ):
+        while (member := archive.next()) and start < archive.offset <= size:
+            archive.members.clear()  # type: ignore[attr-defined]  # or memory grows with each file
+            name = member.name.removeprefix("./")
+            moved = (name.rpartition("/")[2], member.size)
+            yield _Member((name, (VERSION_PATTERN.sub("#", name),), moved), start, archive.offset)
+            start = archive.offset
+    if size and not start:
+        yield _Member((None,), 0, size)
+
+
+def _prefix_ranges(matches: Sequence[_Match], start: int, end: int) -> list[BaseRange]:
+    """Return the ranges of the bases that probably resemble a blob from ``start`` to ``end``."""
+    ranges: list[BaseRange] = []
+    room = packs.PREFIX_MAX_BYTES
+    first = bisect.bisect_right(matches, start, key=lambda each: each.end)
+    last = bisect.bisect_left(matches, end, key=lambda each: each.start)
+    for match in matches[first:last]:
+        index, offset, length = match.predecessor
+        low, high = max(start, match.start) - match.start, min(end, match.end) - match.start
+        margin = MARGIN_BYTES if high - low == PIECE_BYTES else MARGIN_BYTES // 2
+        scale = length / (match.end - match.start)
+        low = max(0, int(low * scale) - margin)
+        high = min(length, int(high * scale) + margin, low + room)
+        if high <= low:
+            continue
+        room -= high - low
+        if ranges and ranges[-1][0] == index and sum(ranges[-1][1:]) == offset + low:
+            ranges[-1] = (index, ranges[-1][1], ranges[-1][2] + high - low)
+        else:
+            ranges.append((index, offset + low, high - low))
+    return ranges
