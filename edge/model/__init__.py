@@ -108,6 +108,8 @@ class Image(Value, frozen=True):
     digest: Digest
     platforms: tuple[PlatformImage, ...]
     tag: Short = ""
+    on_hub: Annotated[bool, Since(11)] = False
+    """Whether the hub stores the image's layers, so that devices need no registry."""
 
     @property
     def pinned(self) -> str:
