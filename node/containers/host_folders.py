@@ -2,6 +2,7 @@
 
 The daemon's systemd unit cannot write outside its own folders. Podman's Docker-compatible API
 creates the missing source of a bind mount, so a temporary container is created and removed.
+Such a container also shows the host paths that the unit hides from the daemon.
 
 Calls block; run them in a thread.
 """
@@ -16,7 +17,7 @@ import msgspec
 
 from edge.errors import RuntimeFailure
 from edge.model import Workload
-from edge.trust.host_access import is_path_within_folder
+from edge.trust.host_access import is_host_path, is_path_within_folder
 from node.containers.podman_api import HELPER_SUFFIX, HTTP_NOT_FOUND, PodmanApi, PodmanRequest
 from node.containers.private_folders import PrivateFolders
 
@@ -24,6 +25,7 @@ SANDBOXED_FOLDERS = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa:
 """The host folders that ProtectHome= and PrivateTmp= hide from the daemon."""
 WHOLE_HOST, ONE_FOLDER = "/tutti-host", "/tutti-folder"
 """Mount points in the temporary container."""
+FOLDER_MODE_BIT = 1 << 31  # Go's fs.ModeDir
 
 
 class HostFolders:
@@ -49,6 +51,24 @@ class HostFolders:
             with self._helper(helper, image, f"{path}:{ONE_FOLDER}:ro"):
                 pass
 
+    def nested_file_targets(self, workload: Workload, container: str, image: str) -> set[str]:
+        """Return the paths in a workload's read-only `mounts` at which a host file is mounted.
+
+        Devices and sockets count as files.
+        """
+        nested = [
+            each
+            for each in workload.volumes
+            if is_host_path(each.source)
+            and any(is_path_within_folder(each.target, folder) for folder in workload.mounts)
+        ]
+        if not nested:
+            return set()
+        helper = f"{container}-folders{HELPER_SUFFIX}"
+        with self._helper(helper, image, f"/:{WHOLE_HOST}:ro"):
+            stats = {e.target: self._stat(helper, WHOLE_HOST + e.source) for e in nested}
+        return {path for path, stat in stats.items() if stat and not stat[0] & FOLDER_MODE_BIT}
+
     def _exists_in_hidden_folder(self, path: str, hidden: str, helper: str, image: str) -> bool:
         """Return whether a path exists; raise if it would be created through a symlink.
 
@@ -67,12 +87,12 @@ class HostFolders:
                     )
         return False
 
-    def _stat(self, helper: str, path: str) -> tuple[object, ...]:
-        """Return the mode and modification time of a path in a container, or () if missing."""
+    def _stat(self, helper: str, path: str) -> tuple[int, str] | None:
+        """Return the mode and modification time of a path in a container, or None if missing."""
         request = PodmanRequest("HEAD", f"/containers/{helper}/archive", {"path": path})
         reply = self._api.send_request(request, missing_is_fine=True)
         if reply.status == HTTP_NOT_FOUND:
-            return ()
+            return None
         status = msgspec.json.decode(base64.urlsafe_b64decode(reply.path_stat))
         return status["mode"], status["mtime"]
 

@@ -56,6 +56,7 @@ from node.containers.volume_store import VolumeStore
 from node.device import devfs
 
 if TYPE_CHECKING:
+    from node.containers.host_folders import HostFolders
     from node.containers.volume_seeds import VolumeSeeder
 
 STOP_TIMEOUT_MARGIN = 30.0
@@ -445,14 +446,14 @@ class PodmanRuntime:
                 # The first try made Podman notice the dead process; this one removes it.
                 self._api.delete(f"/containers/{container}", **query)
 
-    def _create_host_folders(self, replica: Replica) -> None:
+    def _host_folders(self) -> "HostFolders":
         from node.containers.host_folders import HostFolders  # noqa: PLC0415 - saves memory
 
+        return HostFolders(self._api, self._private)
+
+    def _create_host_folders(self, replica: Replica) -> None:
         image = container_spec.image_id(replica, self._host.architecture)
-        name, folders = (
-            container_spec.container_name(replica),
-            HostFolders(self._api, self._private),
-        )
+        name, folders = container_spec.container_name(replica), self._host_folders()
         try:
             folders.create_missing(replica.workload, name, image.removeprefix("sha256:"))
         except RuntimeFailure:
@@ -469,17 +470,24 @@ class PodmanRuntime:
                 self._seeder().seed_missing_volumes(replica, spec["image"])
             if replica.workload.secrets:
                 spec = self._secrets.add_secrets_to_spec(spec, replica)
+            if replica.workload.mounts:
+                self._write_mounts(spec, replica, declared)
         except RuntimeFailure:
             self._images.forget_cached_image(image_id)  # it may be gone, so check again next time
             raise
         if replica.workload.timezone and not Path("/etc/localtime").exists():
             spec = spec | {"timezone": ""}  # the device uses UTC, and Podman would fail
-        if replica.workload.mounts:
-            from node.containers.config import mounted_files  # noqa: PLC0415 - saves memory
-
-            mounted_files.write_mounts(self._host.files, replica.workload, spec, declared)
         with self._image_volumes.mount_for_new_container(spec, replica, declared, replaces) as full:
             return self._create(full, replica.workload.tmpfs)
+
+    def _write_mounts(
+        self, spec: Mapping[str, Any], replica: Replica, image_volumes: Iterable[str]
+    ) -> None:
+        from node.containers.config import mounted_files  # noqa: PLC0415 - saves memory
+
+        workload = replica.workload
+        targets = self._host_folders().nested_file_targets(workload, spec["name"], spec["image"])
+        mounted_files.write_mounts(self._host.files, workload, spec, image_volumes, targets)
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
         request = PodmanRequest("POST", "/containers/create", body=self._ipv6_network.join(spec))

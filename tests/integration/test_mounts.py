@@ -83,6 +83,14 @@ async def test_folder_follows_edits_and_cannot_be_written(device, web, tmp_path)
 
 
 @pytest.mark.long
+async def test_mounts_any_kind_of_host_path_in_a_read_only_folder(device, web, tmp_path):
+    (tmp_path / "link").symlink_to(tmp_path / "site")
+    service = f"volumes: ['./site:/www:ro', '/dev/null:/www/null', '{tmp_path}/link:/www/link']"
+    loaded = load(tmp_path, web, service, {"site/index": "text"})
+    assert await output(device, loaded, "cat /www/null /www/link/index") == ["text"]
+
+
+@pytest.mark.long
 async def test_shares_the_devices_memory_with_a_read_only_container(device, web, tmp_path):
     loaded = load(tmp_path, web, "read_only: true, volumes: ['/dev/shm:/dev/shm']")
     host = Path("/dev/shm").stat().st_dev

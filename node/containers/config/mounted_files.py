@@ -19,18 +19,24 @@ from node.containers.config.config_mounts import mount_host_paths
 
 
 def write_mounts(
-    root: str, workload: Workload, spec: Mapping[str, Any], image_volumes: Iterable[str]
+    root: str,
+    workload: Workload,
+    spec: Mapping[str, Any],
+    image_volumes: Iterable[str],
+    host_file_targets: Iterable[str] = (),
 ) -> None:
     """Write the files and folders that the container with this Podman spec mounts.
 
     A mount point cannot be created in a read-only folder later, so each folder also gets those of
-    the container's other mounts.
+    the container's other mounts. ``host_file_targets`` are those that mount a file of the host,
+    which the daemon's sandbox may hide.
     """
     is_folder_by_target = dict.fromkeys(image_volumes, True)
     is_folder_by_target |= {each["Dest"]: True for each in spec["volumes"]}
     paths = mount_host_paths(root, spec["name"], workload.mounts)
     for each in spec["mounts"]:
         is_folder_by_target[each["Destination"]] = not Path(each["Source"]).is_file()
+    is_folder_by_target |= dict.fromkeys(host_file_targets, False)
     is_folder_by_target |= {e: mount.folder is not None for e, mount in workload.mounts.items()}
     try:
         for target, mount in workload.mounts.items():
