@@ -36,7 +36,7 @@ def stock(release: int, wanted: str) -> tuple[str]:
     return (f"stock -k {selection} {' '.join(ignored)}",)
 
 
-STOCK_SYSTEM, STOCK_NETWORK = "apparmor hub sandbox uninstall", "firewalls tunnel"
+STOCK_SYSTEM, STOCK_NETWORK = "apparmor compose hub sandbox uninstall", "firewalls tunnel"
 STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} soak"
 
 PARTS = {
