@@ -26,6 +26,7 @@ services:
       - /etc/localtime:/etc/localtime:ro
   db:
     image: REGISTRY/web:user
+    user: "1000:1000" # looking up the group can time out on an emulated processor
     networks: [back]
     volumes: [./data:/data]
     secrets: [{ source: key, uid: "1000", gid: "70", mode: 0440 }]
