@@ -1,7 +1,8 @@
 """Pulls images, through the local registry proxy where possible."""
 
 import os
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
@@ -17,6 +18,7 @@ from node.images import pull_route, retention
 from node.images.registry_proxy import partial
 from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImageRequest
 from node.images.registry_proxy.process import RegistryProxyProcess
+from node.images.source_config import ClaimHook, SourceConfig
 
 POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
 """Podman's image signature policy files. The first one that exists is used."""
@@ -35,6 +37,10 @@ class ImagePuller(Struct, kw_only=True):
     """The state folder, in which partial downloads are kept."""
     is_confined: Callable[[str], bool] = lambda _: False
     """Returns True for an image unless a deployment with access to the host uses it."""
+    claim: ClaimHook = lambda _: nullcontext(())
+    """Asks the neighbours about an image, then about each layer, before the uplink is used."""
+    bundles: Callable[[str], Sequence[SourceConfig]] = lambda _: ()
+    """Returns the offline bundles that contain an image ID."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)

@@ -1,0 +1,20 @@
+"""Opens the sources of packs that the daemon describes. Each client is imported when needed."""
+
+from typing import TYPE_CHECKING
+
+from edge.errors import ConfigError
+from node.images.source_config import HubSourceConfig, SourceConfig
+
+if TYPE_CHECKING:
+    from edge.blobs.source import PackSource
+
+
+def open_source(source: SourceConfig, image_config: bytes) -> "PackSource":
+    """Return a source's client without connecting yet.
+
+    ``image_config`` is the configuration of the image being pulled, or b"" until it is known. It
+    proves to a neighbour that a layer belongs to the image.
+    """
+    match source:
+        case HubSourceConfig():
+            raise ConfigError(f"cannot read images from the hub yet ({len(image_config)})")

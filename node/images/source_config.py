@@ -1,0 +1,47 @@
+"""Describes the sources of packs as plain data, which the daemon passes to the registry proxy.
+
+`node.images.registry_proxy.pack_sources` opens them. The daemon itself never reads a pack.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+
+from msgspec import Struct
+
+
+class BaseSourceConfig(Struct, frozen=True, kw_only=True):
+    """The fields that all sources have."""
+
+    layer_size: int = 0
+    """The size of the claimed layer's tar, if the source has that layer but not the whole image."""
+
+
+class HubSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="hub"):
+    """The hub's blob store."""
+
+    state: str
+    """The device's state folder, which has its keys and the hubs' addresses."""
+    url: str = ""
+    """The address to try first, such as that of a neighbour's hub proxy."""
+
+
+SourceConfig = HubSourceConfig
+
+
+class Claim(Struct, frozen=True, kw_only=True):
+    """A device's intent to download an image, or one layer of it, over the uplink."""
+
+    image_id: str
+    digest: str
+    """A layer's diff ID, or ``image_id`` for the whole image."""
+    received_bytes: Callable[[], int]
+    """Returns a count that grows every few seconds while the image's pull makes progress."""
+    report: Callable[[str], None]
+    """Sets the text that ``ps`` shows while the device waits, such as "waiting for n1"."""
+
+
+ClaimHook = Callable[[Claim], AbstractAsyncContextManager[Sequence[SourceConfig]]]
+"""Waits while a neighbour downloads the same data, then yields the neighbours that have it.
+
+If it yields none, this device holds the claim until the context exits.
+"""
