@@ -108,7 +108,7 @@ PARTS = {
         "container hardening, secret files and mDNS",
         integration("hardening mounts secret_files peers"),
     ),
-    "hubs": Part(20, "leader election among several hubs", integration("hubs_lab")),
+    "hubs": Part(20, "leader election among several hubs", integration("hubs hubs_lab")),
     "operator": Part(
         10,
         "the dashboard, remote access, permissions and edgectl",
@@ -124,9 +124,9 @@ PARTS = {
     "upgrade": Part(
         20,
         "upgrades from earlier releases, and installation with pip",
-        integration("upgrade device_downgrade pip distribution"),
+        integration("upgrade device_downgrade install pip distribution"),
     ),
-    "tutorials": Part(5, "the commands of both tutorials", integration("tutorial first_fleet")),
+    "tutorials": Part(5, "tutorials and README", integration("tutorial first_fleet readme")),
     "interop": Part(25, "third-party programs", ("interop",)),
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak": Part(30, "a real application through 150 random events", ("soak",)),

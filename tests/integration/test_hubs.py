@@ -7,6 +7,8 @@ from contextlib import closing
 from pathlib import Path
 from random import Random
 
+import pytest
+
 from hub.store.engines.postgres import PostgresEngine
 from tests.support import hubs, real_hub, two_hubs
 from tests.support.real_hub import RealHub
@@ -42,6 +44,7 @@ def test_leader_failures_lose_no_accepted_documents(tmp_path, postgresql):
         assert "Traceback" not in output, output
 
 
+@pytest.mark.long
 def test_hub_does_not_forward_to_its_own_previous_process(tmp_path, postgresql):
     """Its old connection may still hold the lock, and forwarding would loop."""
     url = postgresql.fresh()

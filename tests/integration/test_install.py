@@ -135,6 +135,7 @@ def test_install_fails_if_podman_cannot_start_containers(root: Root) -> None:
     root.run("rm", path)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("call", "value", "problem"),
     [

@@ -5,6 +5,8 @@ import shlex
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.support.labs import ROOT
 from tests.test_pages import BLOCK
 
@@ -19,6 +21,7 @@ exec sh -exc "$1"
 """
 
 
+@pytest.mark.long
 def test_readme_lab_commands_work_verbatim(tmp_path: Path) -> None:
     blocks = {text for _, text in BLOCK.findall((ROOT / "README.md").read_text())}
     (commands,) = (text for text in blocks if "lab up" in text)
