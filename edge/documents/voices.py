@@ -121,6 +121,12 @@ class Assignment(Document, frozen=True, tag="assignment"):
     term: Counter
     seq: Counter
     replicas: Annotated[tuple[model.ReplicaPlace, ...], Meta(max_length=1024)] = ()
+    ahead: Annotated[bool, Since(11)] = False
+    """Whether it was signed for an offline bundle, as if all rollout waves were open."""
+    last_report_at: Annotated[Seconds, Since(11)] = 0.0
+    """If ``ahead``: when the hub had last received a report from the device, by the hub's clock."""
+    former_deployments: Annotated[tuple[Name, ...], Meta(max_length=1024), Since(11)] = ()
+    """If ``ahead``: unassigned deployments that an earlier bundle may have delivered."""
 
     @property
     def stream(self) -> str:
