@@ -14,7 +14,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions
+from edge.model.folders import ARCHIVE_REFERENCE, MAX_MOUNTS, Folder, Mount, Permissions
 from edge.model.jobs import JobStatus
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
@@ -414,8 +414,37 @@ class Workload(Value, frozen=True):
 
     @property
     def images(self) -> tuple[Image, ...]:
-        """Return all images that a device pulls for this workload."""
+        """Return all images that a device pulls for this workload, also those of large folders."""
+        return (*self.program_images, *self.folder_images)
+
+    @property
+    def program_images(self) -> tuple[Image, ...]:
+        """Return the container's image and, for a virtual machine, its boot disk."""
         return (self.image, self.disk) if self.disk else (self.image,)
+
+    @property
+    def folder_images(self) -> tuple[Image, ...]:
+        """Return the images of large mounts and seeds. Each serves all architectures of `image`."""
+        if not (self.mounts or self.seeds):
+            return ()
+        folders = (*(each.folder for each in self.mounts.values()), *self.seeds.values())
+        return tuple(
+            Image(
+                reference=ARCHIVE_REFERENCE,
+                digest=archive.manifest,
+                platforms=tuple(
+                    PlatformImage(
+                        architecture=each.architecture,
+                        manifest=archive.manifest,
+                        image_id=archive.image_id,
+                    )
+                    for each in self.image.platforms
+                ),
+                on_hub=True,
+            )
+            for folder in folders
+            if folder and (archive := folder.archive)
+        )
 
     @property
     def reserved(self) -> int:

@@ -9,10 +9,11 @@ from typing import Annotated
 from msgspec import Meta
 
 from edge.model.value import Value
-from edge.names import Short, Text
+from edge.names import Counter, Digest, Short, Text
 
 MAX_FOLDER_ENTRIES = 4096
 MAX_MOUNTS = 64
+ARCHIVE_REFERENCE = "localhost/tutti-folder"
 MAX_USER_ID = 2**32 - 2  # one more means "unchanged" to chown(2)
 
 
@@ -46,10 +47,22 @@ class FolderEntry(Value, frozen=True):
         return bool(self.mode & 0o100)
 
 
+class FolderArchive(Value, frozen=True):
+    """A folder that is too large for a deployment: an image with one layer, stored on the hub."""
+
+    manifest: Digest
+    image_id: Digest
+    files: Counter
+    size: Counter
+    """The size of the layer's tar in bytes."""
+
+
 class Folder(Value, frozen=True):
     """The files and subfolders of a folder, with each subfolder before its contents."""
 
     entries: Annotated[tuple[FolderEntry, ...], Meta(max_length=MAX_FOLDER_ENTRIES)] = ()
+    archive: FolderArchive | None = None
+    """If it is set, `entries` has only the files that secrets hold, and the archive the rest."""
 
 
 class Mount(Value, frozen=True):

@@ -24,7 +24,7 @@ def can_keep_container(old: Workload, new: Workload) -> bool:
     The new image may support additional architectures.
     """
     has_same_spec = container_spec(old) == container_spec(new)
-    return has_same_spec and all(map(_is_covered_by, old.images, new.images))
+    return has_same_spec and all(map(_is_covered_by, old.program_images, new.program_images))
 
 
 def _is_covered_by(old: Image, new: Image) -> bool:

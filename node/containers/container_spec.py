@@ -133,8 +133,8 @@ def image_id(replica: Replica, architecture: str) -> str:
 
 
 def image_ids(replica: Replica, architecture: str) -> tuple[str, ...]:
-    """Return the IDs of a replica's image and, for a virtual machine, its disk."""
-    return tuple(platforms.images_to_pull(replica.workload, architecture))
+    """Return the IDs of a replica's image, a virtual machine's disk, and large folders."""
+    return tuple(platforms.images_to_pull(replica.seeded_workload, architecture))
 
 
 def spec_digest(replica: Replica, host: HostSettings) -> str:

@@ -67,8 +67,8 @@ class PodmanReply(NamedTuple):
 class PodmanRequest(NamedTuple):
     """A Podman API request; ``path`` is below ``/libpod``.
 
-    ``within`` is the read timeout in seconds. A ``body`` of bytes is sent as a tar
-    archive, any other as JSON.
+    ``within`` is the read timeout in seconds. A ``body`` of bytes, or a function that yields
+    bytes, is sent as a tar archive, any other as JSON.
     """
 
     method: str
@@ -165,8 +165,8 @@ class PodmanApi:
         self.preload_client_library()
         assert self._session is not None  # noqa: S101 - load() made it
         body, kind = request.body, "application/json"
-        if isinstance(body, bytes):
-            kind = "application/x-tar"
+        if isinstance(body, bytes) or callable(body):
+            body, kind = body() if callable(body) else body, "application/x-tar"
         elif body is not None:
             body = msgspec.json.encode(body)
         send = getattr(self._session, request.method.lower())

@@ -175,7 +175,8 @@ class PodmanRuntime:
         The new container may reuse the `VOLUME` data of the containers in ``replaces``.
         """
         sources = (each.source for each in replica.workload.volumes)
-        if self._store is None and any(map(host_access.is_host_path, sources)):
+        has_archives = bool(replica.seeded_workload.folder_images)
+        if self._store is None and (has_archives or any(map(host_access.is_host_path, sources))):
             await self.image_folder()
         if replica.workload.telemetry:
             folder = container_spec.telemetry_folder(replica, self._host)
@@ -467,13 +468,14 @@ class PodmanRuntime:
         try:
             declared = self._images.declared_volume_paths(image_id)
             if replica.seeds:
-                self._seeder().seed_missing_volumes(replica, spec["image"])
+                self._seeder().seed_missing_volumes(replica, spec["image"], self._store)
             if replica.workload.secrets:
                 spec = self._secrets.add_secrets_to_spec(spec, replica)
             if replica.workload.mounts:
                 self._write_mounts(spec, replica, declared)
         except RuntimeFailure:
-            self._images.forget_cached_image(image_id)  # it may be gone, so check again next time
+            for each in container_spec.image_ids(replica, self._host.architecture):
+                self._images.forget_cached_image(each)  # it may be gone, so check again next time
             raise
         if replica.workload.timezone and not Path("/etc/localtime").exists():
             spec = spec | {"timezone": ""}  # the device uses UTC, and Podman would fail
@@ -487,7 +489,9 @@ class PodmanRuntime:
 
         workload = replica.workload
         targets = self._host_folders().nested_file_targets(workload, spec["name"], spec["image"])
-        mounted_files.write_mounts(self._host.files, workload, spec, image_volumes, targets)
+        mounted_files.write_mounts(
+            self._host.files, workload, spec, image_volumes, targets, store=self._store
+        )
 
     def _create(self, spec: Mapping[str, Any], tmpfs: Iterable[Tmpfs]) -> tuple[str, ...]:
         request = PodmanRequest("POST", "/containers/create", body=self._ipv6_network.join(spec))

@@ -7,7 +7,7 @@ container state is stored elsewhere.
 from collections.abc import Callable, Iterable, Mapping
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from edge.model import Port, Workload
 from edge.model.folders import Folder
@@ -103,6 +103,13 @@ class Replica(Struct, frozen=True, kw_only=True):
     def key(self) -> str:
         """Return the replica ID, plus a suffix for the old side of a blue-green rollout."""
         return f"{self.slot}{BLUE_KEY_SUFFIX}" if self.is_blue else self.slot
+
+    @property
+    def seeded_workload(self) -> Workload:
+        """Return the workload with the seeds of its volumes, whose images the device needs too."""
+        if not self.seeds:
+            return self.workload
+        return structs.replace(self.workload, seeds={e.volume: e.folder for e in self.seeds})
 
     @property
     def restarts_if_unhealthy(self) -> bool:

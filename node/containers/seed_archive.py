@@ -2,12 +2,13 @@
 
 import hashlib
 import tarfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from stat import S_IROTH
 
 from edge import folders
-from edge.model.folders import Folder
+from edge.model.folders import Folder, FolderEntry
 from node.containers.container_spec import TAR_END_OF_ARCHIVE
+from node.containers.folder_archives import CHUNK_BYTES, Member
 
 TOP_FOLDER_MODE, SHARED_FOLDER_MODE = 0o755, 0o777
 OTHER_SECRETS = "other-secrets"
@@ -28,17 +29,36 @@ def build_tar(
     With ``is_shared``, every user may write to the folders that every user may read. Files keep
     their modes, as programs such as MySQL ignore a configuration file that everyone can write.
     """
-    parts: list[bytes] = []
-    entries = ((each.path, each.mode) for each in folder.entries)
-    for path, mode in ((".", TOP_FOLDER_MODE), *entries):
-        header, content = tarfile.TarInfo(path), contents.get(path, b"")
-        header.mode, header.size, header.mtime = mode, len(content), int(modified_at)
-        if path not in contents:
-            header.type = tarfile.DIRTYPE
-            header.mode = SHARED_FOLDER_MODE if is_shared and mode & S_IROTH else mode
-        padding = bytes(-len(content) % tarfile.BLOCKSIZE)
-        parts += (header.tobuf(tarfile.PAX_FORMAT, "utf-8"), content, padding)
+    parts = [_header(None, 0, modified_at, is_shared=is_shared)]
+    for entry in folder.entries:
+        content = contents.get(entry.path, b"")
+        header = _header(entry, len(content), modified_at, is_shared=is_shared)
+        parts += (header, content, bytes(-len(content) % tarfile.BLOCKSIZE))
     return b"".join((*parts, TAR_END_OF_ARCHIVE))
+
+
+def stream_tar(
+    members: Iterable[Member], modified_at: float, *, is_shared: bool
+) -> Iterator[bytes]:
+    """Like `build_tar`, for the members of a large seed. No part is empty, which would end HTTP."""
+    for entry, size, content in members:
+        yield _header(entry, size, modified_at, is_shared=is_shared)
+        while part := content.read(CHUNK_BYTES):
+            yield part
+        if padding := -size % tarfile.BLOCKSIZE:
+            yield bytes(padding)
+    yield TAR_END_OF_ARCHIVE
+
+
+def _header(entry: FolderEntry | None, size: int, modified_at: float, *, is_shared: bool) -> bytes:
+    """Return the tar header of an entry, or of the top folder."""
+    header = tarfile.TarInfo(entry.path if entry else ".")
+    mode = entry.mode if entry else TOP_FOLDER_MODE
+    header.mode, header.size, header.mtime = mode, size, int(modified_at)
+    if entry is None or entry.is_folder:
+        header.type = tarfile.DIRTYPE
+        header.mode = SHARED_FOLDER_MODE if is_shared and mode & S_IROTH else mode
+    return header.tobuf(tarfile.PAX_FORMAT, "utf-8")
 
 
 def build_label(folder: Folder, contents: Mapping[str, bytes]) -> str:

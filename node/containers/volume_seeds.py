@@ -8,8 +8,9 @@ Calls block, as in `podman_api`.
 """
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 from threading import Lock
@@ -18,7 +19,8 @@ from msgspec.structs import replace
 
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model.folders import Folder
-from node.containers import seed_archive
+from node.containers import folder_archives, seed_archive
+from node.containers.folder_archives import Member
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.replica import DecryptNamedSecrets, Replica, Seed
 from node.containers.stored_volumes import (
@@ -31,6 +33,7 @@ from node.containers.volume_store import VolumeStore
 
 MOUNT_POINT = "/.tutti-seed"
 ROOT_USERS = ("", "0", "root")
+UNPACK_TIMEOUT = 600.0  # seconds; a large seed on an SD card
 
 
 class VolumeSeeder:
@@ -39,8 +42,11 @@ class VolumeSeeder:
     def __init__(self, api: PodmanApi, decrypt: DecryptNamedSecrets, lock: Lock) -> None:
         self._api, self._decrypt, self._lock = api, decrypt, lock
 
-    def seed_missing_volumes(self, replica: Replica, image: str) -> None:
-        """Create and fill those of a replica's seeded volumes that do not exist."""
+    def seed_missing_volumes(self, replica: Replica, image: str, store: Path | None = None) -> None:
+        """Create and fill those of a replica's seeded volumes that do not exist.
+
+        ``store`` is Podman's storage folder, which has the large seeds.
+        """
         with self._lock:
             listing = self._list_complete_volumes()
             for seed in replica.seeds:
@@ -48,7 +54,7 @@ class VolumeSeeder:
                 if name in listing.podman:
                     continue
                 try:
-                    self._seed(name, seed, replica, image)
+                    self._seed(name, seed, replica, image, store)
                 except (EdgeError, OSError) as error:
                     with suppress(EdgeError):  # the marker stays, so the next call tries again
                         self._list_complete_volumes()
@@ -70,7 +76,8 @@ class VolumeSeeder:
                 with suppress(EdgeError):  # its secrets have not arrived
                     contents = self._contents(volume.deployment, folder)
                     current = seed_archive.build_label(folder, contents)
-                    if given != current and has_files(stored.mountpoint, contents):
+                    can_compare = given != current and folder.archive is None
+                    if can_compare and has_files(stored.mountpoint, contents):
                         given = current
             volumes.append(replace(volume, seed=seed_archive.reported_digest(given, current)))
         return tuple(volumes)
@@ -92,7 +99,9 @@ class VolumeSeeder:
             self._api.delete(f"/volumes/{marker}")
         return store.list_volumes() if markers else listing
 
-    def _seed(self, name: str, seed: Seed, replica: Replica, image: str) -> None:
+    def _seed(
+        self, name: str, seed: Seed, replica: Replica, image: str, store: Path | None
+    ) -> None:
         contents = self._contents(replica.deployment, seed.folder)
         marker = name + SEED_MARKER_SUFFIX
         helper = f"/containers/{marker}{HELPER_SUFFIX}"
@@ -116,6 +125,9 @@ class VolumeSeeder:
         user = self._api.get(f"{helper}/json")["Config"].get("User") or ""
         # A program that starts as root may become any user.
         is_shared = seed.is_shared or user.partition(":")[0] in ROOT_USERS
+        if archive := seed.folder.archive:
+            members = partial(folder_archives.read_members, store, archive)
+            self._unpack(helper, path, members, replica.issued_at, is_shared=is_shared)
         tar = seed_archive.build_tar(seed.folder, contents, replica.issued_at, is_shared=is_shared)
         query = {"path": MOUNT_POINT}
         self._api.send_request(PodmanRequest("PUT", f"{helper}/archive", query, tar))
@@ -125,6 +137,27 @@ class VolumeSeeder:
             _sync(each)
         self._api.delete(helper, force="true")
         self._api.delete(f"/volumes/{marker}")
+
+    def _unpack(
+        self,
+        helper: str,
+        path: Path,
+        members: Callable[[], Iterator[Member]],
+        modified_at: float,
+        *,
+        is_shared: bool,
+    ) -> None:
+        def tar() -> Iterator[bytes]:
+            return seed_archive.stream_tar(members(), modified_at, is_shared=is_shared)
+
+        query = {"path": MOUNT_POINT}
+        request = PodmanRequest("PUT", f"{helper}/archive", query, tar, within=UNPACK_TIMEOUT)
+        self._api.send_request(request)
+        for entry, size, _ in members():
+            written = (path / entry.path).lstat()
+            if not entry.is_folder and written.st_size != size:
+                raise RuntimeFailure("Podman did not write all its files; is the disk full?")
+        folder_archives.sync_files()
 
     def _post(self, path: str, body: Mapping[str, object]) -> str:
         """Create a container or volume; return a volume's folder."""

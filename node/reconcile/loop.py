@@ -324,7 +324,7 @@ class Reconciler(Struct, kw_only=True):
 
     async def _repair_images(self, replica: Replica) -> bool:
         """Repair a replica's corrupt image and reset the backoff; return True if repaired."""
-        wanted = platforms.images_to_pull(replica.workload, self.host.architecture)
+        wanted = platforms.images_to_pull(replica.seeded_workload, self.host.architecture)
         for image_id, (image, platform) in wanted.items():
             pull = Pull(image=image, platform=platform, reason="damaged")
             is_due = self.image_repair.is_check_due(image_id, FAILURES_BEFORE_CHECK, self.clock())

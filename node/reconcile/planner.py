@@ -386,7 +386,7 @@ class _Planner:
         subject = ",".join(f"{each.slot}:{each.version}" for each in replicas)
         key = f"{PULL_KEY_PREFIX}{image_id}"
         record = self._record(key, subject)
-        workload = replicas[0].workload
+        workload = replicas[0].seeded_workload
         image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
         space = self.observed.free_space
         needed = self.observed.sizes.get(image_id, disk_space.ASSUMED_IMAGE_SIZE_BYTES)

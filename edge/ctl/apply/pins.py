@@ -39,7 +39,7 @@ def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) ->
     """Return the digest that the staging deployments run for each image tag in the manifests."""
     known: dict[str, set[str]] = {}
     workloads = (each for deployment in staged for each in deployment.workloads)
-    for image in (image for each in workloads for image in each.images):
+    for image in (image for each in workloads for image in each.program_images):
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     digests_by_tag = {}
     for parsed in wanted:

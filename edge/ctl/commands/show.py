@@ -182,7 +182,7 @@ def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[di
 
 
 def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
-    images = (image for workload in signed.workloads for image in workload.images)
+    images = (image for workload in signed.workloads for image in workload.program_images)
     return {
         "name": signed.name,
         "version": signed.version,

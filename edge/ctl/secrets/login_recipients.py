@@ -20,7 +20,7 @@ from edge.registry import access
 def registry_login_prefixes(deployments: Iterable[Deployment]) -> tuple[str, ...]:
     """Return the registries and repository prefixes whose login could apply to the images."""
     workloads = (workload for each in deployments for workload in each.workloads)
-    names = (image.reference for workload in workloads for image in workload.images)
+    names = (image.reference for workload in workloads for image in workload.program_images)
     prefixes = {prefix for name in names for prefix in access.credential_lookup_prefixes(name)}
     return tuple(sorted(prefixes))
 
@@ -33,7 +33,9 @@ def devices_needing_login(
         _without_facts(workload)
         for each in deployments
         for workload in each.workloads
-        if any(name in access.credential_lookup_prefixes(i.reference) for i in workload.images)
+        if any(
+            name in access.credential_lookup_prefixes(i.reference) for i in workload.program_images
+        )
     ]
     return tuple(d for d in devices if any(may_run_workload(each, d) for each in workloads))
 

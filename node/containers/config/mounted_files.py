@@ -13,23 +13,25 @@ from typing import Any
 from edge import files
 from edge.errors import StoreError
 from edge.model import Workload
-from edge.model.folders import FolderEntry, Permissions
+from edge.model.folders import FolderArchive, FolderEntry, Permissions
 from node.containers.config.config_files import FOLDER_MODE
 from node.containers.config.config_mounts import mount_host_paths
 
 
-def write_mounts(
+def write_mounts(  # noqa: PLR0913
     root: str,
     workload: Workload,
     spec: Mapping[str, Any],
     image_volumes: Iterable[str],
     host_file_targets: Iterable[str] = (),
+    *,
+    store: Path | None = None,
 ) -> None:
     """Write the files and folders that the container with this Podman spec mounts.
 
     A mount point cannot be created in a read-only folder later, so each folder also gets those of
     the container's other mounts. ``host_file_targets`` are those that mount a file of the host,
-    which the daemon's sandbox may hide.
+    which the daemon's sandbox may hide. ``store`` is Podman's storage folder, for large folders.
     """
     is_folder_by_target = dict.fromkeys(image_volumes, True)
     is_folder_by_target |= {each["Dest"]: True for each in spec["volumes"]}
@@ -48,6 +50,8 @@ def write_mounts(
                 _write_file(path, mount.file, workload.permissions.get(target))
             elif mount.folder is not None:
                 _write_folder(path, mount.folder.entries)
+                if mount.folder.archive:
+                    _unpack(path, mount.folder.archive, store)
                 _add_mount_points(path, target, is_folder_by_target)
                 for folder, _, _ in os.walk(path):
                     files.sync_folder(Path(folder))
@@ -65,6 +69,18 @@ def _write_folder(path: Path, entries: Iterable[FolderEntry]) -> None:
         else:
             _make_folder((path / entry.path).parent)
             _write_file(path / entry.path, entry)
+
+
+def _unpack(path: Path, archive: FolderArchive, store: Path | None) -> None:
+    from node.containers import folder_archives  # noqa: PLC0415 - saves memory
+
+    for entry, _, content in folder_archives.read_members(store, archive):
+        _make_folder(path / entry.path if entry.is_folder else (path / entry.path).parent)
+        if not entry.is_folder:
+            with (path / entry.path).open("wb") as file:
+                shutil.copyfileobj(content, file)
+                os.fchmod(file.fileno(), entry.mode)
+    folder_archives.sync_files()
 
 
 def _write_file(path: Path, entry: FolderEntry, given: Permissions | None = None) -> None:

@@ -1,0 +1,84 @@
+"""Reads a large folder from the layer of its image, in little memory. Calls block."""
+
+import hashlib
+import io
+import os
+import tarfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import IO, TYPE_CHECKING, NamedTuple
+
+from edge.blobs import stored_layers
+from edge.blobs.stored_layers import StoredLayer
+from edge.errors import RuntimeFailure, StoreError
+from edge.model.folders import FolderArchive, FolderEntry
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
+
+CHUNK_BYTES = 256 * 1024
+
+
+class Member(NamedTuple):
+    """A file or subfolder of an archive. Read ``content`` before asking for the next member."""
+
+    entry: FolderEntry
+    size: int
+    content: IO[bytes]
+
+
+class _LayerFile(io.RawIOBase):
+    def __init__(self, layer: StoredLayer) -> None:
+        self._layer, self._offset = layer, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: "WriteableBuffer") -> int:
+        view = memoryview(buffer)
+        part = self._layer.read(self._offset, len(view))
+        view[: len(part)] = part
+        self._offset += len(part)
+        return len(part)
+
+
+def read_members(store: Path | None, archive: FolderArchive) -> Iterator[Member]:
+    """Yield an archive's members, parents first; ``store`` is Podman's storage folder.
+
+    The whole layer is verified first. Links, devices and paths that leave the folder are refused.
+    """
+    try:
+        layer = _verified_layer(store, archive)
+        stream = io.BufferedReader(_LayerFile(layer), CHUNK_BYTES)
+        with tarfile.open(fileobj=stream, mode="r|", encoding="utf-8") as tar:
+            while header := tar.next():
+                if not (header.isfile() or header.isdir()):
+                    raise tarfile.ReadError(f"{header.name!r} is neither a file nor a folder")
+                mode, is_folder = header.mode & 0o777, header.isdir()
+                entry = FolderEntry(path=header.name, mode=mode, is_folder=is_folder)
+                yield Member(entry, header.size, tar.extractfile(header) or io.BytesIO())
+                tar.members.clear()  # type: ignore[attr-defined]  # tarfile keeps every header
+    except (StoreError, tarfile.TarError, ValueError) as error:
+        problem = f"cannot read the folder in image {archive.image_id}"
+        raise RuntimeFailure(f"{problem}: {error}") from error
+
+
+def sync_files() -> None:
+    """Write unpacked files to disk; one fsync for each would take minutes on an SD card."""
+    os.sync()
+
+
+def _verified_layer(store: Path | None, archive: FolderArchive) -> StoredLayer:
+    index = stored_layers.read_index(store, archive.image_id) if store else None
+    if store is None or index is None or index.sizes != (archive.size,):
+        raise StoreError("the image is not in Podman's store")
+    digest = index.layers[0].digest
+    layer = stored_layers.open_layers(store).get(digest)
+    if layer is None:
+        raise StoreError("its layer was removed")
+    checksum = hashlib.sha256()
+    for offset in range(0, archive.size, CHUNK_BYTES):
+        checksum.update(layer.read(offset, CHUNK_BYTES))
+    if f"sha256:{checksum.hexdigest()}" != digest:
+        raise StoreError("its files are damaged")
+    return layer
