@@ -34,6 +34,8 @@ class Deployment(Document, frozen=True, tag="deployment"):
     """The name of the manifest folder (`edgectl apply`) that the deployment belongs to."""
     together: Annotated[bool, Since(8)] = False
     """Whether all of the deployment's workloads run on one device and move together."""
+    temporary: Annotated[bool, Since(11, called="--watch")] = False
+    """Whether `deploy --watch` signed the revision; hubs and devices keep little of these."""
     compatible: Annotated[str, Since(11, called="0.2.0 copy")] = ""
     """This revision as Tutti 0.2.0 can read it: a signed envelope, or "" for none.
 

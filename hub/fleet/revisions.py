@@ -1,16 +1,17 @@
 """The revision history of each deployment, for `edgectl` and for rollbacks.
 
-It keeps as many revisions as the database does (`edge.documents.kinds`), plus the
-latest revision's rollback target, however old that is.
+It keeps the same revisions as the database (`obsolete_revisions`).
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from edge.documents import Deployment, Tombstone, kinds
 
 HISTORY_LIMIT = kinds.STORED_KINDS["deployment"].versions
 """Revisions kept per deployment, including deletion records."""
+TEMPORARY_HISTORY_LIMIT = 2
+"""Revisions from `deploy --watch` that are kept in addition."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,10 +34,9 @@ class RevisionHistory:
         by_number = self.by_deployment.setdefault(document.name, {})
         revision = SignedRevision(document=document, digest=digest, envelope=data)
         by_number[document.version] = revision
-        pinned = revision_kept_for_rollback(document)
-        for version in [each for each in by_number if each <= document.version - HISTORY_LIMIT]:
-            if version != pinned:
-                del by_number[version]
+        known = {number: is_temporary(each.document) for number, each in by_number.items()}
+        for version in obsolete_revisions(known, revision_kept_for_rollback(document)):
+            del by_number[version]
 
     def deployment(self, name: str, version: int) -> Deployment | None:
         """Return a deployment at a revision; None if that was pruned or is a deletion."""
@@ -52,6 +52,19 @@ class RevisionHistory:
         """Return a deployment's kept revisions, oldest first."""
         by_number = self.by_deployment.get(name, {})
         return [by_number[version] for version in sorted(by_number)]
+
+
+def obsolete_revisions(is_temporary_by_number: Mapping[int, bool], pinned: int) -> list[int]:
+    """Return the revisions to drop; ``pinned`` is the newest one's rollback target, and stays."""
+    numbers = sorted(is_temporary_by_number)
+    regular = [each for each in numbers if not is_temporary_by_number[each]]
+    temporary = [each for each in numbers if is_temporary_by_number[each]]
+    return sorted({*regular[:-HISTORY_LIMIT], *temporary[:-TEMPORARY_HISTORY_LIMIT]} - {pinned})
+
+
+def is_temporary(document: object) -> bool:
+    """Return whether a document is a revision from `deploy --watch`."""
+    return isinstance(document, Deployment) and document.temporary
 
 
 def revision_kept_for_rollback(document: object) -> int:

@@ -27,6 +27,7 @@ from edge.documents import kinds
 from edge.errors import StoreError
 from edge.events.query import EventFilter
 from edge.names import Slot
+from hub.fleet import revisions
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
@@ -34,7 +35,7 @@ from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutProgress
 from hub.store import tables
 from hub.store.engines.sqlite import SqliteEngine
-from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
+from hub.store.records import TEMPORARY_KIND, DeviceReportRow, DocumentRow, WriteBatch
 from hub.store.tables import CERTIFICATES, DEVICE_REPORTS, EVENTS, METADATA_TABLE, SIGNED_DOCUMENTS
 
 SCHEMA_REVISION = "0004"
@@ -250,20 +251,35 @@ def _write_documents(connection: Connection, documents: Sequence[DocumentRow]) -
         for each in documents
     ]
     connection.execute(sa.insert(SIGNED_DOCUMENTS), rows)
+    for each in filter(_is_revision, documents):
+        _delete_old_revisions(connection, each)
+
+
+def _is_revision(document: DocumentRow) -> bool:
+    return document.stream.startswith("deployment/")
+
+
+def _delete_old_revisions(connection: Connection, newest: DocumentRow) -> None:
+    columns = SIGNED_DOCUMENTS.c
+    of_stream = (columns.stream == newest.stream, columns.version <= newest.counter[0])
+    stored = connection.execute(sa.select(columns.version, columns.kind).where(*of_stream))
+    known = {version: kind == TEMPORARY_KIND for version, kind in stored}
+    if obsolete := revisions.obsolete_revisions(known, newest.pinned_version):
+        is_obsolete = columns.version.in_(obsolete)
+        connection.execute(sa.delete(SIGNED_DOCUMENTS).where(*of_stream, is_obsolete))
 
 
 def _delete_old_versions(connection: Connection, documents: Sequence[DocumentRow]) -> None:
     parameters = [
-        {"of": each.stream, "up_to": _newest_obsolete(each), "spared": each.pinned_version}
+        {"of": each.stream, "up_to": _newest_obsolete(each)}
         for each in documents
-        if kinds.versions_to_keep(each.stream)
+        if kinds.versions_to_keep(each.stream) and not _is_revision(each)
     ]
     if not parameters:
         return
     is_old = SIGNED_DOCUMENTS.c.version <= sa.bindparam("up_to")
-    is_pinned = SIGNED_DOCUMENTS.c.version == sa.bindparam("spared")
     of_stream = SIGNED_DOCUMENTS.c.stream == sa.bindparam("of")
-    connection.execute(sa.delete(SIGNED_DOCUMENTS).where(of_stream, is_old, ~is_pinned), parameters)
+    connection.execute(sa.delete(SIGNED_DOCUMENTS).where(of_stream, is_old), parameters)
 
 
 def _newest_obsolete(document: DocumentRow) -> int:

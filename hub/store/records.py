@@ -8,11 +8,14 @@ from edge.api.hub import Event
 from edge.documents import Document
 from edge.names import Slot
 from edge.trust import Accepted
-from hub.fleet.revisions import revision_kept_for_rollback
+from hub.fleet.revisions import is_temporary, revision_kept_for_rollback
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
+
+TEMPORARY_KIND = "temporary-deployment"
+"""Marks the row of a revision from `deploy --watch`, so that pruning need not decode it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +86,7 @@ def accepted_document_row(accepted: Accepted, at: float) -> DocumentRow:
 def document_row(document: Document, digest: str, envelope: bytes, at: float) -> DocumentRow:
     """Return the database row for a document."""
     return DocumentRow(
-        kind=documents.kind_of(type(document)),
+        kind=TEMPORARY_KIND if is_temporary(document) else documents.kind_of(type(document)),
         stream=document.stream,
         counter=document.counter,
         digest=digest,

@@ -144,6 +144,7 @@ class ImageCollector(Struct, kw_only=True):
             revisions=agent.revisions,
             proved=agent.rollouts.bake.state.proved,
             resolve_id=agent.image_ids.resolve,
+            names=self.pulled.images,
         )
         images = retention.replica_image_ids(replicas, self.architecture)
         largest_pull = max((self.sizes.get(each, 0) for each in images), default=0)

@@ -9,6 +9,7 @@
   as the rollout may still fail elsewhere.
 * Unneeded images are removed after an hour, one at a time, while the device is idle; after a minute
   if the disk is nearly full. The timers restart with the daemon.
+* While `deploy --watch` signs a deployment's revisions, its unneeded images also go after a minute.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -50,6 +51,8 @@ class RetainedImages(Struct, frozen=True, kw_only=True):
     spare: frozenset[str] = frozenset()
     disk: int = 0
     """Bytes needed by the largest image pull that did not fit on the disk."""
+    short_lived: frozenset[str] = frozenset()
+    """The images of the repositories for which `deploy --watch` keeps making new ones."""
 
 
 class RetentionInput(Struct, frozen=True, kw_only=True):
@@ -67,6 +70,8 @@ class RetentionInput(Struct, frozen=True, kw_only=True):
     """For each replica ID, the last revision that stayed healthy for the required period."""
     resolve_id: Callable[[str], str] = str
     """Maps a signed image ID or manifest digest to the image ID."""
+    names: Mapping[str, Collection[str]] = {}
+    """Image ID → the repositories that it was pulled from."""
 
 
 class ImageRemoval(Struct, frozen=True, kw_only=True):
@@ -104,7 +109,13 @@ def retained_images(
         if rollback is not None:
             target = spare if _has_baked(each, inputs) else needed
             target |= set(map(inputs.resolve_id, _images((rollback,), architecture)))
-    return RetainedImages(needed=frozenset(needed), spare=frozenset(spare - needed))
+    workloads = (workload for each in newest if each.temporary for workload in each.workloads)
+    watched = {image.reference for each in workloads for image in each.images if image.on_hub}
+    return RetainedImages(
+        needed=frozenset(needed),
+        spare=frozenset(spare - needed),
+        short_lived=frozenset(e for e, names in inputs.names.items() if watched & {*names}) - spare,
+    )
 
 
 def images_with_resumable_pulls(
@@ -149,7 +160,7 @@ def _is_full(retained: RetainedImages, space: FreeSpace) -> bool:
 
 
 def _ttl(image: str, retained: RetainedImages, *, is_full: bool) -> float:
-    if is_full:
+    if is_full or image in retained.short_lived:
         return LOW_DISK_IMAGE_TTL
     return ROLLBACK_IMAGE_TTL if image in retained.spare else UNUSED_IMAGE_TTL
 

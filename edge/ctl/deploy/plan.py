@@ -145,7 +145,7 @@ def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
     if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
         return False
     old, new = ((each.workloads, each.together, each.scope, each.set) for each in (before, after))
-    return old == new
+    return old == new and (after.temporary or not before.temporary)
 
 
 def _changes(

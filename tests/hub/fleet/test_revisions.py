@@ -28,6 +28,13 @@ def test_drops_the_oldest_revisions_except_the_rollback_target() -> None:
     assert kept == [1, *range(3, HISTORY_LIMIT + 3)]
 
 
+def test_temporary_revisions_never_displace_regular_ones() -> None:
+    regular = range(1, 20 * HISTORY_LIMIT, 20)
+    many = [builders.deployment(version=n, temporary=n not in regular) for n in range(1, 201)]
+    kept = [each.document.version for each in history_of(*many).revisions("web")]
+    assert kept == [*regular, 199, 200]
+
+
 def test_tombstone_is_a_revision_but_not_a_deployment() -> None:
     history = history_of(builders.deployment(), builders.tombstone())
     assert len(list(history.revisions("web"))) == 2

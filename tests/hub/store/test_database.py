@@ -23,7 +23,7 @@ from hub.rollouts.models import RolloutProgress
 from hub.settings import Settings
 from hub.store import connect, database, tables
 from hub.store.database import SCHEMA_REVISION, STORED_EVENTS_MAX, Database
-from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch
+from hub.store.records import DeviceReportRow, DocumentRow, WriteBatch, document_row
 from tests.support import builders as a
 
 OpenDatabase = Callable[[], Database]
@@ -328,6 +328,12 @@ def test_keeps_the_pinned_rollback_revision(store: OpenDatabase) -> None:
     rows = [document("deployment", n) for n in range(1, 14)]
     pinned = [replace(each, pinned_version=1) for each in rows]
     assert remaining(store, *pinned) == [(1,), *((n,) for n in range(4, 14))]
+
+
+def test_temporary_revisions_never_displace_regular_ones(store: OpenDatabase) -> None:
+    revisions = (a.deployment(version=n, temporary=n > 2) for n in range(1, 21))
+    rows = [document_row(each, a.digest(each), b"signed", 1.0) for each in revisions]
+    assert remaining(store, *rows) == [(1,), (2,), (19,), (20,)]
 
 
 def test_stores_the_newest_rollout_record_per_deployment(store: OpenDatabase) -> None:

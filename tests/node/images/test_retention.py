@@ -56,6 +56,17 @@ def test_images_of_replicas_and_containers_are_needed() -> None:
     assert retained_for(inputs, SECOND).needed == {FIRST, SECOND}
 
 
+def test_superseded_images_of_a_watched_deployment_are_removed_early() -> None:
+    built = replace(image(3), reference="localhost/web/web", on_hub=True)
+    names = {FIRST: ("registry.example/other",), SECOND: (built.reference,)}
+    for is_watched, expected in ((True, SECOND), (False, "")):
+        newest = a.deployment(version=3, workloads=(a.workload(image=built),), temporary=is_watched)
+        retained = retained_for(usage(a.place(WEB, 3), newest=newest, names=names))
+        idle = dict.fromkeys(names, 0.0)
+        removal = retention.choose_removal(names, retained, idle, AMPLE, LOW_DISK_IMAGE_TTL)
+        assert removal.image == expected
+
+
 def test_image_of_a_compatible_older_architecture_is_needed() -> None:
     """ARMv7 runs images built for ARMv6."""
     built = image(1)
