@@ -80,7 +80,8 @@ def format_image(image: Image) -> str:
     """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
     name = image.reference.rpartition("/")[2]
     tag = f":{image.tag}" if image.tag else ""
-    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS_SHOWN]})"
+    source = ", on the hub" if image.on_hub else ""
+    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS_SHOWN]}{source})"
 
 
 def format_port(port: Port) -> str:

@@ -142,6 +142,12 @@ log_level_option = click.option(
     help=debug_log.LOG_LEVEL_OPTION_HELP,
 )
 """``--log-level``, which configures logging as soon as click parses it."""
+build_option = click.option(
+    "--build",
+    "prefers_build",
+    is_flag=True,
+    help="Build even if a Compose service has an image, or images.lock pins the build.",
+)
 context_option = click.option(
     "--context",
     "context_name",
@@ -211,9 +217,11 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         metavar="NODE",
         help="Run all workloads on this device.",
     )
+    @build_option
     @functools.wraps(command)
-    def run(
+    def run(  # noqa: PLR0913 - one parameter for each option
         *args: object,
+        prefers_build: bool,
         compose_files: Iterable[str],
         env_files: Iterable[str],
         profiles: Iterable[str],
@@ -227,6 +235,7 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
             profiles=frozenset(profiles),
             without=frozenset(without),
             node=node,
+            prefers_build=prefers_build,
             more_files=tuple(compose_files),
             env_files=tuple(env_files),
         )

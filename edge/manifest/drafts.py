@@ -15,7 +15,7 @@ import msgspec
 from edge.errors import ManifestError
 from edge.manifest.fields import Place
 from edge.manifest.swarm import SwarmPlacement
-from edge.model import Image, Workload
+from edge.model import Image, PlatformImage, Workload
 from edge.names import DeploymentName
 from edge.rollout.shapes import WHOLE, Rollout
 
@@ -40,6 +40,20 @@ class LocalFolder:
     """Why the folder cannot be sent; "" if it can."""
     is_read_only: bool = False
     """Whether every service mounts the folder read-only, so that its volume has no newer data."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Build:
+    """How to build a workload's image. None of this is signed or sent to the hub."""
+
+    context: str
+    """The build context, relative to the manifest."""
+    file: str = ""
+    """The Dockerfile, relative to the context."""
+    inline: str = ""
+    """The text of the Dockerfile, instead of ``file``."""
+    target: str = ""
+    args: tuple[tuple[str, str], ...] = field(default=(), repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +84,12 @@ class Draft:
     """Whether the manifest omits `failover`."""
     image_health_keys: tuple[str, ...] = ()
     """The health check settings that the image's ``HEALTHCHECK`` supplies."""
+    build: Build | None = None
+    """If set, ``image`` is the name that the built image gets."""
+    pinned_build: tuple[PlatformImage, ...] = ()
+    """The result of an earlier build that ``images.lock`` pins, for each architecture."""
+    via_hub: bool = False
+    """Whether devices get the workload's registry images from the hub."""
 
     @property
     def name(self) -> str:
@@ -167,7 +187,7 @@ def image_error(manifest: Manifest, image: str, problem: str) -> ManifestError:
     for draft in manifest.workloads:
         if image not in {draft.image, draft.disk}:
             continue
-        key, line = "image", draft.line
+        key, line = "build" if draft.build else "image", draft.line
         if image == draft.disk:
             key, line = "disk", draft.disk_line
         elif draft.disk:

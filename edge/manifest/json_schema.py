@@ -70,8 +70,19 @@ def _choice(choices: Iterable[object]) -> Schema:
 
 def _workload() -> Schema:
     table = _table(_container_keys() | _placement_keys() | _network_keys() | _storage_keys())
-    image_or_disk = [{"required": ["image"]}, {"required": ["disk"]}]
-    return {"description": "A container, job or virtual machine.", **table, "oneOf": image_or_disk}
+    sources = [{"required": [key]} for key in ("image", "build", "disk")]
+    return {"description": "A container, job or virtual machine.", **table, "oneOf": sources}
+
+
+def _build() -> Schema:
+    keys = {
+        "context": (TEXT, 'The folder to build, relative to the manifest. Default: ".".'),
+        "file": (TEXT, 'The Dockerfile, relative to the context. Default: "Dockerfile".'),
+        "inline": (TEXT, "The text of the Dockerfile. Use it instead of `file`."),
+        "target": (TEXT, "The stage to build. Default: the last one."),
+        "args": (_map(TEXT), "Build arguments."),
+    }
+    return {"anyOf": [TEXT, _table(keys)]}
 
 
 def _container_keys() -> dict[str, tuple[Schema, str]]:
@@ -83,6 +94,8 @@ def _container_keys() -> dict[str, tuple[Schema, str]]:
     }
     return {
         "image": (TEXT, 'The image, with its registry: "docker.io/library/nginx:1.28".'),
+        "build": (_build(), "The folder to build the image from. Use it instead of `image`."),
+        "via_hub": (BOOLEAN, "Send the image to devices through the hub. Default: false."),
         "disk": (TEXT, "The boot disk image of a virtual machine. Use it instead of `image`."),
         "qemu": (TEXT, "The QEMU image that runs a virtual machine."),
         "command": (_list(TEXT), "The command and its arguments. No shell is involved."),

@@ -12,6 +12,7 @@ import msgspec
 
 from edge import virtual_machines
 from edge.manifest import (
+    builds,
     config_files,
     converters,
     kernel,
@@ -53,10 +54,11 @@ RESERVED_JOB_ENV = RESERVED_ENV | {"EDGE_ATTEMPT", "EDGE_RUN"}
 WORKLOAD_KEYS = {
     **toml_keys_of_struct(Workload),
     "qemu": "",
+    "build": "",
+    "via_hub": "",
     "name": "the workload's name is in its header, [workload.NAME]",
     "values": "write @{label} in `env` or a file to insert a device label's value",
     "args": "write `command`",
-    "build": "build and push the image first, then put its name in `image`",
     "cap_add": "write security = { capabilities = [ … ] }",
     "container_name": "containers are named automatically; see `hostname`",
     "configs": "write `files`",
@@ -93,7 +95,7 @@ DEFAULT_WORKLOAD = Workload(name="default", image=UNRESOLVED_IMAGE)
 def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
     """Parse the table of workload ``name``; raise `ManifestError` if it is invalid."""
     table.check_keys(WORKLOAD_KEYS)
-    image, disk = _images(table)
+    image, disk = _images(table, builds.image_name(deployment, name))
     template = Workload(
         name=name,
         image=UNRESOLVED_IMAGE,
@@ -156,7 +158,9 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
         files=config_files.read_files(table),
         mounts=local_mounts.read_mounts(table),
         seeds=seeds.read_seeds(table),
-        line=table.place.at("qemu" if disk else "image").line,
+        build=builds.read_build(table),
+        via_hub=builds.read_via_hub(table),
+        line=table.place.at("qemu" if disk else "build" if "build" in table else "image").line,
         has_default_failover="failover" not in table,
         image_health_keys=sections.read_image_health_keys(table),
         disk_line=table.place.at("disk").line,
@@ -165,7 +169,7 @@ def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> 
     )
 
 
-def _images(table: TomlTable) -> tuple[str, str]:
+def _images(table: TomlTable, built_name: str) -> tuple[str, str]:
     """Return the workload's image name, and its VM boot disk image name ("" for a container)."""
     if "disk" in table:
         from edge.manifest import virtual_machines  # noqa: PLC0415 - rarely needed
@@ -173,8 +177,11 @@ def _images(table: TomlTable) -> tuple[str, str]:
         return virtual_machines.images(table)
     if "qemu" in table:
         raise table.error("qemu", "cannot use `qemu` without `disk`: it is for virtual machines")
+    if "build" in table:
+        return built_name, ""
     if "image" not in table:
-        raise table.place.error('cannot run a workload without an image: write image = "…"')
+        advice = 'write image = "…", or build = "." for a Dockerfile'
+        raise table.place.error(f"cannot run a workload without an image: {advice}")
     table.read("image", references.reference, None)
     return str(table.content["image"]), ""
 

@@ -25,15 +25,17 @@ from edge.ctl.deploy import (
     submission,
     watch,
 )
-from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.failover.initial_voters import next_voter_list_document
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import outcome
 from edge.ctl.secrets import approval_prompt
+from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Document, Node, Tombstone
 from edge.errors import ConfigError
+from edge.manifest import Manifest
 from edge.text_utils import join_truncated, pluralise
 
 
@@ -81,9 +83,7 @@ def compute_changes(
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     can_approve = is_yes or is_dry or sys.stdin.isatty()
     requests = [
-        manifests.build_request(
-            parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes, folder.fleet.set
-        )
+        _request(parsed, lookup, rows, folder.fleet.set)
         for parsed, lookup in zip(folder.manifests, lookups, strict=True)
     ]
     rows = manifests.with_constraint_labels(opened, rows, requests, can_approve=can_approve)
@@ -95,6 +95,14 @@ def compute_changes(
         drafts.append(draft)
     pruned = _pruned(opened, folder) if is_pruned else ()
     return ChangeSet(drafts=tuple(drafts), nodes=nodes, voter_changes=new_voters, deletions=pruned)
+
+
+def _request(
+    parsed: Manifest, lookup: images.ManifestImages, rows: FleetStatus, set_name: str
+) -> DeployRequest:
+    workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
+    request = manifests.build_request(parsed, workloads, lookup.declared_volumes, set_name)
+    return replace(request, uploader=lookup.uploader)
 
 
 def _pruned(opened: Fleet, folder: ManifestFolder) -> tuple[Tombstone, ...]:
@@ -174,6 +182,8 @@ def submit_changes(opened: Fleet, change: ChangeSet, timeout: float | None) -> N
     submitted separately.
     """
     time_limit = watch.DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
+    for draft in change.drafts:
+        submission.upload_images(opened, draft)
     documents: list[Document] = [*change.nodes]
     for voter_change in change.voter_changes:
         voter_changes.wait_for_voter_majority(opened, voter_change.site, time_limit)

@@ -12,6 +12,7 @@ from msgspec import Struct
 
 from edge import revision_diff
 from edge.ctl.apply import mounted_files
+from edge.ctl.build import hub_images
 from edge.ctl.output import toml
 from edge.documents import Deployment
 from edge.manifest import sections
@@ -72,6 +73,8 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     for name in ("name", "values"):
         table.pop(name, None)
     table["image"] = _image(workload.image)
+    if any(each.on_hub and not hub_images.has_no_registry(each) for each in workload.images):
+        table["via_hub"] = True
     if workload.disk:
         table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")
         table.pop("security", None)

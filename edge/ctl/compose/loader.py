@@ -216,6 +216,7 @@ def _compose_errors(result: ConversionResult) -> Iterator[None]:
 
 def _with_compose_lines(draft: Draft, result: ConversionResult) -> Draft:
     """Return a workload with the line numbers of the Compose file."""
-    origins = (result.origins.get(("workload", draft.name, key)) for key in ("image", "ports"))
+    keys = ("build" if draft.build else "image", "ports")
+    origins = (result.origins.get(("workload", draft.name, key)) for key in keys)
     line, ports_line = (at.node.line if at else 0 for at in origins)
     return replace(draft, line=line, ports_line=ports_line)

@@ -25,10 +25,12 @@ def _rules(*keys: str) -> frozenset[str]:
 
 
 _REPLACED = _rules("command", "entrypoint", "healthcheck.test")
-_NAME_VALUE_LISTS = _rules("environment", "labels", "annotations", "sysctls", "deploy.labels")
+_NAME_VALUE_LISTS = _rules(
+    "environment", "labels", "annotations", "sysctls", "deploy.labels", "build.args"
+)
 _NAME_LISTS = _rules("depends_on", "networks", "models")
 _TEXT_OR_LIST = _rules("env_file", "label_file", "tmpfs", "dns", "dns_opt", "dns_search")
-_PARENT_RULES = frozenset({SERVICE, *_rules("healthcheck", "deploy")})
+_PARENT_RULES = frozenset({SERVICE, *_rules("healthcheck", "deploy", "build")})
 _HOST_SEPARATOR = re.compile("[=:]")
 
 
@@ -127,6 +129,8 @@ def _normalise(node: YamlNode, rule: str, *, is_lenient: bool) -> YamlNode:
     """Convert a value that Compose allows in two forms to the form that can be merged."""
     if rule in _TEXT_OR_LIST and not isinstance(node, ListNode):
         node = ListNode(items=(node,), file=node.file, line=node.line)
+    if rule == f"{SERVICE}.build" and isinstance(node, ScalarNode) and not node.is_empty:
+        return MapNode(entries={"context": node}, file=node.file, line=node.line)
     if not isinstance(node, ListNode):
         return node
     if rule in _TEXT_OR_LIST and is_lenient:

@@ -140,6 +140,8 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """Service → the services that must start before it."""
     override_files: tuple[str, ...] = ()
     """The files that are merged into the main one, such as a second ``-f FILE``."""
+    prefers_build: bool = False
+    """Whether to build a service that has both ``build`` and ``image``."""
     is_swarm: bool = False
     """Whether the file uses a Swarm-only key, and so behaves as under `docker stack deploy`."""
     extension: Mapping[str, object]

@@ -44,7 +44,7 @@ from edge.manifest.swarm import SwarmPlacement
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 TUTTI_EXTENSION_KEY = "x-edge"
-KEYS_WRITTEN_FIRST = ("image", "replicas", "every", "failover", "require")
+KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     process.translate_process_settings,
@@ -103,6 +103,7 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         link_aliases=_link_aliases(services),
         dependencies=start_order.read_dependencies(services),
         override_files=tuple(request.options.more_files),
+        prefers_build=request.options.prefers_build,
         is_swarm=stack_files.is_stack_file(top, services),
         node=request.options.node,
         extension=_top_level_extension(top),

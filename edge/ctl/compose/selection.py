@@ -16,6 +16,8 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Files to read instead of ``.env``."""
     project_name: str = ""
     """A name that takes precedence over the file's ``name``."""
+    prefers_build: bool = False
+    """Whether to build a service that has both ``build`` and ``image``."""
     is_discovered: bool = False
     """Whether the override file and the ``COMPOSE_*`` variables have been applied."""
     is_confined: bool = False

@@ -16,7 +16,7 @@ def add_copy(revision: Deployment, sign: Callable[[Deployment], bytes]) -> tuple
     if schemas.required_schema(revision)[0] < downgrade.COMPOSE_SCHEMA:
         return revision, ""
     try:
-        workloads, _ = downgrade.downgrade_workloads(revision.workloads)
+        workloads, _ = downgrade.downgrade_workloads(revision.workloads, downgrade.COPY_STEPS)
     except ConfigError:
         return revision, _warning(revision, "it mounts a large or binary file")
     copy = replace(revision, workloads=workloads, parent=compatible.COPY_MARKER)

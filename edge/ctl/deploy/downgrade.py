@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from msgspec.structs import replace
 
 from edge import placement, secret_files
+from edge.ctl.build import hub_images
 from edge.ctl.compose import privileges
 from edge.ctl.deploy import mount_downgrade
 from edge.documents import schemas
@@ -83,7 +84,10 @@ STEPS: tuple[Step, ...] = (
     mount_downgrade.without_permissions,
     mount_downgrade.without_created_folders,
     mount_downgrade.without_timezone,
+    hub_images.without_via_hub,
 )
+COPY_STEPS = (*STEPS, hub_images.without_on_hub)
+"""The steps for the compatible copy, which keeps a built image running but cannot fetch it."""
 
 
 def downgrade_workloads(

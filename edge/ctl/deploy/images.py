@@ -1,13 +1,15 @@
 """Resolves a manifest's images to digests, in parallel with the hub requests."""
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from queue import SimpleQueue
+from typing import TYPE_CHECKING
 
 from msgspec import ValidationError
 from msgspec.structs import replace
 
 from edge import image_volumes, manifest
 from edge.api.nodes import NodeRow
+from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.deploy import image_defaults
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
@@ -19,8 +21,12 @@ from edge.ctl.registry.resolver import ImageResolver, Logins, ResolvedImages
 from edge.ctl.secrets import registry_logins
 from edge.errors import ManifestError, WireError
 from edge.manifest import Manifest
+from edge.manifest.builds import LOCAL_PREFIX
 from edge.model import Image, Workload
 from edge.placement import platforms
+
+if TYPE_CHECKING:
+    from edge.ctl.build.upload import ImageUploader
 
 REGISTRY_CACHE_FOLDER = "manifests"
 """The folder in edgectl's home that caches registry responses."""
@@ -62,15 +68,27 @@ class ManifestImages:
         """
         self._opened = opened
         self._manifest = parsed
-        self._names = {name: manifest.reference(name) for name in manifest.images(parsed)}
         self._resolver = image_resolver(opened)
+        names = {name: manifest.reference(name) for name in manifest.images(parsed)}
+        built = {each.image for each in parsed.workloads if each.build}
+        self._local_names = [
+            name
+            for name, reference in names.items()
+            if name.startswith(LOCAL_PREFIX)
+            and (name in built or not self._resolver.is_registry(reference))
+        ]
+        self._names = {name: e for name, e in names.items() if name not in self._local_names}
         self._wanted: SimpleQueue[frozenset[str]] = SimpleQueue()
         self._lookup_task = self._resolver.resolve_images(self._names, self._wanted.get)
         self.declared_volumes: VolumePathsByName = {}
         """Image ID → `VOLUME` paths; set by `resolve_workloads`."""
+        self.uploader: ImageUploader | None = None
+        """Set by `resolve_workloads` if the hub must store any of the images."""
 
-    def resolve_workloads(self, nodes: Iterable[NodeRow]) -> tuple[Workload, ...]:
-        """Return the workloads with images resolved for every device's architecture.
+    def resolve_workloads(
+        self, nodes: Sequence[NodeRow], labels: ExtraLabels
+    ) -> tuple[Workload, ...]:
+        """Return the workloads with images resolved or built for the devices' architectures.
 
         Raises `ManifestError` at the line of an image that cannot be used.
         """
@@ -85,15 +103,39 @@ class ManifestImages:
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
         known = [image for workload in self._deployed for image in workload.images]
+        copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
         images: dict[str, Image] = {}
         for name, image in resolved.items():
             if isinstance(image, ManifestError):
                 raise manifest.image_error(self._manifest, name, image.problem) from image
-            images[name] = indexes.merge_with_deployed(image, known, old)
+            # The hub serves an image by its ID, so `via_hub` needs that for every device.
+            images[name] = indexes.merge_with_deployed(
+                image, known, wanted if name in copied else old
+            )
         self._check_disks(images, logins)
-        workloads = manifest.resolve(self._manifest, images)
+        if self._local_names or copied:
+            workloads = self._resolve_with_hub(images, logins, nodes, labels)
+        else:
+            workloads = manifest.resolve(self._manifest, images)
         self.declared_volumes = self._read_volumes(workloads, logins)
         return self._with_image_defaults(self._with_exposed(workloads, logins), logins)
+
+    def _resolve_with_hub(
+        self,
+        images: Mapping[str, Image],
+        logins: Logins,
+        nodes: Sequence[NodeRow],
+        labels: ExtraLabels,
+    ) -> tuple[Workload, ...]:
+        """Build the images that have no registry, and mark those that the hub is to store."""
+        from edge.ctl.build import resolution, upload  # most deploys need neither
+
+        builder = resolution.ImageBuilder(self._opened, self._manifest, nodes, labels)
+        local = {name: builder.resolve(name) for name in self._local_names}
+        workloads = builder.apply_via_hub(manifest.resolve(self._manifest, {**images, **local}))
+        self.uploader = upload.ImageUploader(self._opened, builder, self._resolver, logins)
+        self.uploader.cache_configs(workloads, self._deployed)
+        return workloads
 
     def _with_image_defaults(
         self, workloads: tuple[Workload, ...], logins: Logins
@@ -121,7 +163,10 @@ class ManifestImages:
         old = _image_names(self._deployed)
         # A repository that the manifest no longer uses may be unreachable.
         old = {image_id: name for image_id, name in old.items() if name in new.values()}
-        declared = self._resolver.fetch_image_volume_paths(new | old, logins)
+        local = {manifest.reference(name).name for name in self._local_names}
+        remote = {image_id: name for image_id, name in (new | old).items() if name not in local}
+        declared = self._resolver.cached_image_volume_paths((new | old).keys() - remote.keys())
+        declared |= self._resolver.fetch_image_volume_paths(remote, logins)
         for name in sorted({new[each] for each in new.keys() - declared.keys()}):
             terminal.print_message(
                 f"warning: cannot read the configuration of image {name}, "
@@ -132,7 +177,7 @@ class ManifestImages:
     def _check_disks(self, images: Mapping[str, Image], logins: Logins) -> None:
         """Raise if a virtual machine's new ``disk`` image contains no disk file."""
         seen = [each.disk for each in self._deployed]
-        for name in sorted({each.disk for each in self._manifest.workloads} - {""}):
+        for name in sorted({each.disk for each in self._manifest.workloads} & images.keys()):
             if images[name] not in seen and self._resolver.lacks_vm_disk(images[name], logins):
                 problem = (
                     f"cannot boot {name}: it has no file under /disk; push a VM disk with "

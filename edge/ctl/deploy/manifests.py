@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge import envelope, folders, manifest, trust
+from edge.ctl.build import hub_images
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
     compose_fitting,
@@ -216,8 +217,9 @@ def prepare_from_file(
     if options.node:
         rows = replace(rows, labels={options.node: {NODE_LABEL: options.node}})
     can_approve = is_yes or is_dry or sys.stdin.isatty()
-    request = build_request(parsed, lookup.resolve_workloads(rows.nodes), lookup.declared_volumes)
-    request = replace(request, can_retry=True)
+    workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
+    request = build_request(parsed, workloads, lookup.declared_volumes)
+    request = replace(request, can_retry=True, uploader=lookup.uploader)
     rows = with_constraint_labels(opened, rows, [request], can_approve=can_approve)
     if rows.labels:
         from edge.ctl.secrets import approval_prompt  # rarely needed
@@ -258,7 +260,9 @@ def prepare_from_request(
     progress = rotation.rotation_progress(request.name, rows.replicas)
     is_stopped = progress.failed and not changed_secrets
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
-    plan = replace(draft.plan, warnings=(*fitted, *replaced, *stopped, *draft.plan.warnings))
+    unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
+    warnings = (*fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
+    plan = replace(draft.plan, warnings=warnings)
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
     plan = seed_plan.add_seed_notes(
@@ -343,7 +347,8 @@ def _downgrade_for_old_machines(
 
     Prints what is lost, and which machines to upgrade.
     """
-    if not request.is_compose:
+    has_built = any(hub_images.has_no_registry(e) for w in request.workloads for e in w.images)
+    if has_built or not request.is_compose:  # no downgrade gets a built image to an old device
         return request
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
     if workloads == request.workloads:

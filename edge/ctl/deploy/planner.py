@@ -6,6 +6,7 @@ rollout waves are resolved against the current fleet. Only the encrypted secrets
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -44,6 +45,9 @@ from edge.rollout import strategies
 from edge.services import egress
 from edge.trust import authority, host_access
 
+if TYPE_CHECKING:
+    from edge.ctl.build.upload import ImageUploader
+
 RolloutResolver = Callable[[Deployment, Sequence[RolloutDevice], int], Deployment]
 """A function that adds rollout waves and a rollback target to a revision.
 
@@ -65,6 +69,8 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Secret name → value, for the secrets that a Compose file supplies."""
     declared_volumes: images.VolumePathsByName = {}
     """Image ID → `VOLUME` paths, for the images that were looked up."""
+    uploader: "ImageUploader | None" = None
+    """Provides the manifest's images that the hub must store."""
     optional_secrets: frozenset[str] = frozenset()
     """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
     local_folders: Mapping[str, LocalFolder] = {}
@@ -101,6 +107,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """The ``deployment/name`` of each secret whose value the Compose file changes."""
     has_failed: bool = False
     """Whether the revision is unchanged although it failed for some replicas."""
+    uploader: "ImageUploader | None" = None
+    """Provides the manifest's images that the hub must store."""
 
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
@@ -251,6 +259,7 @@ def _plan(
         voters=failover.documents,
         is_compose=request.is_compose,
         has_failed=has_failed,
+        uploader=request.uploader,
     )
 
 

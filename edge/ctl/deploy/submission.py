@@ -5,6 +5,7 @@ from collections.abc import Iterable
 
 import click
 
+from edge.ctl.build import hub_images
 from edge.ctl.deploy import compatible_copy, data_warnings, network_policy, plan_text
 from edge.ctl.deploy.plan import ReplicaChange
 from edge.ctl.deploy.planner import PreparedDeploy
@@ -137,8 +138,20 @@ def _with_compatible_copy(opened: Fleet, document: Document) -> Document:
     return revision
 
 
+def upload_images(opened: Fleet, draft: PreparedDeploy) -> None:
+    """Upload the images that the hub lacks. Without a manifest, only warn about them."""
+    workloads = draft.deployment.workloads
+    if draft.uploader is not None:
+        draft.uploader.upload(workloads, draft.before.workloads if draft.before else ())
+    elif hub_images.stored_platforms(workloads):
+        from edge.ctl.build import upload  # rarely needed
+
+        upload.warn_about_missing_images(opened, workloads)
+
+
 def sign_and_submit_deploy(opened: Fleet, draft: PreparedDeploy) -> None:
     """Sign the documents of a prepared deploy, and send them to the hub in one request."""
+    upload_images(opened, draft)
     documents: list[Document] = [*draft.secret_changes.documents, *draft.voters]
     deployment = draft.deployment
     if draft.plan.is_new_version:

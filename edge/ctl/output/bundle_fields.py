@@ -21,7 +21,9 @@ def _fields(kept: str = "", /, **others: Rule) -> Mapping[str, Rule]:
 
 PORT_FIELDS = _fields("host container protocol address")
 JOB_FIELDS = _fields("next_at run outcome ended_at took done_at turn failures")
-IMAGE_FIELDS = _fields("reference digest tag", platforms=_fields("architecture manifest image_id"))
+IMAGE_FIELDS = _fields(
+    "reference digest tag on_hub", platforms=_fields("architecture manifest image_id")
+)
 WORKLOAD_FIELDS = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry

@@ -10,7 +10,7 @@ import io
 import re
 import tarfile
 from collections.abc import Callable, Collection, Iterable
-from typing import TypeVar
+from typing import IO, TypeVar
 
 from edge.ctl.output import terminal
 from edge.ctl.registry import indexes
@@ -109,6 +109,18 @@ class ImageLookup:
         body = self._query(name, lambda repo: repo.manifest(digest))
         listing = indexes.decode_response(body, OciManifest)
         return {each.digest: max(0, each.size) for each in listing.layers}
+
+    def config_and_layers(
+        self, name: str, digest: str, image_id: str
+    ) -> tuple[bytes, tuple[OciDescriptor, ...]]:
+        """Return the configuration and the compressed layers of one manifest."""
+        body = self._query(name, lambda repo: repo.manifest(digest))
+        config = self._query(name, lambda repo: repo.blob(image_id))
+        return config, indexes.decode_response(body, OciManifest).layers
+
+    def download_blob(self, name: str, blob: OciDescriptor, file: IO[bytes]) -> None:
+        """Write a blob to a file, unverified."""
+        self._query(name, lambda repo: repo.download(blob, file))
 
     def exposed_ports(self, name: str, image_id: str) -> tuple[str, ...]:
         """Return the ports that an image exposes, such as ``5432/tcp``."""
@@ -251,6 +263,20 @@ class _Repository:
     def blob(self, digest: str) -> bytes:
         """Return a small blob by digest, verified and cached like a manifest."""
         return self._checked(digest, lambda: self._client.fetch_small_blob(self.repository, digest))
+
+    def download(self, blob: OciDescriptor, file: IO[bytes]) -> None:
+        """Append the rest of a blob to a file; reconnect for as long as that makes progress."""
+        while (start := file.tell()) < blob.size:
+            try:
+                with self._client.open_blob(self.repository, blob.digest, start) as reader:
+                    file.seek(reader.at)
+                    while part := reader.read(min(MIB, blob.size - file.tell())):
+                        file.write(part)
+            except Unreachable:
+                if file.tell() <= start:
+                    raise
+            else:
+                return
 
     def lacks_disk(self, digest: str) -> bool:
         """Return whether no layer contains a VM disk, reading as little as possible."""

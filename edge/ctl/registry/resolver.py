@@ -19,11 +19,19 @@ from edge.ctl.registry.indexes import DEFAULT_ARCHITECTURES
 from edge.ctl.registry.logins import LocalLogins
 from edge.ctl.registry.lookup import ImageLookup
 from edge.ctl.registry.manifest_cache import ManifestCache
-from edge.errors import EdgeError, ManifestError, TemporaryError
+from edge.errors import (
+    EdgeError,
+    ManifestError,
+    RequestError,
+    TemporaryError,
+    Unreachable,
+    WireError,
+)
 from edge.manifest import Reference
 from edge.model import Image
 from edge.registry import access, mirrors
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
+from edge.registry.client import RegistryClient
 
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
 IMAGE_CONFIG_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
@@ -80,7 +88,7 @@ class ImageResolver:
         ``insecure`` lists the registries that may be accessed without TLS. ``mirrored`` maps a
         registry's name to the mirror that is tried first.
         """
-        self._cache = ManifestCache(folder)
+        self.cache = ManifestCache(folder)
         self._insecure = frozenset(insecure)
         self._mirrors = mirrored or {}
         self._logins = LocalLogins(environment)
@@ -134,7 +142,7 @@ class ImageResolver:
         self, name: str, image_id: str, fleet: Logins
     ) -> indexes.OciStartupConfig:
         """Like `startup_config`, for a resolved image; its configuration is usually cached."""
-        if (body := self._cache.get(image_id)) is not None:
+        if (body := self.cache.get(image_id)) is not None:
             return indexes.startup_config(body)
         return self._start(fleet, lambda e: e.startup_config_by_id(name, image_id)).result()
 
@@ -142,7 +150,7 @@ class ImageResolver:
         """Return image ID → `VOLUME` paths, for the images whose config is cached."""
         paths = {}
         for image_id in image_ids:
-            if (body := self._cache.get(image_id)) is not None:
+            if (body := self.cache.get(image_id)) is not None:
                 with suppress(EdgeError):
                     paths[image_id] = indexes.declared_volume_paths(body)
         return paths
@@ -172,6 +180,20 @@ class ImageResolver:
         name, digest = image.reference, image.platforms[0].manifest
         return self._start(fleet, lambda lookup: lookup.has_no_vm_disk(name, digest)).result()
 
+    def is_registry(self, reference: Reference) -> bool:
+        """Return whether a registry or its mirror answers at the host in an image's name."""
+        if reference.registry in self._mirrors:
+            return True
+        settings = self._direct_access(reference.registry, reference.repository)
+        try:
+            with RegistryClient(reference.registry, settings) as client:
+                client.check_login()
+        except RequestError as error:
+            return error.reason != "not-found"
+        except EdgeError as error:
+            return not isinstance(error, Unreachable | WireError)
+        return True
+
     def local_registry_access(self, registry: str, repository: str) -> RegistryAccess:
         """Return this machine's access settings for a registry and its mirror."""
         settings = self._direct_access(registry, repository)
@@ -193,6 +215,15 @@ class ImageResolver:
     def _start(self, fleet: Logins, query: Callable[[ImageLookup], T]) -> BackgroundTask[T]:
         """Run a query in a background thread, with its own connections."""
 
+        def run() -> T:
+            with self.open_lookup(fleet) as lookup:
+                return query(lookup)
+
+        return BackgroundTask(run)
+
+    def open_lookup(self, fleet: Logins) -> "closing[ImageLookup]":
+        """Return a registry client that blocks, with the logins in ``fleet`` or local ones."""
+
         def find_access(registry: str, repository: str) -> RegistryAccess:
             image = f"{registry}/{repository}"
             settings = access.select_registry_access(image, fleet.get)
@@ -201,11 +232,7 @@ class ImageResolver:
                 self.non_public.add(image)
             return settings
 
-        def run() -> T:
-            with closing(ImageLookup(find_access, self._cache)) as lookup:
-                return query(lookup)
-
-        return BackgroundTask(run)
+        return closing(ImageLookup(find_access, self.cache))
 
 
 def _resolve_all(

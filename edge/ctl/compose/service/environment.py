@@ -30,7 +30,7 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
     unset: dict[str, YamlCursor] = {}
     table = service.fields.get("environment")
     for name, entry in read_key_value_pairs(table).items() if table is not None else ():
-        value = _value(name, entry, service.project.sources.scopes[entry.node.file].values)
+        value = entry_value(name, entry, service.project.sources.scopes[entry.node.file].values)
         if value is None:
             unset[name] = entry
         else:
@@ -82,7 +82,7 @@ def interpolated_names(at: YamlCursor) -> tuple[str, ...]:
     return at.node.variables if isinstance(at.node, ScalarNode) else ()
 
 
-def _value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | None:
+def entry_value(name: str, at: YamlCursor, values: Mapping[str, str]) -> str | None:
     """Return the value of an ``environment`` entry, or None if the variable is unset.
 
     An entry without a value takes it from ``values``. An unquoted True becomes ``true``, as in

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
-from edge.ctl.compose.service import network, syntax
+from edge.ctl.compose.service import builds, network, syntax
 from edge.ctl.compose.stack_files import TEMPLATE
 
 DOCKER_HUB_REGISTRY = "docker.io"
@@ -44,14 +44,14 @@ def translate_process_settings(service: ComposeService) -> Iterator[Translation]
 
 def _image(service: ComposeService) -> Iterator[Translation]:
     build, image = service.fields.get("build"), service.fields.get("image")
+    if build is not None and (image is None or service.project.prefers_build):
+        yield from builds.translate_build(service, build)
+        return
     if image is None:
-        if build is not None:
-            advice = "build it yourself, push it to a registry and name it under `image`"
-            raise build.error(f"cannot build an image: {advice}")
         raise service.at.error("cannot run the service without an image: write `image: …`")
     yield ManifestField(("image",), _reference(image.text()), image)
     if build is not None:
-        advice = f"build and push {image.text()} before you deploy it"
+        advice = f"{image.text()} is pulled; to build the image instead, pass --build"
         yield Notice(f"`build` is ignored: {advice}", build)
 
 

@@ -1,0 +1,136 @@
+"""Decisions about images that the hub stores: how they are signed, and who can get them."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import placement
+from edge.api.nodes import NodeRow
+from edge.blobs import image_index
+from edge.blobs.image_index import ImageIndex
+from edge.ctl.registry import indexes
+from edge.manifest import Reference
+from edge.manifest.builds import LOCAL_PREFIX
+from edge.model import Image, PlatformImage, Workload
+from edge.placement import platforms
+from edge.text_utils import join_truncated
+
+ON_HUB_SCHEMA = 11
+PACKS_FEATURE = "packs"
+ExtraLabels = Mapping[str, Mapping[str, str]]
+"""Device name → the labels that the command is about to add."""
+
+
+def has_no_registry(image: Image) -> bool:
+    """Return whether an image was built or taken from the operator's machine."""
+    return image.on_hub and image.reference.startswith(LOCAL_PREFIX)
+
+
+def describe_platform(index: ImageIndex) -> PlatformImage:
+    """Return the entry that is signed for an image without a registry."""
+    return PlatformImage(
+        architecture=indexes.decode_response(index.config, indexes.OciPlatform).name or "unknown",
+        manifest=image_index.sha256_digest(index.plain_manifest),
+        image_id=index.image_id,
+    )
+
+
+def make_image(name: Reference, variants: Iterable[PlatformImage]) -> Image:
+    """Return an image without a registry. Its digest covers all of its architectures."""
+    ordered = tuple(sorted(variants, key=lambda each: each.architecture))
+    digest = image_index.sha256_digest(msgspec.json.encode(ordered))
+    return Image(reference=name.name, digest=digest, platforms=ordered, tag=name.tag, on_hub=True)
+
+
+def keep_deployed(image: Image, deployed: Iterable[Image]) -> Image:
+    """Return the deployed image if it only has more architectures, to avoid a new revision."""
+    same = (
+        e for e in deployed if e.on_hub and (e.reference, e.tag) == (image.reference, image.tag)
+    )
+    return next((each for each in same if {*image.platforms} <= {*each.platforms}), image)
+
+
+def stored_platforms(workloads: Iterable[Workload]) -> dict[str, tuple[Image, PlatformImage]]:
+    """Return the images that the hub must store for these workloads, by image ID."""
+    return {
+        platform.image_id: (image, platform)
+        for workload in workloads
+        for image in workload.images
+        for platform in image.platforms
+        if image.on_hub and not platforms.lacks_image_id(platform)
+    }
+
+
+def eligible_devices(
+    workloads: Sequence[Workload], nodes: Iterable[NodeRow], labels: ExtraLabels
+) -> list[NodeRow]:
+    """Return the devices that have reported and may run all of these workloads."""
+
+    def is_eligible(node: NodeRow) -> bool:
+        own = {**node.labels, **labels.get(node.name, {})}
+        return not any(placement.eligible(each, site=node.site, labels=own) for each in workloads)
+
+    return [each for each in nodes if each.facts and each.state != "revoked" and is_eligible(each)]
+
+
+def architectures(nodes: Iterable[NodeRow]) -> list[str]:
+    """Return the known architectures of devices, sorted."""
+    return sorted({each.facts.architecture for each in nodes if each.facts} - {""})
+
+
+def with_via_hub(workload: Workload) -> Workload:
+    """Return a workload whose registry images are copied to the hub.
+
+    A registry on ``localhost`` is left out, because that name marks an image without a registry.
+    """
+    images = [each for each in workload.images if not each.reference.startswith(LOCAL_PREFIX)]
+    return _mark(workload, images, on_hub=True)
+
+
+def without_via_hub(workload: Workload) -> tuple[Workload, str]:
+    """Return a workload whose registry images come from their registries, and what is lost."""
+    result = _mark(workload, [e for e in workload.images if not has_no_registry(e)], on_hub=False)
+    return result, "" if result == workload else "devices pull from the registry despite `via_hub`"
+
+
+def without_on_hub(workload: Workload) -> tuple[Workload, str]:
+    """Return a workload for a downgraded device, which runs the images that it already has."""
+    return _mark(workload, workload.images, on_hub=False), ""
+
+
+def _mark(workload: Workload, images: Sequence[Image], *, on_hub: bool) -> Workload:
+    fields = {"image": workload.image, "disk": workload.disk}
+    changes = {key: replace(e, on_hub=on_hub) for key, e in fields.items() if e and e in images}
+    return replace(workload, **changes)
+
+
+def is_outdated(node: NodeRow) -> bool:
+    """Return whether a device cannot read a deployment with an image on the hub."""
+    return node.schema < ON_HUB_SCHEMA
+
+
+def lacks_packs(node: NodeRow) -> bool:
+    """Return whether a device cannot download images from the hub."""
+    return is_outdated(node) or PACKS_FEATURE not in node.features
+
+
+def unsupported_device_warnings(
+    workloads: Sequence[Workload], nodes: Sequence[NodeRow], labels: ExtraLabels
+) -> Iterator[str]:
+    """Yield a warning for each workload with devices that cannot get its images from the hub."""
+    if not stored_platforms(workloads):
+        return
+    advice = "upgrade Tutti there, with its zstd library"
+    for workload in workloads:
+        devices = eligible_devices([workload], nodes, labels)
+        on_hub = [each for each in workload.images if each.on_hub]
+        is_unable = lacks_packs if on_hub else is_outdated
+        if not (names := join_truncated(sorted(each.name for each in devices if is_unable(each)))):
+            continue
+        if not on_hub:
+            yield f"{names} cannot run {workload.name} next to an image from the hub; {advice}"
+        elif any(map(has_no_registry, on_hub)):
+            yield f"{names} cannot get the image of {workload.name} from the hub; {advice}"
+        else:
+            yield f"{names} will pull {workload.name} from its registry, not the hub; {advice}"

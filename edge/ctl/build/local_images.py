@@ -1,0 +1,177 @@
+"""Reads the uncompressed layers of an image from an archive or from Podman's store."""
+
+import gzip
+import hashlib
+import io
+import shutil
+import tarfile
+import tempfile
+import weakref
+import zlib
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, BinaryIO, cast
+
+import msgspec
+
+from edge.blobs import image_index, stored_layers
+from edge.blobs.image_index import ImageIndex
+from edge.errors import ImageError, StoreError
+
+GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
+COPY_BYTES = 1 << 20
+ReadRange = Callable[[int, int], bytes]
+
+
+class _ArchiveEntry(msgspec.Struct, frozen=True, rename="pascal"):
+    """An image in the ``manifest.json`` of a ``docker-archive``."""
+
+    config: str
+    layers: tuple[str, ...] | None = None
+
+
+class LocalImage:
+    """An image on this machine: its index, and the tar of each layer."""
+
+    def __init__(
+        self,
+        index: ImageIndex,
+        readers: Mapping[str, ReadRange],
+        fallback: "Callable[[], LocalImage] | None" = None,
+    ) -> None:
+        """``fallback`` returns the same image by a slower method, if a reader fails."""
+        self.index = index
+        self._readers, self._fallback = readers, fallback
+        self._sizes = {each.digest: each.size for each in index.layers}
+        self._verified: set[str] = set()
+
+    def open_layer(self, digest: str) -> BinaryIO:
+        """Return a layer's tar as a seekable file, after checking it against its diff ID."""
+        if digest not in self._verified and not self._is_intact(digest):
+            if self._fallback is None:
+                problem = f"layer {digest} does not match the image's configuration"
+                raise ImageError(f"cannot use image {self.index.image_id}: {problem}")
+            self._readers, self._fallback = self._fallback()._readers, None  # noqa: SLF001
+            return self.open_layer(digest)
+        self._verified.add(digest)
+        return self._open(digest)
+
+    def _open(self, digest: str) -> BinaryIO:
+        return io.BufferedReader(_RangeFile(self._readers[digest], self._sizes[digest]))
+
+    def _is_intact(self, digest: str) -> bool:
+        with suppress(StoreError, KeyError):
+            checksum, file = hashlib.sha256(), self._open(digest)
+            while part := file.read(COPY_BYTES):
+                checksum.update(part)
+            return f"sha256:{checksum.hexdigest()}" == digest
+        return False
+
+
+class _RangeFile(io.RawIOBase):
+    """A read-only file over a function that returns byte ranges."""
+
+    def __init__(self, read: ReadRange, size: int) -> None:
+        self._read, self._size, self._offset = read, size, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._offset = offset + (0, self._offset, self._size)[whence]
+        return self._offset
+
+    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
+        part = self._read(self._offset, max(0, min(len(buffer), self._size - self._offset)))
+        buffer[: len(part)] = part
+        self._offset += len(part)
+        return len(part)
+
+
+class ScratchFile:
+    """A temporary file without a name, which is closed when its last reader is dropped."""
+
+    def __init__(self) -> None:
+        self.file = tempfile.TemporaryFile(prefix="edgectl-")  # noqa: SIM115
+        weakref.finalize(self, self.file.close)
+
+    def reader(self, start: int = 0) -> ReadRange:
+        """Return a function that reads ranges, with offsets counted from ``start``."""
+
+        def read(offset: int, length: int) -> bytes:
+            self.file.seek(start + offset)
+            return self.file.read(length)
+
+        return read
+
+
+def from_store(store: Path, image_id: str, fallback: Callable[[], LocalImage]) -> LocalImage:
+    """Read an image from Podman's storage folder, which is much faster than exporting it."""
+    index = stored_layers.read_index(store, image_id)
+    if index is None:
+        return fallback()
+    layers = stored_layers.open_layers(store)
+    readers = {e.digest: layers[e.digest].read for e in index.layers if e.digest in layers}
+    return LocalImage(index, readers, fallback)
+
+
+def from_archive(archive: ScratchFile) -> LocalImage:
+    """Read the output of ``docker save``, in the layout of Docker 25 or the earlier one."""
+    archive.file.seek(0)
+    try:
+        with tarfile.open(fileobj=archive.file, mode="r:") as tar:
+            listing = _extract(tar, "manifest.json").read()
+            entry = msgspec.json.decode(listing, type=list[_ArchiveEntry])[0]
+            config = _extract(tar, entry.config).read(image_index.CONFIG_MAX_BYTES)
+            layers = [_archived_layer(archive, _extract(tar, e)) for e in entry.layers or ()]
+    except (tarfile.TarError, LookupError, msgspec.MsgspecError) as error:
+        raise ImageError(f"cannot read the archive of the image: {error}") from error
+    return from_layers(config, layers)
+
+
+def from_layers(config: bytes, layers: list[tuple[ReadRange, int]]) -> LocalImage:
+    """Return the image with this configuration, given the reader and size of each tar."""
+    digests = image_index.diff_ids(config)
+    if len(digests) != len(layers):
+        problem = f"it has {len(layers)} layers, but its configuration lists {len(digests)}"
+        raise ImageError(f"cannot use image {image_index.sha256_digest(config)}: {problem}")
+    readers = {digest: read for digest, (read, _) in zip(digests, layers, strict=True)}
+    return LocalImage(ImageIndex(config, tuple(size for _, size in layers)), readers)
+
+
+def decompress_layer(blob: IO[bytes]) -> tuple[ReadRange, int]:
+    """Copy a plain, gzip or zstd layer to a temporary tar; return its reader and size."""
+    from edge.blobs.packs import zstd  # type: ignore[attr-defined]
+
+    magic, scratch = blob.read(len(ZSTD_MAGIC)), ScratchFile()
+    blob.seek(0)
+    if magic.startswith(GZIP_MAGIC):
+        blob = cast("IO[bytes]", gzip.GzipFile(fileobj=blob, mode="rb"))
+    elif magic == ZSTD_MAGIC:
+        blob = cast("IO[bytes]", zstd.ZstdFile(blob))
+    try:
+        shutil.copyfileobj(blob, scratch.file, COPY_BYTES)
+        scratch.file.flush()
+    except (OSError, EOFError, zlib.error, zstd.ZstdError) as error:
+        raise ImageError(f"cannot unpack a layer in {tempfile.gettempdir()}: {error}") from error
+    return scratch.reader(), scratch.file.tell()
+
+
+def _archived_layer(archive: ScratchFile, member: IO[bytes]) -> tuple[ReadRange, int]:
+    is_compressed = member.read(len(ZSTD_MAGIC)).startswith((GZIP_MAGIC, ZSTD_MAGIC))
+    member.seek(0)
+    if is_compressed:
+        return decompress_layer(member)
+    place = member.raw  # type: ignore[attr-defined]  # has any link to another member resolved
+    return archive.reader(place.offset), place.size
+
+
+def _extract(tar: tarfile.TarFile, name: str) -> IO[bytes]:
+    file = tar.extractfile(name)
+    if file is None:
+        raise KeyError(f"{name} is not a file")
+    return file

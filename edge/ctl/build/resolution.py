@@ -1,0 +1,142 @@
+"""Resolves the images of a manifest that have no registry: built, pinned or local ones."""
+
+import os
+import platform
+from collections.abc import Sequence
+from functools import cached_property
+from pathlib import Path
+
+from edge import manifest
+from edge.api.nodes import NodeRow
+from edge.ctl.build import engine, hub_images
+from edge.ctl.build.engine import Engine
+from edge.ctl.build.hub_images import ExtraLabels
+from edge.ctl.build.local_images import LocalImage
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.errors import ConfigError, ImageError
+from edge.manifest import Draft, Manifest
+from edge.manifest.drafts import Build
+from edge.model import Image, PlatformImage, Workload
+from edge.placement import platforms
+from edge.text_utils import join_truncated
+
+MACHINE_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7"}
+
+
+class ImageBuilder:
+    """Builds or finds the images of one manifest. It uploads nothing."""
+
+    def __init__(
+        self, opened: Fleet, parsed: Manifest, nodes: Sequence[NodeRow], labels: ExtraLabels
+    ) -> None:
+        self._opened, self._manifest = opened, parsed
+        self._nodes, self._labels = nodes, labels
+        self._built: dict[tuple[Build, str], LocalImage] = {}
+        self.local_images: dict[str, LocalImage] = {}
+        """The images that were built or found, by image ID."""
+
+    @cached_property
+    def engine(self) -> Engine:
+        """The container engine, which is looked for on first use."""
+        return engine.find_engine(os.environ)
+
+    def resolve(self, name: str) -> Image:
+        """Return the image of this name; raise `ManifestError` at the line that names it."""
+        drafts = [each for each in self._manifest.workloads if name in {each.image, each.disk}]
+        draft = next((each for each in drafts if each.build), drafts[0])
+        reference = manifest.reference(name)
+        for deployment in self._opened.ledger.deployments.values() if reference.digest else ():
+            for image, _ in hub_images.stored_platforms(deployment.workloads).values():
+                if (image.reference, image.digest) == (reference.name, reference.digest):
+                    return image  # as `edgectl show` writes it
+        try:
+            self._check_hub(name)
+            if draft.pinned_build:
+                variants = draft.pinned_build
+            elif draft.build:
+                wanted = self._architectures(drafts) or [_own_architecture()]
+                variants = tuple(self._build(draft, draft.build, each) for each in wanted)
+            else:
+                variants = (self._find(name, self._architectures(drafts)),)
+        except (ConfigError, ImageError) as error:
+            raise manifest.image_error(self._manifest, name, str(error)) from error
+        before = self._opened.ledger.deployments.get(self._manifest.name)
+        deployed = [e for workload in (before.workloads if before else ()) for e in workload.images]
+        image = hub_images.make_image(reference, variants)
+        return hub_images.keep_deployed(image, deployed)
+
+    def apply_via_hub(self, workloads: tuple[Workload, ...]) -> tuple[Workload, ...]:
+        """Mark the images of the workloads with ``via_hub``, unless a machine is too old."""
+        wanted = {each.name for each in self._manifest.workloads if each.via_hub}
+        if wanted and not hub_images.stored_platforms(workloads):
+            devices = (
+                hub_images.eligible_devices([e], self._nodes, self._labels) for e in workloads
+            )
+            old = sorted({e.name for group in devices for e in group if hub_images.is_outdated(e)})
+            if self._opened.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+                old.insert(0, "the hub")
+            if old:
+                problem = f"Tutti on {join_truncated(old)} is too old for `via_hub`"
+                result = f"devices pull {join_truncated(sorted(wanted))} from the registry"
+                terminal.print_message(f"warning: {problem}, so {result}; upgrade it")
+                return workloads
+        return tuple(hub_images.with_via_hub(e) if e.name in wanted else e for e in workloads)
+
+    def _check_hub(self, name: str) -> None:
+        if self._opened.hub.info().schema < hub_images.ON_HUB_SCHEMA:
+            advice = "upgrade the hub, or push the image to a registry and name it in `image`"
+            raise ConfigError(f"cannot deploy {name}: the hub is too old to store images; {advice}")
+
+    def _architectures(self, drafts: Sequence[Draft]) -> list[str]:
+        """Return the architectures of the eligible devices, or else of all devices."""
+        groups = [[each.template] for each in drafts]
+        if self._manifest.together:
+            groups = [[each.template for each in self._manifest.workloads]]
+        for choice in (groups, [[]]):
+            eligible = (hub_images.eligible_devices(e, self._nodes, self._labels) for e in choice)
+            if names := hub_images.architectures(node for each in eligible for node in each):
+                return names
+        return []
+
+    def _build(self, draft: Draft, build: Build, architecture: str) -> PlatformImage:
+        folder, builder = Path(self._manifest.file).parent, self.engine
+        problem = f"cannot build {draft.name} for {architecture}"
+        if (build, architecture) not in self._built:
+            context = os.path.normpath(folder / build.context)
+            step = f"building {context} for {architecture} with {builder.kind}"
+            terminal.print_message(f"{draft.name}: {step}")
+            try:
+                image = builder.build(build, folder, draft.image, architecture)
+            except (ImageError, OSError) as error:
+                raise ImageError(f"{problem}: {error}") from error
+            self._built[build, architecture] = image
+        variant = self._add(self._built[build, architecture])
+        if platforms.select_platform([variant], architecture) is None:
+            advice = f"use a base image that exists for {architecture}, without `FROM --platform`"
+            raise ImageError(f"{problem}: the result is for {variant.architecture}; {advice}")
+        return variant
+
+    def _find(self, name: str, wanted: Sequence[str]) -> PlatformImage:
+        problem = f"cannot use {name}: no registry answers on localhost, and"
+        if manifest.reference(name).digest:
+            raise ImageError(f"{problem} no deployment has this digest; remove the digest")
+        image = self.engine.find_image(name)
+        if image is None:
+            advice = f"build it, or choose another engine with {engine.BUILDER_VARIABLE}"
+            raise ImageError(f"{problem} {self.engine.kind} has no such image; {advice}")
+        variant = self._add(image)
+        if wanted and not any(platforms.select_platform([variant], each) for each in wanted):
+            mismatch = f"it is for {variant.architecture}, and the devices are {', '.join(wanted)}"
+            advice = f"build it with --platform linux/{wanted[0]}, or use `build`"
+            raise ImageError(f"cannot use {name}: {mismatch}; {advice}")
+        terminal.print_message(f"{name}: using the image in the local {self.engine.kind}")
+        return variant
+
+    def _add(self, image: LocalImage) -> PlatformImage:
+        self.local_images[image.index.image_id] = image
+        return hub_images.describe_platform(image.index)
+
+
+def _own_architecture() -> str:
+    return MACHINE_ARCHITECTURES.get(platform.machine(), platform.machine())

@@ -1,0 +1,139 @@
+"""Uploads the images and layers that the hub lacks. It runs before anything is signed."""
+
+from collections.abc import Sequence
+from contextlib import closing, suppress
+from typing import BinaryIO
+
+from edge import units
+from edge.blobs.hub_client import BlobClient
+from edge.ctl.build import hub_images, registry_copy
+from edge.ctl.build.local_images import LocalImage
+from edge.ctl.build.resolution import ImageBuilder
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import progress_bar, terminal
+from edge.ctl.registry.resolver import ImageResolver, Logins
+from edge.errors import ConfigError, EdgeError, ImageError, RequestError, TemporaryError
+from edge.model import Image, PlatformImage, Workload
+from edge.text_utils import pluralise
+
+DELTA_MIN_BYTES = 256 << 10
+"""Less than this is uploaded whole, because reading the previous image would take longer."""
+PUSH_ADVICE = "run `edgectl push` on the machine that built it"
+
+
+class ImageUploader:
+    """Finds a manifest's images on this machine or in their registries, and uploads them."""
+
+    def __init__(
+        self, opened: Fleet, builder: ImageBuilder, resolver: ImageResolver, logins: Logins
+    ) -> None:
+        self._opened, self._builder = opened, builder
+        self._resolver, self._logins = resolver, logins
+        self.local_images = builder.local_images
+        """The images that were built or found on this machine, by image ID."""
+
+    def cache_configs(self, workloads: Sequence[Workload], deployed: Sequence[Workload]) -> None:
+        """Cache the configurations of images without a registry, for their ports and volumes."""
+        cache, needed = self._resolver.cache, hub_images.stored_platforms(workloads)
+        with closing(self._opened.hub.new_blob_client()) as hub:
+            for image_id, (image, _) in (hub_images.stored_platforms(deployed) | needed).items():
+                if not hub_images.has_no_registry(image) or cache.get(image_id) is not None:
+                    continue
+                local = self.local_images.get(image_id)
+                try:
+                    cache.put(
+                        image_id, (local.index if local else hub.fetch_index(image_id)).config
+                    )
+                except RequestError:
+                    if image_id in needed:
+                        cache.put(image_id, self._load(*needed[image_id]).index.config)
+
+    def upload(self, workloads: Sequence[Workload], deployed: Sequence[Workload]) -> None:
+        """Upload what the hub lacks of the workloads' images; ``deployed`` has the old ones."""
+        wanted, old = map(hub_images.stored_platforms, (workloads, deployed))
+        if not wanted:
+            return
+        with closing(self._opened.hub.new_blob_client()) as hub:
+            stored = hub.query(images=wanted).images
+            for image, platform in (pair for key, pair in wanted.items() if key not in stored):
+                place = (image.reference, platform.architecture)
+                previous = [
+                    k for k, (i, p) in old.items() if (i.reference, p.architecture) == place
+                ]
+                local = self._load(image, platform)
+                problem = f"cannot upload {image.reference}"
+                try:
+                    self._upload_image(hub, local, place, previous)
+                except TemporaryError as error:
+                    advice = "nothing was signed; run the command again to resume"
+                    raise type(error)(f"{problem}: {error}; {advice}") from error
+                except RequestError as error:
+                    message = f"{problem}: {error}; nothing was signed"
+                    raise RequestError(error.status, error.reason, message) from error
+
+    def _load(self, image: Image, platform: PlatformImage) -> LocalImage:
+        if platform.image_id in self.local_images:
+            return self.local_images[platform.image_id]
+        if not hub_images.has_no_registry(image):
+            return registry_copy.download(self._resolver, self._logins, image.reference, platform)
+        if local := self._find_in_engine(platform.image_id):
+            return local
+        problem = f"cannot find {image.reference} for {platform.architecture} on the hub or here"
+        raise ImageError(f"{problem}; {PUSH_ADVICE}, or build it again with --build")
+
+    def _find_in_engine(self, image_id: str) -> LocalImage | None:
+        with suppress(ConfigError, ImageError):
+            local = self._builder.engine.find_image(image_id)
+            if local is not None and local.index.image_id == image_id:
+                return local
+        return None
+
+    def _upload_image(
+        self, hub: BlobClient, image: LocalImage, place: tuple[str, str], previous: Sequence[str]
+    ) -> None:
+        name, architecture = place
+        sizes = {each.digest: each.size for each in image.index.layers}
+        stored = hub.query(blobs=sizes).pack_sizes
+        missing = {digest: size for digest, size in sizes.items() if digest not in stored}
+        total, done, sent = sum(missing.values()), 0, 0
+        bases = {}
+        if previous and total >= DELTA_MIN_BYTES and image.index.image_id in self.local_images:
+            bases = self._open_bases(hub, previous[0], list(sizes))
+        step = f"uploading {pluralise(len(missing), 'layer')} of {name}"
+        with progress_bar.show_progress(name) as report:
+            for digest, size in missing.items():
+
+                def progress(count: int, before: int = done) -> None:
+                    report(step, (before + count) / max(total, 1))
+
+                progress(0)
+                sent += hub.upload_blob(digest, image.open_layer(digest), bases, progress)
+                done += size
+        hub.upload_index(image.index)
+        summary = f"{len(missing)} of {pluralise(len(sizes), 'layer')} new"
+        terminal.print_message(
+            f"{name} ({architecture}): {summary}, {units.format_size(sent)} uploaded"
+        )
+
+    def _open_bases(
+        self, hub: BlobClient, image_id: str, kept: Sequence[str]
+    ) -> dict[str, BinaryIO]:
+        """Return the replaced layers of the old image that both the engine and the hub have."""
+        old = self._find_in_engine(image_id)
+        if old is None:
+            return {}
+        replaced = [each.digest for each in old.index.layers if each.digest not in kept]
+        stored = hub.query(blobs=replaced).pack_sizes
+        with suppress(ImageError):
+            return {each: old.open_layer(each) for each in replaced if each in stored}
+        return {}
+
+
+def warn_about_missing_images(opened: Fleet, workloads: Sequence[Workload]) -> None:
+    """Warn about images that the hub lost. A rollback goes ahead, as devices may have them."""
+    wanted = hub_images.stored_platforms(workloads)
+    with suppress(EdgeError), closing(opened.hub.new_blob_client()) as hub:
+        stored = hub.query(images=wanted).images
+        for name in sorted({e.reference for key, (e, _) in wanted.items() if key not in stored}):
+            problem = f"the hub no longer has {name}, so a device that lacks it may not start it"
+            terminal.print_message(f"warning: {problem}; {PUSH_ADVICE}")
