@@ -42,6 +42,7 @@ COMMANDS = {
     "show": ("apply:show", "Print the manifest of a deployment."),
     "convert": ("convert:convert", "Convert a Compose file to a manifest."),
     "deploy": ("deploy:deploy", "Sign and deploy a manifest."),
+    "push": ("push:push", "Build images and upload them to the hub."),
     "rollout": ("rollout:rollout", "Watch, pause or roll back a rollout."),
     "scale": ("scale:scale", "Change a workload's number of replicas."),
     "stop": ("scale:stop", "Stop a deployment or workload, and keep its data."),

@@ -70,10 +70,9 @@ def _file_names(deployment: str, workload: Workload) -> dict[str, str]:
 
 def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
     table: dict[str, Any] = {"failover": workload.failover} | msgspec.to_builtins(workload)
-    for name in ("name", "values"):
-        table.pop(name, None)
+    table = {key: value for key, value in table.items() if key not in {"name", "values"}}
     table["image"] = _image(workload.image)
-    if any(each.on_hub and not hub_images.has_no_registry(each) for each in workload.images):
+    if hub_images.without_via_hub(workload)[0] != workload:
         table["via_hub"] = True
     if workload.disk:
         table["disk"], table["qemu"] = _image(workload.disk), table.pop("image")

@@ -2,21 +2,25 @@
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.ctl.apply import fleet_file, pins
+from edge import files
+from edge.ctl.apply import build_pins, fleet_file, pins
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import kubernetes, manifests
 from edge.ctl.home import contexts
-from edge.errors import ManifestError
+from edge.ctl.output import terminal
+from edge.errors import ManifestError, StoreError
 from edge.manifest import Manifest
 from edge.manifest.fields import combined_error
+from edge.model import Workload
 
+LOCK_FILE_MODE = 0o644  # like other files in git
 MANIFESTS_MAX = 1000
 MANIFEST_SUFFIXES = frozenset({".toml", *manifests.YAML_SUFFIXES})
 WORKLOAD_HEADER_PATTERN = re.compile(r"^[ \t\[]*workload\b", re.MULTILINE)
@@ -41,18 +45,57 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
         return tuple(f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
 
 
-def read_manifest_folder(path: Path) -> ManifestFolder:
+def read_manifest_folder(path: Path, *, prefers_build: bool = False) -> ManifestFolder:
     """Read a folder of manifests.
 
     If the folder's ``fleet.toml`` sets ``images_from``, images are pinned to the digests in
-    ``images.lock``.
+    ``images.lock``. Builds are pinned in any folder, unless ``prefers_build`` is set.
     """
-    folder, file = read_unpinned_folder(path), path / pins.LOCK_FILE_NAME
-    if not folder.fleet.images_from:
+    folder = read_unpinned_folder(path, prefers_build=prefers_build)
+    pinned, is_promoted = folder.manifests, bool(folder.fleet.images_from)
+    if not (is_promoted or _has_builds(folder)):
         return folder
-    digests = pins.parse_lock_file(_read(file) if file.exists() else "", file=str(file))
-    pinned = tuple(pins.apply_pinned_digests(each, digests) for each in folder.manifests)
+    digests, builds = _read_lock_file(path)
+    if is_promoted:
+        pinned = tuple(pins.apply_pinned_digests(each, digests) for each in pinned)
+    if not prefers_build:
+        pinned = tuple(
+            build_pins.apply_pinned_builds(each, builds, is_required=is_promoted) for each in pinned
+        )
     return replace(folder, manifests=pinned)
+
+
+def write_pinned_builds(folder: ManifestFolder, workloads: Iterable[Workload]) -> None:
+    """Pin the images that were built for a folder in its ``images.lock``, if they changed."""
+    if not _has_builds(folder):
+        return
+    path = Path(folder.path)
+    digests, before = _read_lock_file(path)
+    builds = build_pins.collect_builds(folder.manifests, workloads)
+    if builds == before:
+        return
+    try:
+        write_lock_file(path, digests, builds)
+    except (OSError, StoreError) as error:
+        terminal.print_message(f"warning: the next run will build the images again: {error}")
+    else:
+        terminal.print_message(f"pinned the builds in {path / pins.LOCK_FILE_NAME}; commit it")
+
+
+def write_lock_file(path: Path, digests: pins.ImagePins, builds: build_pins.BuildPins) -> None:
+    """Replace the ``images.lock`` in a folder."""
+    content = pins.format_lock_file(digests) + build_pins.format_builds(builds)
+    files.write(path / pins.LOCK_FILE_NAME, content.encode(), mode=LOCK_FILE_MODE)
+
+
+def _read_lock_file(path: Path) -> tuple[pins.ImagePins, build_pins.BuildPins]:
+    file = path / pins.LOCK_FILE_NAME
+    text = _read(file) if file.exists() else ""
+    return pins.parse_lock_file(text, file=str(file)), build_pins.parse_builds(text, file=str(file))
+
+
+def _has_builds(folder: ManifestFolder) -> bool:
+    return any(draft.build for each in folder.manifests for draft in each.workloads)
 
 
 def check_file_deployable_alone(file: Path, fleet: str) -> None:
@@ -71,14 +114,15 @@ def check_file_deployable_alone(file: Path, fleet: str) -> None:
         raise ManifestError(f"{problem}; {advice}", file=str(file))
 
 
-def read_unpinned_folder(path: Path) -> ManifestFolder:
+def read_unpinned_folder(path: Path, *, prefers_build: bool = False) -> ManifestFolder:
     """Read a folder of manifests, ignoring the image digests in its ``images.lock``.
 
     Raises one `ManifestError` that lists all errors.
     """
-    files = sorted(file for file in path.glob("[!.]*") if file.is_file())
-    paths = [e for e in files if e.suffix == ".toml" and e.name != fleet_file.FLEET_FILE_NAME]
-    composed, others = _split_yaml([e for e in files if e.suffix in manifests.YAML_SUFFIXES])
+    options = ComposeOptions(is_confined=True, prefers_build=prefers_build)
+    entries = sorted(file for file in path.glob("[!.]*") if file.is_file())
+    paths = [e for e in entries if e.suffix == ".toml" and e.name != fleet_file.FLEET_FILE_NAME]
+    composed, others = _split_yaml([e for e in entries if e.suffix in manifests.YAML_SUFFIXES])
     paths = sorted([*paths, *composed])
     if len(paths) > MANIFESTS_MAX:
         problem = f"cannot read {len(paths)} manifests: the limit is {MANIFESTS_MAX}"
@@ -93,7 +137,7 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
     failed: dict[Path, str] = {}
     for file in paths:
         try:
-            parsed.append(manifests.load_manifest(file, ComposeOptions(is_confined=True)))
+            parsed.append(manifests.load_manifest(file, options))
         except ManifestError as error:
             failed[file] = str(error)
     # A file that a workload mounts is data, even if it looks like a Compose file.
@@ -104,7 +148,7 @@ def read_unpinned_folder(path: Path) -> ManifestFolder:
     if errors:
         raise combined_error(errors)
     fleet, names = _fleet(path), tuple(file.name for file in others)
-    unread = (e for e in files if e.suffix not in MANIFEST_SUFFIXES and e not in mounted)
+    unread = (e for e in entries if e.suffix not in MANIFEST_SUFFIXES and e not in mounted)
     return ManifestFolder(
         manifests=tuple(parsed),
         fleet=fleet,

@@ -15,6 +15,7 @@ from edge.manifest.fields import convert_or_raise_at
 from edge.registry import access
 
 LOCK_FILE_NAME = "images.lock"
+LOCK_FILE_KEYS = {"images": "", "builds": ""}
 MAX_PINNED_IMAGES = 5000
 ImagePins = Mapping[str, str]
 """Image reference (``registry/name:tag``) → the digest that the tag is pinned to."""
@@ -22,7 +23,7 @@ ImagePins = Mapping[str, str]
 
 def parse_lock_file(text: str, *, file: str = LOCK_FILE_NAME) -> ImagePins:
     """Parse ``images.lock``; raise `ManifestError` with a line number."""
-    root = parser.load_toml_table(text, file, {"images": ""})
+    root = parser.load_toml_table(text, file, LOCK_FILE_KEYS)
     digests = {}
     for name, value, at in root.read_entries("images", MAX_PINNED_IMAGES):
         reference = f"{name}@{convert_or_raise_at(value, scalars.parse_text, at)}"
@@ -32,7 +33,7 @@ def parse_lock_file(text: str, *, file: str = LOCK_FILE_NAME) -> ImagePins:
 
 def format_lock_file(pins: ImagePins) -> str:
     lines = (" = ".join(map(toml.format_value, pin)) for pin in sorted(pins.items()))
-    return "\n".join(("# Written by `edgectl pin`.", "[images]", *lines, ""))
+    return "\n".join(("# Written by edgectl.", "[images]", *lines, ""))
 
 
 def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) -> ImagePins:
@@ -43,7 +44,8 @@ def staging_digests(wanted: Iterable[Manifest], staged: Iterable[Deployment]) ->
         known.setdefault(f"{image.reference}:{image.tag}", set()).add(image.digest)
     digests_by_tag = {}
     for parsed in wanted:
-        for name in filter(_tag, manifest.images(parsed)):
+        built = {each.image for each in parsed.workloads if each.build}
+        for name in (each for each in manifest.images(parsed) if _tag(each) and each not in built):
             digests = known.get(_tag(name), set())
             if len(digests) != 1:
                 how = "runs the image with several digests" if digests else "does not run the image"
@@ -64,7 +66,10 @@ def apply_pinned_digests(parsed: Manifest, pins: ImagePins) -> Manifest:
             raise manifest.image_error(parsed, name, problem)
         return f"{tag}@{pins[tag]}"
 
-    drafts = (replace(w, image=pin(w.image), disk=pin(w.disk)) for w in parsed.workloads)
+    drafts = (
+        each if each.build else replace(each, image=pin(each.image), disk=pin(each.disk))
+        for each in parsed.workloads
+    )
     return replace(parsed, workloads=tuple(drafts))
 
 

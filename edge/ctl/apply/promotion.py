@@ -2,17 +2,16 @@
 
 from pathlib import Path
 
-from edge import files, names
-from edge.ctl.apply import fleet_file, folder, pins
+from edge import manifest, names
+from edge.ctl.apply import build_pins, fleet_file, folder, pins
 from edge.ctl.apply.folder import ManifestFolder
 from edge.ctl.apply.pins import ImagePins
+from edge.ctl.build import hub_images
 from edge.ctl.deploy import watch
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.documents import Deployment
 from edge.errors import ConfigError
-
-LOCK_FILE_MODE = 0o644  # like other files in git
 
 
 def pin_images(opened: Fleet, path: Path) -> ImagePins:
@@ -29,9 +28,10 @@ def pin_images(opened: Fleet, path: Path) -> ImagePins:
     opened.refresh_keys_and_documents("deployment/")
     staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
     digests = pins.staging_digests(target.manifests, staged)
-    content = pins.format_lock_file(digests).encode()
-    files.write(path / pins.LOCK_FILE_NAME, content, mode=LOCK_FILE_MODE)
-    return digests
+    builds = build_pins.collect_builds(target.manifests, (w for e in staged for w in e.workloads))
+    folder.write_lock_file(path, digests, builds)
+    built = (hub_images.make_image(manifest.reference(name), e) for name, e in builds.items())
+    return {**digests, **{each.reference: each.digest for each in built}}
 
 
 def _require_healthy(opened: Fleet, source: ManifestFolder, name: str) -> Deployment:

@@ -8,12 +8,18 @@ from msgspec.structs import replace
 
 from edge import files
 from edge.ctl.apply import changeset, export, mounted_files, promotion
-from edge.ctl.apply.folder import read_manifest_folder
+from edge.ctl.apply.folder import read_manifest_folder, write_pinned_builds
 from edge.ctl.commands.plan import EXIT_CODE_OPTION, errors_exit_as_failure, exit_if_changed
 from edge.ctl.deploy import data_warnings, evictions, local_folders, overrides, submission
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    DURATION_PARAM,
+    GlobalOptions,
+    build_option,
+    global_options,
+)
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
@@ -28,6 +34,7 @@ from edge.errors import ConfigError
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
+@build_option
 @EXIT_CODE_OPTION
 @global_options
 def apply(  # noqa: PLR0913 - one parameter for each option
@@ -39,15 +46,17 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
+    prefers_build: bool,
     exit_code: bool,
 ) -> None:
     """Deploy every changed manifest in FOLDER, and watch the rollouts.
 
     All files are validated before anything is signed. An optional fleet.toml in FOLDER sets device
     labels and each site's quorum voters. --prune deletes the deployments that were applied from
-    this folder earlier and whose manifests are gone.
+    this folder earlier and whose manifests are gone. An image is built only if images.lock does not
+    pin it yet, or with --build.
     """
-    manifest_folder = read_manifest_folder(folder)
+    manifest_folder = read_manifest_folder(folder, prefers_build=prefers_build)
     for warning in manifest_folder.warnings:
         terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
@@ -70,6 +79,8 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             terminal.print_message(f"warning: {warning}")
         changeset.confirm_changes(change, fleet_name, is_yes=yes)
         changeset.submit_changes(fleet, change, timeout)
+        workloads = (each for draft in change.drafts for each in draft.deployment.workloads)
+        write_pinned_builds(manifest_folder, workloads)
         watched = (*drafts, *(e for e in change.drafts if e.has_failed and e not in drafts))
         changeset.watch_deployments(fleet, watched, timeout, allow_unplaced=allow_unplaced)
     exit_if_changed(exit_code=exit_code, is_changed=bool(change.count))

@@ -91,7 +91,7 @@ def _plan_drafts(
     if file.is_dir():
         from edge.ctl.apply import changeset, folder
 
-        manifest_folder = folder.read_manifest_folder(file)
+        manifest_folder = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
         change = changeset.compute_changes(fleet, manifest_folder, is_dry=True)

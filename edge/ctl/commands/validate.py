@@ -39,7 +39,9 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
     if not files:
         file, compose = default_file.choose(None, compose)
         files = (file,)
-    if compose != ComposeOptions() and any(file.is_dir() for file in files):
+    if compose != ComposeOptions(prefers_build=compose.prefers_build) and any(
+        file.is_dir() for file in files
+    ):
         raise click.UsageError(
             "-f, --env-file, --profile, --without and --on need a file, not a folder"
         )
@@ -67,7 +69,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     from edge.ctl.deploy import manifests
 
     if path.is_dir():
-        content = folder.read_manifest_folder(path)
+        content = folder.read_manifest_folder(path, prefers_build=compose.prefers_build)
         loaded = content.manifests
         for name in content.other_yaml:
             terminal.print_message(f"{name}: skipped, because it is not a Compose file")

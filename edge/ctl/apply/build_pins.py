@@ -1,0 +1,68 @@
+"""The ``[builds]`` table of ``images.lock``, which pins each built image to its image IDs.
+
+A build on a machine without the builder's cache gives a new image ID. Without a pin, every
+`edgectl apply` in CI would start a rollout.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
+import msgspec
+
+from edge import manifest
+from edge.ctl.apply import pins
+from edge.ctl.build import hub_images
+from edge.ctl.output import toml
+from edge.manifest import Draft, Manifest, parser
+from edge.model import PlatformImage, Workload
+
+BuildPins = Mapping[str, tuple[PlatformImage, ...]]
+"""The name of a built image → its image for each architecture."""
+
+
+def parse_builds(text: str, *, file: str) -> BuildPins:
+    """Parse the pinned builds in ``images.lock``; raise `ManifestError` with a line number."""
+    root = parser.load_toml_table(text, file, pins.LOCK_FILE_KEYS)
+    builds = {}
+    for name, value, at in root.read_entries("builds", pins.MAX_PINNED_IMAGES):
+        try:
+            builds[name] = msgspec.convert(value, tuple[PlatformImage, ...])
+        except msgspec.ValidationError as error:
+            advice = "remove it, so that the image is built again"
+            raise at.error(f"cannot read this entry: {error}; {advice}") from error
+    return builds
+
+
+def format_builds(builds: BuildPins) -> str:
+    """Return the text to append to ``images.lock``; "" if there are no builds."""
+    lines = toml.table_lines(msgspec.to_builtins(dict(sorted(builds.items()))))
+    return "\n".join(("", "[builds]", *lines, "")) if builds else ""
+
+
+def apply_pinned_builds(parsed: Manifest, builds: BuildPins, *, is_required: bool) -> Manifest:
+    """Return the manifest with its pinned builds. With ``is_required``, raise if one is missing."""
+
+    def pin(draft: Draft) -> Draft:
+        if draft.build and is_required and not builds.get(draft.image):
+            problem = f"cannot use {draft.image}: it is not in {pins.LOCK_FILE_NAME}"
+            raise manifest.image_error(parsed, draft.image, f"{problem}; run `edgectl pin` first")
+        return replace(draft, pinned_build=builds.get(draft.image, ())) if draft.build else draft
+
+    return replace(parsed, workloads=tuple(map(pin, parsed.workloads)))
+
+
+def collect_builds(wanted: Iterable[Manifest], workloads: Iterable[Workload]) -> BuildPins:
+    """Return the image that the workloads have for each ``build`` in the manifests."""
+    known = {
+        each.image.reference: each.image.platforms
+        for each in workloads
+        if hub_images.has_no_registry(each.image)
+    }
+    builds = {}
+    for parsed in wanted:
+        for name in (each.image for each in parsed.workloads if each.build):
+            if name not in known:
+                problem = f"cannot pin {name}: the staging folder (`images_from`) does not build it"
+                raise manifest.image_error(parsed, name, f"{problem}; apply that folder first")
+            builds[name] = known[name]
+    return builds

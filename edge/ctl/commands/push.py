@@ -1,0 +1,61 @@
+"""`edgectl push`: build images and upload them to the hub, without deploying them."""
+
+from pathlib import Path
+
+import click
+
+from edge.ctl.apply import fleet_file, folder
+from edge.ctl.build import hub_images
+from edge.ctl.compose.selection import NODE_LABEL, ComposeOptions
+from edge.ctl.deploy import default_file, images, manifests
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.options import GlobalOptions, compose_options, global_options
+from edge.ctl.output import terminal
+from edge.manifest import Manifest
+from edge.model import Workload
+
+
+@click.command()
+@click.argument("file", type=click.Path(path_type=Path), required=False)
+@compose_options
+@global_options
+def push(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> None:
+    """Build the images of FILE and upload them to the hub, without deploying them.
+
+    This covers `build`, images named localhost/NAME, and `via_hub`. FILE defaults to
+    tutti.toml or the Compose file in the current folder. If FILE is a folder, its
+    builds are pinned in images.lock for `edgectl apply`.
+    """
+    file, compose = default_file.choose(file, compose)
+    with open_fleet(opts.context) as fleet:
+        if file.is_dir():
+            content = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
+            fleet_file.check_target_fleet(content.fleet, fleet.context.fleet, file=content.path)
+            workloads = _push(fleet, content.manifests, content.fleet.labels)
+            folder.write_pinned_builds(content, workloads)
+        else:
+            labels = {compose.node: {NODE_LABEL: compose.node}} if compose.node else {}
+            workloads = _push(fleet, (manifests.load_manifest(file, compose),), labels)
+    rows = [
+        {"image": image.reference, "architecture": platform.architecture, "image_id": image_id}
+        for image_id, (image, platform) in hub_images.stored_platforms(workloads).items()
+    ]
+    if not rows:
+        terminal.print_message(f"nothing to push: all images of {file} come from registries")
+    if rows or opts.is_json:
+        opts.print_table(rows, ("IMAGE", "ARCH", "IMAGE ID"), [tuple(e.values()) for e in rows])
+
+
+def _push(
+    fleet: Fleet, parsed: tuple[Manifest, ...], labels: hub_images.ExtraLabels
+) -> list[Workload]:
+    fleet.refresh_keys_and_documents("deployment/")
+    nodes, pushed = fleet.hub.nodes(), list[Workload]()
+    for each in parsed:
+        lookup = images.ManifestImages(fleet, each)
+        workloads = lookup.resolve_workloads(nodes, labels)
+        if lookup.uploader is not None:
+            before = fleet.ledger.deployments.get(each.name)
+            lookup.uploader.upload(workloads, before.workloads if before else ())
+        pushed += workloads
+    return pushed
