@@ -21,10 +21,7 @@ def test_registry_defaults_to_docker_hub(image, reference):
     assert result.content["workload"]["web"]["image"] == reference
 
 
-def test_build_needs_an_image():
-    with pytest.raises(ManifestError, match="push it to a registry and name it"):
-        converted("services: {web: {build: .}}")
-    assert "build and push example.org/web:1" in conversion_notices("build: .")
+def test_a_service_needs_an_image_or_a_build():
     with pytest.raises(ManifestError, match="write `image: …`"):
         converted("services: {web: {restart: always}}")
 
