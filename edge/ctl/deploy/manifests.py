@@ -347,7 +347,9 @@ def _downgrade_for_old_machines(
 
     Prints what is lost, and which machines to upgrade.
     """
-    has_built = any(hub_images.has_no_registry(e) for w in request.workloads for e in w.images)
+    has_built = any(
+        hub_images.has_no_registry(e) for w in request.workloads for e in w.program_images
+    )
     if has_built or not request.is_compose:  # no downgrade gets a built image to an old device
         return request
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
