@@ -12,6 +12,8 @@ To be independent and to recover from a power loss, each machine has:
 """
 
 import json
+import os
+import shlex
 import tempfile
 from pathlib import Path
 
@@ -30,6 +32,8 @@ API_IDLE_TIMEOUT = 5  # seconds, as in Podman's systemd unit
 CONTAINER_ID_LENGTH = 64
 CONTAINERS_CONF, STORAGE_CONF = "containers.conf", "storage.conf"
 REGISTRIES_CONF = "registries.conf"
+PODMAN_ENV_VAR = "EDGE_LAB_PODMAN"
+"""For tests and benchmarks: the path of the Podman that a new lab uses instead of the system's."""
 
 
 def write_config(lab: LabLayout, machine: LabMachine) -> None:
@@ -46,6 +50,9 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     policy = folder / ".config" / "containers" / "policy.json"
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
+    if program := os.environ.get(PODMAN_ENV_VAR):
+        script = f'#!/bin/sh\nexec {shlex.quote(program)} "$@"\n'
+        files.write(_override_dir(machine) / "podman", script.encode(), mode=SCRIPT_FILE_MODE)
 
 
 def hooks_dir(machine: LabMachine) -> Path:
@@ -73,7 +80,7 @@ def podman_global_args(machine: LabMachine) -> tuple[str, ...]:
 def podman_environment(machine: LabMachine) -> dict[str, str]:
     """Return the environment that points Podman at the machine's configuration."""
     return {
-        "PATH": programs.SEARCH_PATH,
+        "PATH": f"{_override_dir(machine)}:{programs.SEARCH_PATH}",
         "HOME": str(machine.podman_config_dir),
         "CONTAINERS_CONF": str(machine.podman_config_dir / CONTAINERS_CONF),
         "CONTAINERS_STORAGE_CONF": str(machine.podman_config_dir / STORAGE_CONF),
@@ -101,6 +108,10 @@ def find_oci_runtime() -> Path:
         if path := programs.find_program(name):
             return Path(path)
     raise LabError("cannot run containers here: install runc (apt-get install runc)")
+
+
+def _override_dir(machine: LabMachine) -> Path:
+    return machine.podman_config_dir / "override"
 
 
 def _storage_driver(lab: LabLayout) -> str:
