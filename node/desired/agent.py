@@ -127,7 +127,7 @@ class Agent:
         inputs = DesiredStateInput(
             places=self.assigned,
             unreadable=self._unreadable(),
-            assignment=ledger.assignment,
+            assignment=self.rollouts.current_assignment(self.assigned, policy.limits),
             rollback_policy=policy,
             site=self.site_decision,
             observed=self.observed,

@@ -48,6 +48,8 @@ class DocumentVerifier(Struct, kw_only=True):
     """Returns a refusal if a new document is not allowed on this particular device."""
     rejected_revisions: dict[tuple[str, int], str] = field(default_factory=dict)
     """(Deployment name, revision) → why `local_check` rejected that revision."""
+    expects_late_documents: bool = True
+    """Whether the broker may still deliver what an offline bundle has since replaced."""
 
     def receive(self, payload: bytes, now: float) -> VerifiedDocuments:
         """Verify every signed document in a message; ``now`` is seconds since the epoch."""
@@ -62,6 +64,9 @@ class DocumentVerifier(Struct, kw_only=True):
         transient = UNSTORED_DOCUMENT_TYPES if REPORT_PAYLOAD_TYPE_PREFIX in payload else ()
         verdicts = list(self._verify_all(envelopes, now, transient))
         refused = _noteworthy(verdicts)
+        if self.expects_late_documents and self.ledger.assignment and self.ledger.assignment.ahead:
+            late = {("assignment", "rolled-back"), ("plan", "rolled-back")}
+            refused = tuple(each for each in refused if (each.kind, each.reason) not in late)
         for each in refused:
             self.count_rejection(each)
         accepted = [each for each in verdicts if isinstance(each, Accepted)]

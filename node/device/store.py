@@ -36,6 +36,7 @@ from node.device import checksum
 
 MAX_STATE_FILE_BYTES = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
 ROLLOUT_HEALTH_STATE_FILE = "trials.json"
+OFFLINE_ROLLOUT_FILE = "offline-rollout.json"
 
 
 class _Head(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -197,6 +198,17 @@ class StateStore:
     def discard_rollout_health_state(self) -> None:
         """Move the unreadable state file of rollout health checks to ``damaged/``."""
         self._set_aside(self.folder / ROLLOUT_HEALTH_STATE_FILE)
+
+    def read_offline_rollout_state(self) -> bytes:
+        """Return the saved state of a rollout without the hub, or b"" if missing or damaged."""
+        with suppress(StoreError):
+            path = self.folder / OFFLINE_ROLLOUT_FILE
+            return checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b""
+        return b""
+
+    def write_offline_rollout_state(self, content: bytes) -> None:
+        """Save the state of a rollout without the hub."""
+        checksum.write(self.folder / OFFLINE_ROLLOUT_FILE, content)
 
     def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""

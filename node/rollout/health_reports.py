@@ -23,7 +23,12 @@ class PeerHealthReports(Struct):
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
 
-    def add_reports(self, reports: Iterable[Report], deployments: Mapping[str, Deployment]) -> bool:
+    def add_reports(
+        self,
+        reports: Iterable[Report],
+        deployments: Mapping[str, Deployment],
+        max_devices: int = MAX_TRACKED_DEVICES,
+    ) -> bool:
         """Record other devices' verified health reports; return whether they held anything new.
 
         ``deployments`` are the newest stored revisions, by name.
@@ -36,7 +41,9 @@ class PeerHealthReports(Struct):
             for deployment in tracked:
                 result = evidence.seen(report, deployment.name, deployment.version)
                 if result is not None:
-                    is_new |= self._record((deployment.name, deployment.version), result)
+                    is_new |= self._record(
+                        (deployment.name, deployment.version), result, max_devices
+                    )
         return is_new
 
     def results_for_revision(self, deployment: str, version: int) -> tuple[Seen, ...]:
@@ -47,14 +54,14 @@ class PeerHealthReports(Struct):
         """Return whether any device reported the revision as failed."""
         return any(each.bad for each in self.results_for_revision(deployment, version))
 
-    def _record(self, key: tuple[str, int], result: Seen) -> bool:
+    def _record(self, key: tuple[str, int], result: Seen, max_devices: int) -> bool:
         if key not in self.results and len(self.results) >= MAX_TRACKED_DEPLOYMENTS:
             return False
         by_node = self.results.setdefault(key, {})
         before = by_node.get(result.node)
         if before == result or (before and before.bad):
             return False
-        if before is None and len(by_node) >= MAX_TRACKED_DEVICES:
+        if before is None and len(by_node) >= max_devices:
             return False
         by_node[result.node] = result
         return True

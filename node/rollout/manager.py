@@ -8,13 +8,14 @@ once more after a restart.
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
+import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import sealed_text, trust
-from edge.documents import Deployment
+from edge.documents import Assignment, Deployment
 from edge.errors import EdgeError, StoreError, WireError
-from edge.model import Failure, SealedText
+from edge.model import Failure, ReplicaPlace, SealedText
 from edge.names import deployment_of
 from edge.trust import Ledger
 from node.device.device import Device
@@ -24,7 +25,7 @@ from node.rollout.blue_green import BlueReplica, BlueReplicas
 from node.rollout.crash_loops import CrashLoopTracker
 from node.rollout.failures import FailureLog
 from node.rollout.health_reports import PeerHealthReports
-from node.rollout.limits import AssignedReplicas
+from node.rollout.limits import AssignedReplicas, PlacementRules
 from node.rollout.revision_rules import RolloutGates, SignedDeploymentRevisions
 from node.rollout.rollback import RollbackPolicy
 
@@ -40,7 +41,11 @@ class RolloutManager(Struct, kw_only=True):
     bake: BakeTracker = field(default_factory=BakeTracker)
     proofs: PeerHealthReports = field(default_factory=PeerHealthReports)
     crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
+    is_catching_up: bool = True
+    """Whether the neighbours' reports are still to be fetched; cleared by `node.bundles`."""
     _saved: bytes = b""
+    _saved_offline: bytes = b""
+    _removed: tuple[ReplicaPlace, ...] = ()
 
     def load(self) -> None:
         """Load the state of rollout health checks from disk, and count this daemon start."""
@@ -52,6 +57,41 @@ class RolloutManager(Struct, kw_only=True):
             self.device.store.discard_rollout_health_state()
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
+        if self.is_ahead:
+            self._load_offline_state()
+
+    @property
+    def is_ahead(self) -> bool:
+        """Return whether the assignment came in an offline bundle (`node.rollout.offline`)."""
+        assignment = self._ledger.assignment
+        return assignment is not None and assignment.ahead
+
+    def current_assignment(
+        self, current: AssignedReplicas, rules: PlacementRules
+    ) -> Assignment | None:
+        """Return the assignment, without the parts of an offline bundle that must still wait."""
+        assignment = self._ledger.assignment
+        if assignment is None or not assignment.ahead:
+            return assignment
+        from node.rollout import offline
+
+        self._removed = offline.removed_replicas((*self._removed, *current.values()), rules)
+        results = tuple((*key, tuple(e.values())) for key, e in sorted(self.proofs.results.items()))
+        content = msgspec.json.encode(offline.OfflineState(results=results, removed=self._removed))
+        if content != self._saved_offline:
+            with suppress(StoreError):  # a full disk must not prevent a rollback
+                self.device.store.write_offline_rollout_state(content)
+                self._saved_offline = content
+        return offline.current_assignment(assignment, current, self._removed, rules)
+
+    def _load_offline_state(self) -> None:
+        from node.rollout import offline
+
+        self._saved_offline = self.device.store.read_offline_rollout_state()
+        state = offline.decode_state(self._saved_offline)
+        self._removed = state.removed
+        for name, version, results in state.results:
+            self.proofs.results[name, version] = {each.node: each for each in results}
 
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""
@@ -61,6 +101,8 @@ class RolloutManager(Struct, kw_only=True):
             failed_revisions=self.bake.failed_revisions,
             admitted=self.bake.baking_or_passed_revisions,
             failed_slots=self.bake.failed_replica_revisions,
+            is_ahead=self.is_ahead,
+            is_catching_up=self.is_catching_up,
             at=self._time(),
         )
 

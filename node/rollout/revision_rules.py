@@ -45,6 +45,10 @@ class RolloutGates(Struct, frozen=True, kw_only=True):
     """(Replica ID, revision) of each update that this device has already accepted."""
     failed_slots: frozenset[tuple[str, int]] = frozenset()
     """(Replica ID, revision) of each update that failed on this device."""
+    is_ahead: bool = False
+    """Whether the assignment came in an offline bundle, so that no hub steers the rollout."""
+    is_catching_up: bool = False
+    """Whether the neighbours' reports must still be fetched before an offline update begins."""
     at: float | None = None
     """The current time in seconds since the epoch; None if the device's clock is not set."""
 
@@ -92,7 +96,7 @@ def check_revision_change(
     if key in gates.failed_slots or (current is None and key in gates.admitted):
         return REVISION_ALLOWED
     if place.version == newest.version:
-        return _check_update(current, newest, gates, node)
+        return check_update(newest, gates, node, is_running=current is not None)
     if newest.fallback and place.version == newest.fallback:
         return _check_rollback(current, newest, gates)
     problem = f"the hub assigned revision {place.version}, but the newest is {newest.version}"
@@ -115,9 +119,11 @@ def revision_for_failover(
     can_go_back = (newest.name, newest.fallback) in revisions
     if not can_go_back or newest.rollout is None:
         return newest.version
-    if last_revision == newest.fallback or _check_update(None, newest, gates, node).problem:
+    has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
+    if last_revision == newest.fallback or (gates.is_ahead and has_failed):
         return newest.fallback
-    return newest.version
+    is_refused = check_update(newest, gates, node, is_running=False).problem
+    return newest.fallback if is_refused else newest.version
 
 
 def is_maintenance_window_open(window: Window, at: float | None, node: str) -> bool:
@@ -127,9 +133,10 @@ def is_maintenance_window_open(window: Window, at: float | None, node: str) -> b
     return windows.is_open(window, at, node)
 
 
-def _check_update(
-    current: ReplicaPlace | None, newest: Deployment, gates: RolloutGates, node: str
+def check_update(
+    newest: Deployment, gates: RolloutGates, node: str, *, is_running: bool
 ) -> RevisionDecision:
+    """Decide whether a replica may begin the newest revision; a running one needs the window."""
     rollout = newest.rollout
     if rollout is None or not newest.fallback:
         return REVISION_ALLOWED
@@ -141,7 +148,7 @@ def _check_update(
     if problem := _closed_wave(newest, rollout, gates, node):
         return RevisionDecision(problem=problem)
     window = rollout.window
-    if current is None or window is None or is_maintenance_window_open(window, gates.at, node):
+    if not is_running or window is None or is_maintenance_window_open(window, gates.at, node):
         return REVISION_ALLOWED
     return REVISION_DEFERRED
 
