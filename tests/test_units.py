@@ -34,6 +34,7 @@ HIGHEST_IN_IMAGE = {
     "edge-boot-ok.service": 2.2,
     "edge-console.service": 1.7,
     "edge-firstboot.service": 1.6,
+    "edge-import@.service": 1.2,
     "edge-wifi@.service": 2.7,
 }
 PROGRAM = re.compile(r"^(ExecStart|ExecStop)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE)

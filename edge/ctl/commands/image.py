@@ -80,6 +80,9 @@ def list_recipes(opts: GlobalOptions, *, recipes: Path) -> None:
 @HUB_OPTION
 @click.option("--ssh-key", type=PATH_PARAM, help="Enable SSH with this public key.")
 @click.option("--firmware", is_flag=True, help="Include non-free firmware.")
+@click.option(
+    "--usb-import", is_flag=True, help="Import offline bundles from USB drives labelled TUTTI."
+)
 @RECIPES_OPTION
 @click.option(
     "-o", "--output", type=PATH_PARAM, required=True, help="Output file, such as x.img[.zst]."
@@ -93,6 +96,7 @@ def build(  # noqa: PLR0913 - one parameter for each option
     hubs: tuple[str, ...],
     ssh_key: Path | None,
     firmware: bool,
+    usb_import: bool,
     recipes: Path,
     output: Path,
 ) -> None:
@@ -107,7 +111,9 @@ def build(  # noqa: PLR0913 - one parameter for each option
     network_text = read_optional_file(network, FILE_BYTES_MAX) or card.NETWORK_FILE_TEMPLATE
     network_text = card.prepare_network_file(network_text, read_optional_file(wifi, FILE_BYTES_MAX))
     settings = ConfigPartitionFiles(join=join_text, network=network_text)
-    extras = BuildOptions(ssh_key=read_ssh_key(ssh_key), has_firmware=firmware)
+    extras = BuildOptions(
+        ssh_key=read_ssh_key(ssh_key), has_firmware=firmware, has_usb_import=usb_import
+    )
     image_build.check_output_path(output)
     with progress_bar.show_progress("building") as report:
         built = image_build.build_image(selected, extras, settings, output, report)

@@ -13,11 +13,12 @@ class BuildOptions:
     """The command-line options of an image build.
 
     ``ssh_key`` is one public key, or "" for no SSH server. ``has_firmware`` adds the recipe's
-    non-free firmware.
+    non-free firmware. ``has_usb_import`` imports offline bundles from USB drives.
     """
 
     ssh_key: str = ""
     has_firmware: bool = False
+    has_usb_import: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

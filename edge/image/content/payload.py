@@ -35,6 +35,7 @@ def create_rootfs_overlay(recipe: ImageRecipe, options: BuildOptions, folder: Pa
     hook_file.parent.mkdir(parents=True)
     hook_file.write_text(oci_hook.render_hook_json(f"/{wheels.VENV_DIR}/{wheels.SITE_PACKAGES}"))
     configure_ssh(folder, options)
+    configure_usb_import(folder, options)
     normalise_modes_and_mtimes(folder, source_date_epoch(recipe.common))
 
 
@@ -86,6 +87,13 @@ def configure_ssh(payload: Path, options: BuildOptions) -> None:
     keys = payload / "etc" / "tutti" / "authorized_keys"
     keys.parent.mkdir(exist_ok=True)
     keys.write_text(f"{options.ssh_key.strip()}\n")
+
+
+def configure_usb_import(payload: Path, options: BuildOptions) -> None:
+    """Remove the files that mount and import USB drives, unless they were asked for."""
+    if not options.has_usb_import:
+        (payload / "usr/lib/udev/rules.d/90-tutti-import.rules").unlink(missing_ok=True)
+        (payload / SYSTEMD_UNIT_DIR / "edge-import@.service").unlink(missing_ok=True)
 
 
 def normalise_modes_and_mtimes(payload: Path, epoch: int) -> None:

@@ -98,3 +98,11 @@ def test_normalises_file_modes_and_timestamps(tmp_path):
     payload.normalise_modes_and_mtimes(tmp_path, 1000)
     metadata = {p.name: (p.stat().st_mode & 0o777, p.stat().st_mtime) for p in tmp_path.rglob("*")}
     assert metadata == {"sub": (0o755, 1000), "script": (0o755, 1000), "text": (0o644, 1000)}
+
+
+@pytest.mark.parametrize("is_wanted", [False, True])
+def test_usb_drives_are_imported_only_if_the_image_was_built_for_it(tmp_path, is_wanted):
+    payload.copy_system_files(RECIPES.parent, RECIPES / "common", tmp_path / "root")
+    payload.configure_usb_import(tmp_path / "root", BuildOptions(has_usb_import=is_wanted))
+    names = {each.name for each in tmp_path.rglob("*import*")}
+    assert names == ({"90-tutti-import.rules", "edge-import@.service"} if is_wanted else set())
