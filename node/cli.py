@@ -1,7 +1,8 @@
 """Run the device daemon, or show its status.
 
 Exit codes: 0 ok, 1 failure (also if the daemon has written no status), 2 usage,
-4 not allowed (the fleet refused this device), 5 hub unreachable.
+4 not allowed (the fleet refused this device), 5 hub unreachable,
+6 the imported update failed, 7 it has not finished.
 """
 
 # Keep imports light: every command on a device pays for them.
@@ -93,6 +94,7 @@ def parser() -> argparse.ArgumentParser:
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
         ("leave", _leave, "move replicas to other devices at this site before a shutdown"),
+        ("import", _import, "update this site from an offline bundle"),
         ("guard", _guard, "run the watchdog that stops replicas with expired leases (for systemd)"),
         ("boot-ok", _boot_ok, "mark this boot as successful once edge-node and Podman are stable"),
     ):
@@ -103,6 +105,10 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
+    bundle = commands.choices["import"]
+    bundle.add_argument("folder", type=Path, metavar="DIR", help="folder from `bundle export`")
+    text = "seconds to follow the rollout (default 1800)"
+    bundle.add_argument("--within", type=float, default=1800.0, help=text)
     for command in commands.choices.values():
         _add_common(command)
     _add_install(commands)
@@ -264,6 +270,14 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
     finally:
         spool.write_documents(config.run, learned)
     raise last
+
+
+def _import(options: argparse.Namespace, config: Settings) -> int:
+    from node.bundles.import_command import ImportOptions, import_bundle
+
+    as_json = options.output == "json"
+    arguments = ImportOptions(folder=options.folder, timeout=options.within, as_json=as_json)
+    return import_bundle(arguments, config)
 
 
 def _guard(_: argparse.Namespace, config: Settings) -> int:

@@ -17,12 +17,14 @@ from typing import Any
 
 from msgspec import Struct, field, structs
 
+from edge.documents import Report
 from edge.errors import EdgeError, StoreError
 from edge.model import ReplicaStatus, VolumeStatus
 from edge.names import Slot
 from edge.placement import volumes
 from edge.services import firewalls, site_dns
 from node import status
+from node.bundles.activation import BundleActivator, BundleContext
 from node.containers import private_folders
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
@@ -148,6 +150,29 @@ class _Daemon:
         )
         self.telemetry = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
+        self.bundles = self._build_bundles()
+
+    def _build_bundles(self) -> BundleActivator:
+        context = BundleContext(
+            agent=self.agent,
+            settings=self.settings,
+            mesh=self.failover.mesh,
+            statuses=self._statuses,
+            build_report=self._build_report,
+            on_desired_change=self._handle_desired_change,
+            on_new_images=self.wakeup.request_replan,
+            on_status_change=self.site_changed.set,
+        )
+        bundles = BundleActivator(context)
+        self.reconciler.puller.bundles = bundles.sources
+        self.failover.message_handlers.append(bundles.handle_message)
+        self.failover.view_listeners.append(bundles.wake)
+        return bundles
+
+    def _handle_desired_change(self) -> None:
+        self.wakeup.request_container_refresh()
+        self.wakeup.site.set()
+        self.report_due.set()
 
     def _build_host_config(self) -> HostSettings:
         state, run = self.settings.state, self.settings.run
@@ -176,6 +201,7 @@ class _Daemon:
         self.failover.open()
         self.network.set_overlay(self._build_overlay())
         loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
+        loop.add_signal_handler(signal.SIGUSR2, self.bundles.handle_import)
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         await self.network.create_nftables_table(self.settings.hooks)
         await self._check_firewall()
@@ -204,6 +230,7 @@ class _Daemon:
                     self.telemetry.run(),
                     self.custom_metrics.run(),
                     self.renewal.run(),
+                    self.bundles.run(),
                     self._housekeeping(),
                     systemd.ping_watchdog(),
                     HubProxy(agent=self.agent, port=self.settings.mesh_port).run(),
@@ -291,6 +318,7 @@ class _Daemon:
             self.report_due.clear()
             self.site_changed.clear()
             self._write_status()
+            self.bundles.wake()
             if is_for_hub:
                 self.send_due.set()
 
@@ -319,8 +347,13 @@ class _Daemon:
                 task.cancel()
 
     async def _send_report(self) -> bool:
+        report = await self._build_report()
+        return report is not None and await self.hub.send_report(report)
+
+    async def _build_report(self) -> Report | None:
+        """Return the next status report, or None while its counter cannot be saved."""
         if not self._count_start():
-            return False
+            return None
         stored = await self._read_volumes()
         self._refresh_facts()
         report = build_report(
@@ -332,7 +365,7 @@ class _Daemon:
             neighbours=self.failover.failover_loop.neighbour_statuses(),
             active_features=site_dns.encode_status(self.network.dns.lan_status),
         )
-        return await self.hub.send_report(structs.replace(report, volumes=stored))
+        return structs.replace(report, volumes=stored)
 
     async def _list_volumes(self) -> tuple[StoredVolume, ...]:
         return await self.runtime.volumes(self.agent.ledger.deployments.values())
@@ -486,7 +519,11 @@ class _Daemon:
         current = status.build_status(self.agent, self.hub.state, self._statuses())
         current |= {"pid": os.getpid(), "site_view": self.failover.status()}
         own = self.agent.facts
-        current |= {"trouble": own.trouble, "firewall": own.firewall}
+        current |= {
+            "trouble": own.trouble,
+            "firewall": own.firewall,
+            "bundle": self.bundles.status(),
+        }
         return current | {"written_at": seconds_since_boot()}
 
     def _write_status(self) -> None:

@@ -57,6 +57,10 @@ class FailoverService:
     failover_loop: FailoverLoop = field(init=False)
     exchange: DocumentSync = field(init=False)
     """Shares the hub's documents with neighbours while the hub is unreachable."""
+    message_handlers: list[Callable[[str, bytes], bool]] = field(default_factory=list)
+    """Each is offered a neighbour's message, and returns whether it handled it."""
+    view_listeners: list[Callable[[], None]] = field(default_factory=list)
+    """Called when the neighbours' state or gossip changes."""
     _loop: asyncio.AbstractEventLoop = field(init=False)
     _is_proxied: bool = False
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -195,10 +199,13 @@ class FailoverService:
         self.failover_loop.wakeup.set()
         self.wakeups.traffic.set()
         self._changed.set()
+        for listener in self.view_listeners:
+            listener()
 
     def _dispatch(self, messages: MessageBatch) -> None:
-        """Pass each neighbour's message to document sync or else to the failover loop."""
-        if rest := tuple(each for each in messages if not self.exchange.handle_message(*each)):
+        """Pass each neighbour's message to its handler, or else to the failover loop."""
+        handlers = (self.exchange.handle_message, *self.message_handlers)
+        if rest := tuple(e for e in messages if not any(handle(*e) for handle in handlers)):
             self.failover_loop.receive(rest)
 
     def set_uplink_state(self, *, is_connected: bool, is_passed_on: bool) -> None:

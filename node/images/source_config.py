@@ -25,7 +25,14 @@ class HubSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="hub"):
     """The address to try first, such as that of a neighbour's hub proxy."""
 
 
-SourceConfig = HubSourceConfig
+class BundleSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="bundle"):
+    """An offline bundle, or its copy on this device."""
+
+    folder: str
+    pack_key: bytes
+
+
+SourceConfig = BundleSourceConfig | HubSourceConfig
 
 
 class Claim(Struct, frozen=True, kw_only=True):

@@ -1,9 +1,10 @@
 """Opens the sources of packs that the daemon describes. Each client is imported when needed."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from edge.errors import ConfigError
-from node.images.source_config import HubSourceConfig, SourceConfig
+from node.images.source_config import BundleSourceConfig, HubSourceConfig, SourceConfig
 
 if TYPE_CHECKING:
     from edge.blobs.source import PackSource
@@ -16,5 +17,9 @@ def open_source(source: SourceConfig, image_config: bytes) -> "PackSource":
     proves to a neighbour that a layer belongs to the image.
     """
     match source:
+        case BundleSourceConfig():
+            from edge.bundles.source import BundleSource  # noqa: PLC0415
+
+            return BundleSource(Path(source.folder), source.pack_key)
         case HubSourceConfig():
             raise ConfigError(f"cannot read images from the hub yet ({len(image_config)})")

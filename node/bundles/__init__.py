@@ -1,0 +1,1 @@
+"""Offline bundles on a device: `edge-node import`, and rollouts without the hub."""

@@ -1,0 +1,196 @@
+"""``edge-node import``: hands a bundle to the daemon, follows the rollout, saves the reports."""
+
+import json
+import os
+import signal
+import sys
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct
+
+from edge import envelope, files, text_utils
+from edge.bundles import layout, reader, reports
+from edge.bundles.layout import BundleError
+from edge.bundles.reader import Bundle
+from edge.documents import Report
+from edge.errors import ConfigError, EdgeError
+from edge.trust import Accepted, judge
+from node import status
+from node.bundles import documents, progress, staging
+from node.bundles.staging import ImportRecord, Staging
+from node.device.device import Device, open_device_state
+from node.settings import Settings
+
+ROLLOUT_FAILED, TIMED_OUT = 6, 7  # as for edgectl
+POLL_INTERVAL = 0.5  # seconds
+SETTLE_TIME = 2.0
+"""Seconds for which the result must stand, because a late failure rolls other devices back."""
+OFFLINE_GRACE = 30.0
+"""Seconds for which the command waits if only devices that are offline have not finished."""
+DESCRIPTIONS = {
+    "offline": "offline; it is updated when it returns",
+    "receiving": "waiting for it to fetch its documents",
+    "waiting": "waiting for its wave, its maintenance window or a dependency",
+    "disk-full": "cannot store its documents; free space on it",
+    "updating": "updating",
+    "updated": "updated",
+    "failed": "not updated: the new revision failed",
+    "refused": "refused the bundle; run `edge-node events` on it for the reason",
+}
+
+
+class ImportOptions(Struct, frozen=True, kw_only=True):
+    """The arguments of ``edge-node import``."""
+
+    folder: Path
+    timeout: float
+    as_json: bool
+
+
+def import_bundle(options: ImportOptions, settings: Settings) -> int:
+    """Import a bundle and return the exit code."""
+    status.daemon_pid(settings.run)
+    if "bundle" not in status.read(settings.run):
+        advice = "run `systemctl restart edge-node`"
+        raise ConfigError(f"cannot import: the running daemon is of an older release; {advice}")
+    device = open_device_state(settings, None, os.urandom, time.time)
+    ledger = device.ledger
+    bundle = reader.find_bundle(options.folder.resolve(), ledger.fleet, ledger.site_of(ledger.me))
+    if bundle.unfinished:
+        _log(f"warning: the export of {bundle.unfinished} did not finish; using an earlier one")
+    record = _stage(bundle, device, settings)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    states = _follow(record, device, settings, options.timeout)
+    written = _write_reports(bundle, record, settings)
+    code = exit_code(states)
+    if options.as_json:
+        named = {_name(device, each): state for each, state in states.items()}
+        print(json.dumps({"bundle": record.bundle, "devices": named, "reports": written}))
+    updated = sum(each == "updated" for each in states.values())
+    summary = f"{updated} of {text_utils.pluralise(len(states), 'device')} updated"
+    if code == ROLLOUT_FAILED:
+        summary = f"the update failed: {summary}"
+    elif code == TIMED_OUT:
+        summary = f"not finished: {summary}; the rollout continues; import again to follow it"
+    _log(summary)
+    return code
+
+
+def exit_code(states: Mapping[str, str]) -> int:
+    """Return 0 only if every device is updated."""
+    if any(each in {"failed", "refused"} for each in states.values()):
+        return ROLLOUT_FAILED
+    return 0 if set(states.values()) == {"updated"} else TIMED_OUT
+
+
+def _stage(bundle: Bundle, device: Device, settings: Settings) -> ImportRecord:
+    """Verify a bundle and pass it to the daemon, unless the daemon already has it."""
+    area, known = Staging(settings.state), status.read(settings.run)["bundle"]
+    record = documents.describe_import(bundle, device, has_room=area.has_room_for(bundle))
+    earlier = area.read_record()
+    if earlier is not None and earlier.bundle == record.bundle and not known.get("problem"):
+        states = set(known.get("devices", {}).values())
+        is_finished = bool(states) and states <= {"updated", "failed"}
+        is_kept = area.has_copy(earlier) and not earlier.drive and "refused" not in states
+        if is_finished or is_kept:
+            _log(f"bundle {record.bundle} is already imported")
+            return earlier
+    _log(f"verifying {bundle.folder} ({bundle.index.size / 1e6:.1f} MB)")
+    area.stage(bundle, record)
+    os.kill(status.daemon_pid(settings.run), signal.SIGUSR2)
+    if record.drive:
+        _log("there is no room for a copy: leave the drive plugged in until the update ends")
+    else:
+        _log("copied: the drive may be removed now, or left in to receive the devices' reports")
+    return record
+
+
+def _follow(
+    record: ImportRecord, device: Device, settings: Settings, timeout: float
+) -> dict[str, str]:
+    """Print each device's progress until the rollout ends; return the last states."""
+    states, printed = dict.fromkeys(record.devices, "receiving"), dict[str, str]()
+    started_at = active_at = time.monotonic()
+    with suppress(KeyboardInterrupt):
+        while True:
+            current, now = _daemon_progress(record, settings), time.monotonic()
+            states = current.get("devices", states)
+            for each, state in states.items() if current else ():
+                line = f"{_name(device, each)}: {_describe(each, state, device, settings)}"
+                if printed.get(each) != line:
+                    printed[each] = line
+                    _log(line)
+            pending = set(states.values()) - progress.FINAL_STATES
+            active_at = now if pending - {"offline"} else active_at
+            grace = OFFLINE_GRACE if pending else SETTLE_TIME
+            if now - active_at >= grace or now - started_at >= timeout:
+                break
+            if pending and record.drive and not Path(record.drive, layout.INDEX_FILE).exists():
+                advice = "plug it in and import again; the running revisions keep running"
+                raise BundleError(f"the drive with {record.drive} was removed too early; {advice}")
+            time.sleep(POLL_INTERVAL)
+    return states
+
+
+def _daemon_progress(record: ImportRecord, settings: Settings) -> dict[str, Any]:
+    """Return the daemon's progress with an import; empty until the daemon has seen it."""
+    current: dict[str, Any] = status.read(settings.run).get("bundle", {})
+    if current.get("attempt") != record.attempt:
+        return {}
+    if current["problem"]:
+        raise BundleError(current["problem"])
+    if current["is_superseded"]:
+        advice = "follow it with `edgectl rollout status`"
+        raise BundleError(f"the hub or a newer bundle has taken over the rollout; {advice}")
+    return current
+
+
+def _describe(device_id: str, state: str, device: Device, settings: Settings) -> str:
+    """Describe a device's state, with the reasons in its signed report."""
+    verdict = judge(_read_report(device_id, settings), device.ledger, device.clock())
+    report = verdict.document if isinstance(verdict, Accepted) else None
+    details: list[str] = []
+    if isinstance(report, Report) and state == "failed":
+        details = [f"{e.slot} revision {e.version}: {e.reason}" for e in report.failures]
+    if isinstance(report, Report) and state in {"updating", "failed"}:
+        replicas = (each for each in report.replicas if each.reason)
+        details += [f"{e.slot} revision {e.version}: {e.reason}" for e in replicas]
+    return DESCRIPTIONS[state] + (f" ({'; '.join(details)})" if details else "")
+
+
+def _write_reports(bundle: Bundle, record: ImportRecord, settings: Settings) -> int:
+    """Write the collected reports to the drive, and return their number."""
+    try:
+        reader.read_index(bundle.folder)
+    except EdgeError:
+        _log("warning: the drive was removed, so it has no reports; import again to write them")
+        return 0
+    trust = open_device_state(settings, None, os.urandom, time.time).ledger.trust
+    hub_keys = [each.key for each in trust.hubs] if trust else []
+    collected = {e: data for e in record.devices if (data := _read_report(e, settings))}
+    try:
+        for device, data in collected.items():
+            reports.write_report(bundle.folder.parent, device, data, hub_keys)
+    except EdgeError as error:
+        _log(f"warning: the drive lacks some reports: {error}")
+        return 0
+    _log(f"wrote {text_utils.pluralise(len(collected), 'report')}; the drive may be removed")
+    return len(collected)
+
+
+def _read_report(device: str, settings: Settings) -> bytes:
+    path = settings.run / staging.REPORTS_FOLDER / device
+    return files.read(path, at_most=envelope.ENVELOPE_MAX) or b""
+
+
+def _name(device: Device, device_id: str) -> str:
+    enrolled = device.ledger.members.get(device_id)
+    return enrolled.member.name if enrolled else device_id
+
+
+def _log(text: str) -> None:
+    print(f"edge-node: {text_utils.replace_unprintable(text)}", file=sys.stderr)

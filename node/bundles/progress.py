@@ -1,0 +1,64 @@
+"""Derives a device's progress with a bundle from the status of its replicas."""
+
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from edge.documents import Report
+from edge.model import ReplicaPlace, ReplicaStatus
+from node.bundles import messages
+from node.bundles.messages import DeviceState
+from node.desired.agent import Agent
+
+FINAL_STATES = frozenset({"updated", "failed", "refused"})
+_BY_PRIORITY: tuple[DeviceState, ...] = ("updating", "waiting", "failed")
+
+
+def device_state(agent: Agent, statuses: Iterable[ReplicaStatus]) -> DeviceState:
+    """Return the state of the replica that is furthest from the end of its update."""
+    assignment, moved = agent.ledger.assignment, agent.site_decision.ownership.others
+    by_slot = {each.slot: each for each in statuses}
+    places = (e for e in (assignment.replicas if assignment else ()) if e.slot not in moved)
+    states = {_replica_state(place, by_slot.get(place.slot), agent) for place in places}
+    return next((each for each in _BY_PRIORITY if each in states), "updated")
+
+
+def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Agent) -> DeviceState:
+    rollouts, key = agent.rollouts, (place.deployment, place.version)
+    assigned = agent.assigned_revision(place.slot)
+    is_working = status is not None and status.version == assigned and _is_working(status, agent)
+    is_switching = place.slot in agent.disruptive_updates
+    if assigned == place.version and is_working and not is_switching:
+        return "updated"
+    has_failed_here = any((e.deployment, e.version) == key for e in rollouts.failures())
+    if key in agent.intake.rejected_revisions or (has_failed_here and assigned == place.version):
+        return "failed"  # there is no revision to roll back to
+    newest = agent.ledger.deployments.get(place.deployment)
+    is_aborted = newest is not None and rollouts.revision_change_conditions().is_aborted(newest)
+    has_failed = has_failed_here or is_aborted or rollouts.proofs.any_device_reported_failure(*key)
+    if is_switching or assigned == place.version:
+        return "updating"
+    if not has_failed:
+        return "waiting"
+    return "failed" if is_working or not assigned else "updating"
+
+
+def _is_working(status: ReplicaStatus, agent: Agent) -> bool:
+    if status.state in {"ready", "done"}:  # a job
+        return True
+    return status.healthy and not agent.rollouts.bake.baking_revision(status.slot)
+
+
+def without_crash_loops(report: Report) -> Report:
+    """Drop the failures of revisions that passed their bake time, so they start no rollback."""
+    passed = {(each.slot, each.version) for each in report.replicas if each.proved}
+    failures = tuple(e for e in report.failures if (e.slot, e.version) not in passed)
+    return replace(report, failures=failures)
+
+
+def results_digest(report: Report) -> bytes:
+    """Return a digest of the passed and failed revisions in a report; b"" if there are none."""
+    passed = sorted({(e.deployment, e.version) for e in report.replicas if e.proved})
+    failed = sorted({(e.deployment, e.version) for e in without_crash_loops(report).failures})
+    return messages.digest(msgspec.msgpack.encode((passed, failed))) if passed or failed else b""

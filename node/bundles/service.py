@@ -1,0 +1,278 @@
+"""Runs a site's rollout from an offline bundle, on each device.
+
+The device on which a bundle was imported offers it over the mesh. Every device fetches its sealed
+documents from there, announces its progress, and fetches its neighbours' signed reports, which
+open its wave or stop the update (`node.rollout.offline`). The loop is level-triggered, and has no
+timer while nothing is being fetched.
+"""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from typing import Any
+
+from edge.bundles import layout
+from edge.errors import EdgeError, StoreError
+from node.bundles import documents, messages, progress
+from node.bundles.activation import OFFER_KEY, PROGRESS_KEY, BundleContext
+from node.bundles.messages import CHUNK_BYTES, FileRequest, Offer, Progress
+from node.bundles.reports import SiteReports
+from node.bundles.staging import ImportRecord, Staging
+from node.bundles.transfers import FileTransfers
+from node.images.source_config import BundleSourceConfig
+
+STEP_INTERVAL = 0.5
+"""The least seconds between steps, so that a neighbour can fetch a report before it changes."""
+RETRY_DELAY = 5.0  # seconds
+CATCH_UP_MIN, CATCH_UP_MAX = 3.0, 30.0
+"""Seconds for which a device that has just started waits for its neighbours' reports.
+
+The minimum lets their gossip arrive. The maximum keeps one neighbour from blocking the update.
+"""
+
+
+class BundleService:
+    """Applies bundles, serves the one that was imported here, and exchanges reports."""
+
+    def __init__(self, context: BundleContext) -> None:
+        """Read the state of an earlier import."""
+        self.wakeup = asyncio.Event()
+        self.transfers = FileTransfers(send=context.mesh.send_message, read_chunk=self._read_chunk)
+        self.status: dict[str, Any] = {}
+        self._context, self._agent = context, context.agent
+        self._staging = Staging(context.settings.state)
+        self._staging.remove_interrupted_copies()
+        self._reports = SiteReports(context)
+        self._record = self._staging.read_record()
+        self._applied = self._staging.read_applied()
+        self._handled: dict[str, Offer] = {}
+        """Device → its last offer that was accepted or refused."""
+        self._refused, self._problem = "", ""
+        """The ID of the last bundle that could not be applied, and the reason."""
+        self._is_disk_full = False
+        self._fetching: set[str] = set()
+        self._one_download = asyncio.Lock()
+        self._announced: dict[str, bytes] = {}
+        self._started_at = asyncio.get_running_loop().time()
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self.wakeup.clear()
+                await self._step(group)
+                await asyncio.sleep(STEP_INTERVAL)
+                await self.wakeup.wait()
+
+    def sources(self, image_id: str, reader: str) -> Sequence[BundleSourceConfig]:
+        """Return the bundle if it has an image. Every device in the bundle may read it."""
+        record = self._record
+        if record is None or image_id not in record.images or not self._staging.has_copy(record):
+            return ()
+        if reader and not self._is_recipient(reader, record):
+            return ()
+        folder = record.drive or str(self._staging.folder / record.attempt)
+        return (BundleSourceConfig(folder=folder, pack_key=record.pack_key),)
+
+    async def _step(self, group: asyncio.TaskGroup) -> None:
+        self._record = self._staging.read_record()
+        self._apply_own_import()
+        offers = {e: offer for e in self._neighbours() if (offer := self._offer_of(e))}
+        is_active = bool(self._agent.rollouts.is_ahead or offers or self._record)
+        for device in self._neighbours() if is_active else ():
+            offer = offers.get(device) if offers.get(device) != self._handled.get(device) else None
+            if device not in self._fetching and (offer or self._lacks_report(device)):
+                self._fetching.add(device)
+                group.create_task(self._fetch(device, offer))
+        self._update_rollout()
+        if is_active:
+            await self._reports.refresh_own()
+        own = self._own_progress() if is_active else None
+        self._announce(PROGRESS_KEY, own)
+        if self._record is not None and own is not None:
+            self._serve(self._record, own)
+        elif not is_active:
+            self._staging.remove_all(None)
+        self._announce(OFFER_KEY, self._own_offer())
+
+    def _apply_own_import(self) -> None:
+        me, record = self._agent.ledger.me, self._record
+        if record is None or not self._staging.has_copy(record):
+            return
+        offer = Offer(record.bundle, record.attempt)
+        if offer == self._handled.get(me):
+            return
+        if record.drive and not os.access(f"{record.drive}/{layout.CATALOG_FILE}", os.R_OK):
+            self._problem = (
+                f"the daemon cannot read {record.drive}, and there is no room for a copy; "
+                "mount the drive under /media or /mnt, or free space"
+            )
+            return
+        box = self._staging.read_device_file(record, me, 0, layout.DEVICE_FILE_MAX_BYTES)
+        if not self._apply(me, offer, box):
+            asyncio.get_running_loop().call_later(RETRY_DELAY, self.wakeup.set)
+
+    def _apply(self, holder: str, offer: Offer, box: bytes) -> bool:
+        """Apply this device's documents; return False if that should be tried again."""
+        try:
+            content = documents.open_device_file(box, offer.bundle, self._agent.device)
+            self._agent.rollouts.is_catching_up = True  # it may have failed on a neighbour
+            documents.apply_documents(content.batches, self._agent)
+            self._staging.write_applied(offer.bundle)
+        except EdgeError as error:
+            if str(error) != self._problem:
+                self._agent.emit_event("refused", "bundle", str(error))
+            self._refused, self._problem = offer.bundle, str(error)
+            self._is_disk_full = isinstance(error, StoreError)
+            if self._is_disk_full:
+                return False
+        else:
+            if offer.bundle != self._applied:
+                self._agent.emit_event("accepted", "bundle", f"offline bundle {offer.bundle}")
+            self._applied, self._refused, self._problem = offer.bundle, "", ""
+            self._context.on_new_images()
+        finally:
+            self._context.on_desired_change()
+        self._handled[holder] = offer
+        return True
+
+    async def _fetch(self, device: str, offer: Offer | None) -> None:
+        """Fetch the offered documents from a neighbour, or else its report."""
+        if offer is None:
+            is_done = self._reports.add(device, await self.transfers.fetch(device, "report"))
+        else:
+            async with self._one_download:
+                box = await self.transfers.fetch(device, "documents")
+            is_done = bool(box) and self._apply(device, offer, box)
+            if not is_done and self._lacks_report(device):
+                self._reports.add(device, await self.transfers.fetch(device, "report"))
+        if not is_done:
+            self.wakeup.set()
+            await asyncio.sleep(RETRY_DELAY)
+        self._fetching.discard(device)
+        self.wakeup.set()
+
+    def _update_rollout(self) -> None:
+        """Let the rollout rules act on the neighbours' reports."""
+        rollouts, loop = self._agent.rollouts, asyncio.get_running_loop()
+        has_changed = self._reports.record_results()
+        if rollouts.is_catching_up:
+            waited = loop.time() - self._started_at
+            is_complete = not any(map(self._lacks_results, self._neighbours()))
+            if waited >= (CATCH_UP_MIN if is_complete else CATCH_UP_MAX):
+                rollouts.is_catching_up, has_changed = False, True
+            else:
+                self.wakeup.set()
+        if has_changed:
+            self._agent.recompute_desired_state()
+            self._context.on_desired_change()
+
+    def _serve(self, record: ImportRecord, own: Progress) -> None:
+        """Track the site's progress, and remove the copy once no device needs it."""
+        ledger = self._agent.ledger
+        self._reports.save()
+        recipients = (each for each in record.devices if self._is_recipient(each, record))
+        states = {each: self._state_of(each, record, own) for each in recipients}
+        is_handled = self._handled.get(ledger.me) == Offer(record.bundle, record.attempt)
+        is_current = self._applied == record.bundle and self._agent.rollouts.is_ahead
+        is_finished = progress.FINAL_STATES.issuperset(states.values())
+        has_copy = self._staging.has_copy(record)
+        if has_copy and is_handled and (is_finished or not is_current):
+            self._staging.remove_copy(record)
+            has_copy = False
+        is_superseded = not has_copy and not is_current
+        if is_superseded:
+            self._staging.remove_all(record)
+            self.wakeup.set()
+        status = {
+            "id": record.bundle,
+            "attempt": record.attempt,
+            "has_copy": has_copy,
+            "is_superseded": is_superseded,
+            "problem": self._problem if not is_handled or self._refused == record.bundle else "",
+            "devices": states,
+        }
+        if status != self.status:
+            self.status = status
+            self._context.on_status_change()
+
+    def _state_of(self, device: str, record: ImportRecord, own: Progress) -> str:
+        """Return a device's state; a final one only when its last report has arrived."""
+        is_me = device == self._agent.ledger.me
+        announced = own if is_me else self._progress_of(device)
+        if announced is None or announced.bundle != record.bundle:
+            is_same_import = self.status.get("attempt") == record.attempt
+            if is_same_import and self.status["devices"].get(device) == "refused":
+                return "refused"  # announced only while the bundle is offered
+            return "receiving" if is_me or device in self._neighbours() else "offline"
+        is_final = announced.state in progress.FINAL_STATES
+        is_reported = self._reports.is_saved(device, announced.report)
+        if not is_me and device not in self._neighbours():
+            return announced.state if is_final else "offline"
+        return announced.state if is_reported or not is_final else "updating"
+
+    def _own_progress(self) -> Progress | None:
+        signed = self._reports.newest.get(self._agent.ledger.me)
+        digests = (signed.digest, signed.results) if signed else (b"", b"")
+        if self._refused and self._refused != self._applied and self._is_offered(self._refused):
+            return Progress(
+                self._refused, "disk-full" if self._is_disk_full else "refused", *digests
+            )
+        state = progress.device_state(self._agent, self._context.statuses())
+        return Progress(self._applied, state, *digests)
+
+    def _own_offer(self) -> Offer | None:
+        record = self._record
+        if record is None or record.bundle != self._applied or not self._staging.has_copy(record):
+            return None
+        return Offer(record.bundle, record.attempt)
+
+    def _announce(self, key: str, entry: Offer | Progress | None) -> None:
+        body = messages.encode(entry) if entry else b""
+        if body != self._announced.get(key, b""):
+            self._announced[key] = body
+            if body:
+                self._context.mesh.announce(key, body)
+            else:
+                self._context.mesh.withdraw(key)
+
+    def _read_chunk(self, device: str, request: FileRequest) -> bytes:
+        ledger, record = self._agent.ledger, self._record
+        if ledger.is_revoked(device) or ledger.site_of(device) != ledger.site_of(ledger.me):
+            return b""
+        if request.kind == "report":
+            own = self._reports.newest.get(ledger.me)
+            return own.data[request.offset : request.offset + CHUNK_BYTES] if own else b""
+        if record is None or not self._is_recipient(device, record):
+            return b""
+        return self._staging.read_device_file(record, device, request.offset, CHUNK_BYTES)
+
+    def _lacks_report(self, device: str) -> bool:
+        announced, known = self._progress_of(device), self._reports.newest.get(device)
+        if self._record is None or announced is None or not announced.report:
+            return self._lacks_results(device)
+        return known is None or known.digest != announced.report
+
+    def _lacks_results(self, device: str) -> bool:
+        announced, known = self._progress_of(device), self._reports.newest.get(device)
+        return announced is not None and announced.results != (known.results if known else b"")
+
+    def _is_offered(self, bundle: str) -> bool:
+        offers = (self._offer_of(each) for each in self._context.mesh.view.peers)
+        return any(each is not None and each.bundle == bundle for each in offers)
+
+    def _is_recipient(self, device: str, record: ImportRecord) -> bool:
+        return device in record.devices and not self._agent.ledger.is_revoked(device)
+
+    def _neighbours(self) -> list[str]:
+        peers = self._context.mesh.view.peers.values()
+        return [each.device for each in peers if each.state in {"alive", "suspect"}]
+
+    def _offer_of(self, device: str) -> Offer | None:
+        return messages.decode(self._gossip(device, OFFER_KEY), Offer)
+
+    def _progress_of(self, device: str) -> Progress | None:
+        return messages.decode(self._gossip(device, PROGRESS_KEY), Progress)
+
+    def _gossip(self, device: str, key: str) -> bytes:
+        return self._context.mesh.view.gossip.get(device, {}).get(key, b"")

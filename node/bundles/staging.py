@@ -1,0 +1,157 @@
+"""The copy of a bundle that `edge-node import` leaves for the daemon.
+
+The daemon's sandbox hides home folders and /tmp, and a drive may be unplugged. So the bundle is
+copied to ``bundle/ATTEMPT/`` in the state folder, and ``bundle/import.json``, written last, points
+to it. If the images do not fit, only the devices' documents are copied.
+"""
+
+import fcntl
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from edge import files
+from edge.bundles import layout, reader
+from edge.bundles.layout import BundleFile
+from edge.bundles.reader import Bundle
+from edge.errors import StoreError
+from edge.units import MIB
+from node.bundles.activation import STAGING_FOLDER
+from node.device import checksum
+from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
+
+RECORD_FILE, APPLIED_FILE = "import.json", "applied"
+RECORD_MAX_BYTES = 1 * MIB
+REPORTS_FOLDER = "bundle-reports"
+"""The folder, within the runtime folder, in which the daemon collects the signed reports."""
+
+
+class ImportRecord(Struct, frozen=True, kw_only=True):
+    """Describes the bundle that was last imported on this device."""
+
+    bundle: str
+    attempt: str
+    """A random ID for each import, and the name of the copy's folder."""
+    devices: tuple[str, ...]
+    images: frozenset[str]
+    pack_key: bytes
+    drive: str = ""
+    """The bundle's folder on the drive, if its images were not copied."""
+
+
+class Staging(Struct, frozen=True):
+    """Reads and writes the bundle folder of a device."""
+
+    state: Path
+
+    @property
+    def folder(self) -> Path:
+        """Return the folder that has the record and the copy."""
+        return self.state / STAGING_FOLDER
+
+    def read_record(self) -> ImportRecord | None:
+        """Return the last import, or None if there is none or its record is damaged."""
+        with suppress(StoreError, msgspec.MsgspecError):
+            content = checksum.read_and_verify(self.folder / RECORD_FILE, at_most=RECORD_MAX_BYTES)
+            return msgspec.json.decode(content or b"", type=ImportRecord)
+        return None
+
+    def has_copy(self, record: ImportRecord) -> bool:
+        """Return whether an import's files are still kept."""
+        return (self.folder / record.attempt).is_dir()
+
+    def has_room_for(self, bundle: Bundle) -> bool:
+        """Return whether a copy would leave room to unpack the bundle's images."""
+        needed = bundle.index.size * (1 + IMAGE_UNPACK_SIZE_FACTOR) + DISK_RESERVE
+        return shutil.disk_usage(self.state).free >= needed
+
+    def stage(self, bundle: Bundle, record: ImportRecord) -> None:
+        """Verify and copy a bundle. The earlier import is replaced only when that has succeeded."""
+        try:
+            files.make_folder(self.folder)
+            with self._lock():
+                self._remove_other_copies()
+                try:
+                    self._copy(bundle, record)
+                    checksum.write(self.folder / RECORD_FILE, msgspec.json.encode(record))
+                finally:
+                    self._remove_other_copies()
+        except BlockingIOError as error:
+            raise StoreError("another import is copying a bundle; wait for it to end") from error
+        except OSError as error:
+            problem = f"cannot copy the bundle to {self.folder}: {error.strerror}"
+            raise StoreError(f"{problem}; free space on this device, then try again") from error
+
+    def remove_interrupted_copies(self) -> None:
+        """Remove what a power cut left of an import."""
+        with suppress(OSError), self._lock():
+            self._remove_other_copies()
+
+    def remove_copy(self, record: ImportRecord) -> None:
+        """Remove an import's files. The rename keeps a power cut from leaving half of them."""
+        removed = self.folder / f"{record.attempt}.removed"
+        with suppress(OSError):
+            (self.folder / record.attempt).rename(removed)
+        shutil.rmtree(removed, ignore_errors=True)
+
+    def remove_all(self, record: ImportRecord | None) -> None:
+        """Remove the whole folder, unless an import has replaced ``record`` or is running."""
+        with suppress(OSError), self._lock():
+            if self.read_record() == record:
+                shutil.rmtree(self.folder)
+
+    def read_device_file(self, record: ImportRecord, device: str, offset: int, size: int) -> bytes:
+        """Return part of a device's sealed documents; b"" if there are none."""
+        path = self.folder / record.attempt / layout.device_file(device)
+        with suppress(OSError), path.open("rb") as file:
+            return os.pread(file.fileno(), size, offset)
+        return b""
+
+    def read_applied(self) -> str:
+        """Return the ID of the bundle whose documents this device last accepted, or ""."""
+        with suppress(StoreError):
+            content = files.read(self.folder / APPLIED_FILE, at_most=63) or b""
+            return content.decode("ascii", "ignore")
+        return ""
+
+    def write_applied(self, bundle: str) -> None:
+        """Record that this device has accepted a bundle's documents."""
+        files.write(self.folder / APPLIED_FILE, bundle.encode())
+
+    def _copy(self, bundle: Bundle, record: ImportRecord) -> None:
+        target = self.folder / record.attempt
+        files.make_folder(target)
+        for entry in bundle.index.files:
+            is_wanted = not record.drive or entry.name.endswith(layout.SEALED_SUFFIX)
+            _copy_file(bundle, entry, target / entry.name if is_wanted else None)
+        files.sync_folder(target)
+
+    def _remove_other_copies(self) -> None:
+        record = self.read_record()
+        for path in self.folder.iterdir():
+            if path.is_dir() and (record is None or path.name != record.attempt):
+                shutil.rmtree(path, ignore_errors=True)
+
+    @contextmanager
+    def _lock(self) -> Iterator[None]:
+        descriptor = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            yield
+        finally:
+            os.close(descriptor)
+
+
+def _copy_file(bundle: Bundle, entry: BundleFile, target: Path | None) -> None:
+    """Verify a file of a bundle while copying it; without a ``target``, only verify it."""
+    with (target or Path(os.devnull)).open("wb") as file:
+        for chunk in reader.read_chunks(bundle.folder, entry):
+            file.write(chunk)
+        if target is not None:
+            file.flush()
+            os.fsync(file.fileno())
