@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -32,6 +32,9 @@ from edge.ctl.hub.rollout_views import RolloutView
 from edge.ctl.hub.session import CachedSession
 from edge.errors import ConfigError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import Signer
+
+if TYPE_CHECKING:
+    from edge.blobs.hub_client import BlobClient
 
 HTTP_OK, HTTP_NOT_MODIFIED, HTTP_UNAUTHORISED, HTTP_NOT_FOUND = 200, 304, 401, 404
 HUB_ERROR_PREFIX = "the hub returned an error: "
@@ -101,6 +104,17 @@ class HubClient:
         if self._optional_credentials is None:
             raise ConfigError(f"cannot query {self.address}: the request needs an operator key")
         return self._optional_credentials
+
+    def new_blob_client(self) -> "BlobClient":
+        """Return a client for the hub's blob store, with its own connection; close it after use."""
+        from edge.blobs.hub_client import BlobClient
+
+        def login(_client: BlobClient, is_rejected: bool) -> str:
+            cached = "" if is_rejected else self._token or self._cached_token()
+            self._token = cached or self._log_in()
+            return f"Bearer {self._token}"
+
+        return BlobClient(self._connection.connect, login)
 
     def info(self) -> HubWord:
         """Return the hub's version, key and addresses, without logging in."""

@@ -141,7 +141,7 @@ class HubConnection:
         if self._inner is None or self._inner.sock is None:  # the server closed it
             network_errors = client.translate_network_errors(f"cannot reach {self.at}")
             with network_errors, client.translate_certificate_errors(self.at):
-                self._inner = self._connect()
+                self._inner = self.connect()
             self._inner.response_class = client.DeadlineHttpResponse
             self._used_at = time.monotonic()
 
@@ -240,7 +240,8 @@ class HubConnection:
             self.close()
             raise
 
-    def _connect(self) -> http.client.HTTPConnection:
+    def connect(self) -> http.client.HTTPConnection:
+        """Return a new, verified connection to the server, which the caller must close."""
         host, port, context = self.at.host, self.at.port, self._context
         proxy = proxies.choose_proxy(self.at.scheme, host, port, os.environ) if context else None
         inner = client.new_connection(host, port, context, proxy, CONNECT_TIMEOUT)
