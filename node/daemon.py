@@ -24,7 +24,8 @@ from edge.names import Slot
 from edge.placement import volumes
 from edge.services import firewalls, site_dns
 from node import status
-from node.bundles.activation import BundleActivator, BundleContext
+from node.bundles.activation import BundleActivator
+from node.bundles.context import BundleContext
 from node.containers import private_folders
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations

@@ -1,56 +1,16 @@
-"""Starts the bundle service when it is first needed. An idle daemon imports only this module."""
+"""Starts the bundle service when it is first needed, so that an idle daemon does not import it."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Protocol
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, field
 
-from edge.documents import Report
-from edge.model import ReplicaStatus
-from netmesh.view import MeshView
-from node.desired.agent import Agent
+from node.bundles.context import OFFER_KEY, STAGING_FOLDER, BundleContext
 from node.images.source_config import SourceConfig
-from node.settings import Settings
 
 if TYPE_CHECKING:
     from node.bundles.service import BundleService
-
-STAGING_FOLDER = "bundle"
-"""The folder, within the state folder, to which `edge-node import` copies a bundle."""
-PROGRESS_KEY, OFFER_KEY = "bundle-progress", "bundle-offer"
-"""The gossip keys of a device's progress, and of the bundle that it holds."""
-
-
-class BundleMesh(Protocol):
-    """The part of `netmesh.mesh` that the bundle service uses."""
-
-    @property
-    def view(self) -> MeshView:
-        """Return the latest membership view of the site."""
-
-    def announce(self, key: str, body: bytes) -> None:
-        """Gossip an entry to all peers, including those that join later."""
-
-    def withdraw(self, key: str) -> None:
-        """Remove a gossip entry."""
-
-    def send_message(self, device: str, body: bytes) -> None:
-        """Send one message to a peer, best effort."""
-
-
-class BundleContext(Struct, frozen=True, kw_only=True):
-    """The parts of the daemon that the bundle service uses."""
-
-    agent: Agent
-    settings: Settings
-    mesh: BundleMesh
-    statuses: Callable[[], tuple[ReplicaStatus, ...]]
-    build_report: Callable[[], Awaitable[Report | None]]
-    on_desired_change: Callable[[], None]
-    on_new_images: Callable[[], None]
-    """Retries failed pulls at once."""
-    on_status_change: Callable[[], None]
 
 
 class BundleActivator(Struct):

@@ -12,7 +12,7 @@ from edge.errors import EdgeError, StoreError
 from edge.trust import Accepted, judge
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX
 from node.bundles import messages, progress, staging
-from node.bundles.activation import BundleContext
+from node.bundles.context import BundleContext
 
 MAX_TRACKED_DEVICES = FAILOVER_PLAN_DEVICES_MAX + 4 * (PROOFS_MAX + BAD_MAX)
 """A whole site, and the reports from other sites that a bundle carries."""

@@ -14,7 +14,7 @@ from typing import Any
 from edge.bundles import layout
 from edge.errors import EdgeError, StoreError
 from node.bundles import documents, messages, progress
-from node.bundles.activation import OFFER_KEY, PROGRESS_KEY, BundleContext
+from node.bundles.context import OFFER_KEY, PROGRESS_KEY, BundleContext
 from node.bundles.messages import CHUNK_BYTES, FileRequest, Offer, Progress
 from node.bundles.reports import SiteReports
 from node.bundles.staging import ImportRecord, Staging

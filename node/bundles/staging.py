@@ -21,7 +21,7 @@ from edge.bundles.layout import BundleFile
 from edge.bundles.reader import Bundle
 from edge.errors import StoreError
 from edge.units import MIB
-from node.bundles.activation import STAGING_FOLDER
+from node.bundles.context import STAGING_FOLDER
 from node.device import checksum
 from node.device.disk_space import DISK_RESERVE, IMAGE_UNPACK_SIZE_FACTOR
 

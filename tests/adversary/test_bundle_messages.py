@@ -13,7 +13,7 @@ from edge import envelope
 from edge.bundles import layout
 from edge.model import Failure
 from node.bundles import messages
-from node.bundles.activation import OFFER_KEY, PROGRESS_KEY
+from node.bundles.context import OFFER_KEY, PROGRESS_KEY
 from node.bundles.messages import FileChunk, FileRequest, Offer, Progress
 from node.bundles.transfers import MAX_BYTES, FileTransfers
 from tests.support import builders as a

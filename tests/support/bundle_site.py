@@ -19,7 +19,8 @@ from edge.model import ReplicaStatus
 from edge.sim.device.disk import SimJournal
 from netmesh.view import MeshView, Peer
 from node.bundles import documents
-from node.bundles.activation import BundleActivator, BundleContext
+from node.bundles.activation import BundleActivator
+from node.bundles.context import BundleContext
 from node.bundles.staging import Staging
 from node.desired.agent import Agent
 from node.desired.decide import FailoverDecision

@@ -202,4 +202,4 @@ async def test_without_room_only_the_documents_are_copied(tmp_path):
 def test_idle_daemon_imports_only_the_activator():
     code = "import sys, node.daemon; print(*(m for m in sys.modules if 'bundles.' in m))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["node.bundles.activation"]
+    assert set(done.stdout.split()) == {"node.bundles.activation", "node.bundles.context"}
