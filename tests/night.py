@@ -66,6 +66,7 @@ PARTS = {
         "init programs in Compose services, and Swarm stack files",
         integration("compose_privileges swarm_stack"),
     ),
+    "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(
         15,

@@ -1,5 +1,6 @@
 """Runs the operator's Podman, Docker or Buildah to build and export images."""
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -10,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge.ctl.build import local_images
+from edge.ctl.build import lab_registries, local_images
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
@@ -40,6 +41,8 @@ class Engine(msgspec.Struct, frozen=True):
     program: str
     store: Path | None = None
     """The storage folder of Podman or Buildah. A remote Podman's is not on this machine."""
+    registries_conf: str = ""
+    """If set, the text of the ``registries.conf`` for builds. Docker ignores it."""
 
     def build(self, build: Build, folder: Path, name: str, architecture: str) -> LocalImage:
         """Build an image; ``folder`` is the manifest's. The builder's output goes to stderr."""
@@ -56,7 +59,11 @@ class Engine(msgspec.Struct, frozen=True):
             if self.kind != "docker":  # only Docker's format has HEALTHCHECK and SHELL
                 command += ["--layers", "--format=docker", f"--iidfile={id_file}"]
                 command += [f"--label={PLATFORM_LABEL}={architecture}"]
-            self._run_build([*command, str(context)], architecture)
+            environment = dict(os.environ)
+            if self.registries_conf:
+                Path(scratch, "registries.conf").write_text(self.registries_conf)
+                environment[lab_registries.CONFIG_VARIABLE] = f"{scratch}/registries.conf"
+            self._run_build([*command, str(context)], environment, architecture)
             return self._read(id_file.read_text().strip() if id_file.exists() else tag)
 
     def find_image(self, name: str) -> LocalImage | None:
@@ -69,10 +76,16 @@ class Engine(msgspec.Struct, frozen=True):
             return None
         return self._read(name if self.kind == "docker" else result.stdout.decode().strip())
 
-    def _run_build(self, command: Sequence[str], architecture: str) -> None:
+    def _run_build(
+        self, command: Sequence[str], environment: Mapping[str, str], architecture: str
+    ) -> None:
         output: deque[str] = deque(maxlen=KEPT_OUTPUT_LINES)
         with subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            command,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
         ) as process:
             try:
                 for line in process.stdout or ():

@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from functools import cached_property
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from edge import manifest
 from edge.api.nodes import NodeRow
-from edge.ctl.build import engine, hub_images
+from edge.ctl.build import engine, hub_images, lab_registries
 from edge.ctl.build.engine import Engine
 from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.build.local_images import LocalImage
@@ -39,7 +41,8 @@ class ImageBuilder:
     @cached_property
     def engine(self) -> Engine:
         """The container engine, which is looked for on first use."""
-        return engine.find_engine(os.environ)
+        registries = lab_registries.registries_conf(self._opened.context, os.environ)
+        return replace(engine.find_engine(os.environ), registries_conf=registries)
 
     def resolve(self, name: str) -> Image:
         """Return the image of this name; raise `ManifestError` at the line that names it."""

@@ -1,0 +1,180 @@
+"""From a Dockerfile to three devices. The tests share one lab and run in order."""
+
+import json
+import os
+import random
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.bench import dockerd
+from tests.support import image_builders, labs, podman_box, programs
+from tests.support.image_builders import BASE_IMAGE
+
+pytestmark = pytest.mark.long
+NODES = ("n1", "n2", "n3")
+DOCKERFILE = """\
+FROM scratch
+COPY busybox /bin/httpd
+COPY www /www
+STOPSIGNAL SIGKILL
+CMD ["/bin/httpd", "-f", "-p", "80", "-h", "/www"]
+"""
+MANIFEST = 'name = "{name}"\n[workload.web]\n{source}\nreplicas = 3\nports = ["{port}:80"]\n'
+COMPOSE = """\
+name: {name}
+services:
+  web:
+    build: {{context: ., args: [TOKEN=hunter2]}}
+    ports: ["{port}:80"]
+    x-edge: {{every: node}}
+"""
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with labs.lab(tmp_path_factory.mktemp("builds"), "--nodes", str(len(NODES))) as lab:
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def podman(lab):
+    with podman_box.podman_box(f"bld{os.getpid()}") as box:
+        network = lab.layout.nodes[0].namespace_path
+        yield {"EDGE_BUILDER": str(image_builders.podman_program(box, network))}
+
+
+@pytest.fixture
+def edgectl(lab, podman):
+    def run(folder, *words, code=0, **variables):
+        environment = {**lab.environment, **podman, **variables}
+        result = programs.run(programs.EDGECTL, words, environment=environment, folder=folder)
+        assert result.returncode == code, result.stderr + lab.logs()
+        return result
+
+    return run
+
+
+def project(lab, name, port, source='build = "."') -> Path:
+    folder = lab.folder / name
+    (folder / "www").mkdir(parents=True)
+    shutil.copy("/usr/bin/busybox", folder)
+    (folder / "Dockerfile").write_text(DOCKERFILE)
+    (folder / "www/index.html").write_text(name)
+    (folder / "www/data").write_bytes(random.Random(name).randbytes(1 << 20))
+    (folder / "tutti.toml").write_text(MANIFEST.format(name=name, port=port, source=source))
+    return folder
+
+
+def wait_for_page(lab, port, text):
+    labs.wait(lambda: all(lab.fetch(e, port=port).startswith(text) for e in NODES), text)
+
+
+def revision(lab, name):
+    return next((e["version"] for e in lab.rows("get", "deployments") if e["name"] == name), 0)
+
+
+def uploaded(result):
+    return re.findall(r"([\d.]+ \w+) uploaded", result.stderr)
+
+
+def test_a_dockerfile_runs_on_every_device(lab, edgectl):
+    folder = project(lab, "app", 8080)
+    edgectl(folder, "validate", EDGE_BUILDER="none")
+    edgectl(folder, "plan")
+    assert uploaded(edgectl(folder, "deploy")), "the plan has uploaded the image"
+    wait_for_page(lab, 8080, "app")
+
+
+def test_an_unchanged_build_is_no_new_revision(lab, edgectl):
+    assert not uploaded(edgectl(lab.folder / "app", "deploy"))
+    assert revision(lab, "app") == 1
+
+
+def test_a_failed_build_signs_nothing(lab, edgectl):
+    folder = project(lab, "broken", 8089)
+    (folder / "Dockerfile").write_text("FROM scratch\nCOPY missing /\n")
+    assert "tutti.toml:3" in edgectl(folder, "deploy", code=2).stderr
+    assert revision(lab, "broken") == 0
+
+
+def test_a_small_change_is_uploaded_as_a_delta(lab, edgectl):
+    (lab.folder / "app/www/index.html").write_text("changed")
+    (size,) = uploaded(edgectl(lab.folder / "app", "deploy"))
+    assert "M" not in size
+    wait_for_page(lab, 8080, "changed")
+
+
+def test_undo_and_scale_need_no_builder(lab, edgectl):
+    edgectl(lab.folder, "rollout", "undo", "app", "--yes", EDGE_BUILDER="none")
+    wait_for_page(lab, 8080, "app")
+    edgectl(lab.folder, "scale", "app/web", "2", "--yes", EDGE_BUILDER="none")
+    assert "on_hub" in edgectl(lab.folder, "describe", "deployment", "app", "-o", "json").stdout
+
+
+def test_a_compose_file_is_built(lab, edgectl):
+    folder = project(lab, "composed", 8081)
+    (folder / "tutti.toml").unlink()
+    (folder / "compose.yaml").write_text(COMPOSE.format(name="composed", port=8081))
+    edgectl(folder, "deploy")
+    wait_for_page(lab, 8081, "composed")
+    assert "hunter2" not in edgectl(folder, "show", "composed").stdout
+
+
+def test_docker_is_a_builder(lab, edgectl):
+    folder, octet = project(lab, "docked", 8082), int(lab.prefix.split(".")[1])
+    with dockerd.run_daemons(lab.folder / "docker", octet, 1) as (layout, _):
+        docker = {
+            "EDGE_BUILDER": dockerd.DOCKER,
+            "DOCKER_HOST": dockerd.host(layout.nodes[0]),
+            "DOCKER_CONFIG": str(layout.folder),
+        }
+        edgectl(folder, "deploy", **docker)
+        assert not uploaded(edgectl(folder, "deploy", **docker))
+        (folder / "www/index.html").write_text("changed")
+        assert "M" not in uploaded(edgectl(folder, "deploy", **docker))[0]
+    assert revision(lab, "docked") == 2
+    wait_for_page(lab, 8082, "changed")
+
+
+def test_a_base_image_comes_from_the_registry_of_the_lab(lab, edgectl):
+    source = 'build = { inline = "FROM docker.io/library/busybox:1.37\\nCOPY www /www" }'
+    (row,) = json.loads(edgectl(project(lab, "based", 8083, source), "push", "-o", "json").stdout)
+    assert (row["image"], revision(lab, "based")) == ("localhost/based/web", 0)
+
+
+def test_a_local_image_is_used_if_no_registry_answers(lab, podman):
+    folder = project(lab, "local", 8084, f'image = "{BASE_IMAGE}"')
+    # This machine's own port 80 may be in use, and a device's is not.
+    enter = ("nsenter", f"--net={lab.layout.nodes[0].namespace_path}")
+    command = (*enter, sys.executable, "-m", "edge.ctl.main", "push")
+    environment = {**lab.environment, **podman}
+    result = subprocess.run(
+        command, env=environment, cwd=folder, text=True, capture_output=True, check=False
+    )
+    assert uploaded(result), result.stderr
+
+
+def test_apply_builds_only_what_is_not_pinned(lab, edgectl):
+    folder = project(lab, "gitops", 8085)
+    edgectl(folder, "push", ".")
+    (folder / "www/index.html").write_text("changed")
+    edgectl(folder, "apply", ".", EDGE_BUILDER="none")
+    wait_for_page(lab, 8085, "gitops")
+    edgectl(folder, "apply", ".", "--build")
+    edgectl(folder, "apply", ".", "--exit-code", EDGE_BUILDER="none")
+    wait_for_page(lab, 8085, "changed")
+
+
+def test_via_hub_needs_no_registry_on_the_devices(lab, edgectl):
+    folder = project(lab, "copied", 8086, f'image = "{lab.registry}/web:1"\nvia_hub = true')
+    rule = f"ip daddr {lab.prefix}.1 tcp dport 5000 reject"
+    for node in NODES:
+        table = f"table ip test {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}"
+        lab.run(node, f"echo '{table}' | nft -f -")
+    edgectl(folder, "deploy")
+    wait_for_page(lab, 8086, "web 1")
