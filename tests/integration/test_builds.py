@@ -98,7 +98,7 @@ def test_an_unchanged_build_is_no_new_revision(lab, edgectl):
 def test_a_failed_build_signs_nothing(lab, edgectl):
     folder = project(lab, "broken", 8089)
     (folder / "Dockerfile").write_text("FROM scratch\nCOPY missing /\n")
-    assert "tutti.toml:3" in edgectl(folder, "deploy", code=2).stderr
+    assert "tutti.toml:3" in edgectl(folder, "deploy", code=1).stderr
     assert revision(lab, "broken") == 0
 
 

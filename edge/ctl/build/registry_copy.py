@@ -20,7 +20,7 @@ def download(
     step = f"downloading {name} for {platform.architecture}"
     with resolver.open_lookup(logins) as lookup, progress_bar.show_progress(name) as report:
         config, blobs = lookup.config_and_layers(name, platform.manifest, platform.image_id)
-        layers = []
+        layers: list[tuple[ReadRange, int]] = []
         for blob in blobs:
             report(step, len(layers) / len(blobs))
             layers.append(_download_layer(lookup, name, blob))

@@ -3,6 +3,7 @@
 import os
 import platform
 from collections.abc import Sequence
+from contextlib import closing
 from functools import cached_property
 from pathlib import Path
 
@@ -67,7 +68,13 @@ class ImageBuilder:
         before = self._opened.ledger.deployments.get(self._manifest.name)
         deployed = [e for workload in (before.workloads if before else ()) for e in workload.images]
         image = hub_images.make_image(reference, variants)
-        return hub_images.keep_deployed(image, deployed)
+        kept = hub_images.keep_deployed(image, deployed)
+        return kept if kept == image or self._is_stored(kept) else image
+
+    def _is_stored(self, image: Image) -> bool:
+        image_ids = {each.image_id for each in image.platforms}
+        with closing(self._opened.hub.new_blob_client()) as hub:
+            return image_ids <= {*hub.query(images=image_ids).images}
 
     def apply_via_hub(self, workloads: tuple[Workload, ...]) -> tuple[Workload, ...]:
         """Mark the images of the workloads with ``via_hub``, unless a machine is too old."""
@@ -96,7 +103,7 @@ class ImageBuilder:
         groups = [[each.template] for each in drafts]
         if self._manifest.together:
             groups = [[each.template for each in self._manifest.workloads]]
-        for choice in (groups, [[]]):
+        for choice in (groups, [list[Workload]()]):
             eligible = (hub_images.eligible_devices(e, self._nodes, self._labels) for e in choice)
             if names := hub_images.architectures(node for each in eligible for node in each):
                 return names
