@@ -7,6 +7,7 @@ of `parse` and `resolve` can always be signed. The caller looks up image digests
 
 from edge.manifest.config_files import with_files
 from edge.manifest.drafts import (
+    Build,
     Draft,
     Manifest,
     RolloutDraft,
@@ -23,6 +24,7 @@ from edge.manifest.references import Reference, reference
 from edge.manifest.seeds import with_seeds
 
 __all__ = [
+    "Build",
     "Draft",
     "Manifest",
     "Reference",

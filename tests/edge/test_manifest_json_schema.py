@@ -29,7 +29,7 @@ ulimits = { nofile = { soft = 1 } }
 secrets = { token = "/run/secrets/token" }
 permissions = { "/run/secrets/token" = { uid = 1 } }
 [workload.job]
-image = "registry.example/a:1"
+build = { context = "." }
 run = {}
 [rollout]
 window = { opens = "@daily", lasts = "1h" }
@@ -83,7 +83,7 @@ def test_accepts_every_manifest_in_the_manual():
             continue
         content = {"name": "a", "workload": {"a": {}}, **tomli.loads(text)}
         for workload in content["workload"].values():
-            if "disk" not in workload:
+            if "disk" not in workload and "build" not in workload:
                 workload.setdefault("image", "registry.example/a:1")
         assert [error.message for error in VALIDATOR.iter_errors(content)] == [], page
         checked += 1
