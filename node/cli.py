@@ -275,6 +275,7 @@ def _renew(_: argparse.Namespace, config: Settings) -> int:
 def _import(options: argparse.Namespace, config: Settings) -> int:
     from node.bundles.import_command import ImportOptions, import_bundle
 
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # still write the reports
     as_json = options.output == "json"
     arguments = ImportOptions(folder=options.folder, timeout=options.within, as_json=as_json)
     return import_bundle(arguments, config)

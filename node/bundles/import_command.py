@@ -17,7 +17,7 @@ from edge.bundles import layout, reader, reports
 from edge.bundles.layout import BundleError
 from edge.bundles.reader import Bundle
 from edge.documents import Report
-from edge.errors import ConfigError, EdgeError
+from edge.errors import ConfigError, EdgeError, StoreError
 from edge.trust import Accepted, judge
 from node import status
 from node.bundles import documents, progress, staging
@@ -25,7 +25,7 @@ from node.bundles.staging import ImportRecord, Staging
 from node.device.device import Device, open_device_state
 from node.settings import Settings
 
-ROLLOUT_FAILED, TIMED_OUT = 6, 7  # as for edgectl
+FAILURE, ROLLOUT_FAILED, TIMED_OUT = 1, 6, 7  # as for edgectl
 POLL_INTERVAL = 0.5  # seconds
 SETTLE_TIME = 2.0
 """Seconds for which the result must stand, because a late failure rolls other devices back."""
@@ -63,10 +63,13 @@ def import_bundle(options: ImportOptions, settings: Settings) -> int:
     if bundle.unfinished:
         _log(f"warning: the export of {bundle.unfinished} did not finish; using an earlier one")
     record = _stage(bundle, device, settings)
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     states = _follow(record, device, settings, options.timeout)
-    written = _write_reports(bundle, record, settings)
-    code = exit_code(states)
+    code, written = exit_code(states), 0
+    try:
+        written = _write_reports(bundle, record, settings)
+    except StoreError as error:
+        _log(f"cannot save the reports: {error}")
+        code = code or FAILURE
     if options.as_json:
         named = {_name(device, each): state for each, state in states.items()}
         print(json.dumps({"bundle": record.bundle, "devices": named, "reports": written}))
@@ -127,11 +130,11 @@ def _follow(
             pending = set(states.values()) - progress.FINAL_STATES
             active_at = now if pending - {"offline"} else active_at
             grace = OFFLINE_GRACE if pending else SETTLE_TIME
-            if now - active_at >= grace or now - started_at >= timeout:
-                break
             if pending and record.drive and not Path(record.drive, layout.INDEX_FILE).exists():
                 advice = "plug it in and import again; the running revisions keep running"
                 raise BundleError(f"the drive with {record.drive} was removed too early; {advice}")
+            if now - active_at >= grace or now - started_at >= timeout:
+                break
             time.sleep(POLL_INTERVAL)
     return states
 
@@ -172,12 +175,8 @@ def _write_reports(bundle: Bundle, record: ImportRecord, settings: Settings) -> 
     trust = open_device_state(settings, None, os.urandom, time.time).ledger.trust
     hub_keys = [each.key for each in trust.hubs] if trust else []
     collected = {e: data for e in record.devices if (data := _read_report(e, settings))}
-    try:
-        for device, data in collected.items():
-            reports.write_report(bundle.folder.parent, device, data, hub_keys)
-    except EdgeError as error:
-        _log(f"warning: the drive lacks some reports: {error}")
-        return 0
+    for device, data in collected.items():
+        reports.write_report(bundle.folder.parent, device, data, hub_keys)
     _log(f"wrote {text_utils.pluralise(len(collected), 'report')}; the drive may be removed")
     return len(collected)
 

@@ -25,7 +25,7 @@ STEP_INTERVAL = 0.5
 """The least seconds between steps, so that a neighbour can fetch a report before it changes."""
 RETRY_DELAY = 5.0  # seconds
 CATCH_UP_MIN, CATCH_UP_MAX = 3.0, 30.0
-"""Seconds for which a device that has just started waits for its neighbours' reports.
+"""Seconds for which a device waits for its neighbours' reports after a start or a new bundle.
 
 The minimum lets their gossip arrive. The maximum keeps one neighbour from blocking the update.
 """
@@ -53,7 +53,7 @@ class BundleService:
         self._fetching: set[str] = set()
         self._one_download = asyncio.Lock()
         self._announced: dict[str, bytes] = {}
-        self._started_at = asyncio.get_running_loop().time()
+        self._catch_up_since = asyncio.get_running_loop().time()
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -116,7 +116,9 @@ class BundleService:
         """Apply this device's documents; return False if that should be tried again."""
         try:
             content = documents.open_device_file(box, offer.bundle, self._agent.device)
-            self._agent.rollouts.is_catching_up = True  # it may have failed on a neighbour
+            if offer.bundle != self._applied:  # its revisions may have failed on a neighbour
+                self._agent.rollouts.is_catching_up = True
+                self._catch_up_since = asyncio.get_running_loop().time()
             documents.apply_documents(content.batches, self._agent)
             self._staging.write_applied(offer.bundle)
         except EdgeError as error:
@@ -157,7 +159,7 @@ class BundleService:
         rollouts, loop = self._agent.rollouts, asyncio.get_running_loop()
         has_changed = self._reports.record_results()
         if rollouts.is_catching_up:
-            waited = loop.time() - self._started_at
+            waited = loop.time() - self._catch_up_since
             is_complete = not any(map(self._lacks_results, self._neighbours()))
             if waited >= (CATCH_UP_MIN if is_complete else CATCH_UP_MAX):
                 rollouts.is_catching_up, has_changed = False, True

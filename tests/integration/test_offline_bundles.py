@@ -29,7 +29,7 @@ health = { http = "http://:80/healthz", every = "500ms", fail_after = 3 }
 
 [rollout]
 strategy = "canary"
-waves = ["n1", "100%"]
+waves = ["ring=canary", "100%"]
 healthy_for = "3s"
 """
 TOOL = """
@@ -47,6 +47,7 @@ failover = "none"
 def site(tmp_path_factory):
     """Three devices that run revision 1, and have lost their uplink."""
     with labs.lab(tmp_path_factory.mktemp("bundles"), "--nodes", "3") as lab:
+        lab.edgectl("node", "label", "n1", "ring=canary")
         lab.edgectl("deploy", lab.manifest("web", WEB.replace("TAG", "1")), "--yes")
         wait(lambda: sites.see_each_other(lab, NODES), "the devices to see each other")
         cut_uplink(lab)

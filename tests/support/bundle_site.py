@@ -66,7 +66,7 @@ class Node:
         self.settings = Settings(state=folder / "state", run=folder / "run")
         self.staging = Staging(self.settings.state)
         self.gossip: dict[str, bytes] = {}
-        self.agent = _open_agent(name, self.settings.state)
+        self.agent = open_agent(name, self.settings.state)
         self.boot, self.seq = self.agent.device.store.next_boot_number(), 0
         self.statuses: tuple[ReplicaStatus, ...] = ()
         context = BundleContext(
@@ -198,7 +198,7 @@ class Site:
             task.result()
 
 
-def _open_agent(name: str, folder: Path) -> Agent:
+def open_agent(name: str, folder: Path) -> Agent:
     keys, store = DEVICES[name], StateStore(folder)
     ledger = a.empty_ledger(me=keys.id, counts_uses=False)
     store.load(ledger)

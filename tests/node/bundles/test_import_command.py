@@ -1,0 +1,100 @@
+"""``edge-node import`` beside a daemon that only answers its signal with a status."""
+
+import errno
+import os
+import shutil
+import signal
+
+import pytest
+
+from edge.bundles import reports
+from edge.bundles.layout import BundleError
+from edge.errors import ConfigError, StoreError
+from node import status
+from node.bundles import import_command
+from node.bundles.import_command import ImportOptions, import_bundle
+from node.bundles.staging import REPORTS_FOLDER, Staging
+from node.settings import Settings
+from tests.support import builders as a
+from tests.support import bundle_site
+
+N3 = bundle_site.DEVICES["n3"]
+
+
+class Daemon:
+    def __init__(self, folder):
+        self.drive = folder / "drive"
+        self.settings = Settings(state=folder / "state", run=folder / "run")
+        self.staging = Staging(self.settings.state)
+        self.device = bundle_site.open_agent("n3", self.settings.state).device
+        self.state, self.is_unplugged = "updated", False
+        bundle_site.export(self.drive, bundle_site.revision())
+        (self.settings.run / REPORTS_FOLDER).mkdir(parents=True)
+        (self.settings.run / REPORTS_FOLDER / N3.id).write_bytes(a.signed(a.report(N3)))
+        status.write(self.settings.run, {"bundle": {}})
+
+    def handle_signal(self, *_):
+        record = self.staging.read_record()
+        shown = {"attempt": record.attempt, "problem": "", "is_superseded": False}
+        status.write(self.settings.run, {"bundle": {**shown, "devices": {N3.id: self.state}}})
+        if self.is_unplugged:
+            shutil.rmtree(self.drive)
+
+    def run_import(self):
+        options = ImportOptions(folder=self.drive, timeout=0.0, as_json=False)
+        return import_bundle(options, self.settings)
+
+
+@pytest.fixture
+def daemon(tmp_path, monkeypatch):
+    made = Daemon(tmp_path)
+    monkeypatch.setattr(import_command, "open_device_state", lambda *_: made.device)
+    monkeypatch.setattr(status, "daemon_pid", lambda _: os.getpid())
+    previous = signal.signal(signal.SIGUSR2, made.handle_signal)
+    yield made
+    signal.signal(signal.SIGUSR2, previous)
+
+
+@pytest.mark.parametrize(
+    ("state", "code"), [("updated", 0), ("failed", 6), ("refused", 6), ("offline", 7)]
+)
+def test_reports_are_written_whatever_the_result(daemon, state, code):
+    daemon.state = state
+    assert daemon.run_import() == code
+    assert len(reports.list_reports(daemon.drive)) == 1
+
+
+def test_drive_may_be_removed_after_the_copy(daemon):
+    daemon.is_unplugged = True
+    assert daemon.run_import() == 0
+    assert not daemon.drive.exists()
+
+
+def test_removing_the_drive_is_an_error_if_there_is_no_copy(daemon, monkeypatch):
+    monkeypatch.setattr(Staging, "has_room_for", lambda *_: False)
+    daemon.state, daemon.is_unplugged = "updating", True
+    with pytest.raises(BundleError):
+        daemon.run_import()
+
+
+def test_unwritable_drive_is_not_a_success(daemon):
+    (daemon.drive / "tutti-reports").touch()
+    assert daemon.run_import() == 1
+
+
+def test_full_disk_leaves_nothing_behind(daemon, monkeypatch):
+    def fail(_):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    daemon.staging.folder.mkdir()
+    monkeypatch.setattr(os, "fsync", fail)
+    with pytest.raises(StoreError):
+        daemon.run_import()
+    assert not list(daemon.staging.folder.iterdir())
+
+
+def test_older_daemon_is_not_signalled(daemon):
+    """It has no handler for the signal, which would end it."""
+    status.write(daemon.settings.run, {})
+    with pytest.raises(ConfigError):
+        daemon.run_import()
