@@ -18,7 +18,7 @@ import ssl
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import aclosing, contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -35,6 +35,7 @@ from hub.alerts import loop as alerts
 from hub.api import packages, server
 from hub.api.connections import forwarding
 from hub.api.routes import Api, ApiInfo
+from hub.blobs.store import BlobStore
 from hub.broker import child_process
 from hub.broker.hub_client import HubMqttClient
 from hub.dashboard.service import DashboardService
@@ -121,6 +122,7 @@ async def _run_hub(settings: Settings, stop: asyncio.Event, leader: LeaderContex
         hub_keys = identity.renew_server_certificate(hub_keys, _host_names(settings), time.time())
         lifetime = settings.certificate_days * DAY
         writer = StateWriter(hub_keys, database, time.time, lifetime)
+        writer.blobs = BlobStore(writer.blobs.folder, settings.blobs_max)
         is_preloaded = leader and leader.state.hub == hub_keys.key.public
         await writer.open(leader.state if leader and is_preloaded else None)
         udp = settings.relay_address
@@ -202,7 +204,8 @@ async def _serve(
     address, counters = settings.api_address, writer.backlog.counters
     listener = leader.listener if leader else server.bind(address.host, address.port)
     is_hub = leader.is_known_hub_address if leader else None
-    async with server.serve_https(api.app, listener, context, counters, is_hub=is_hub):
+    serving = server.serve_https(api.app, listener, context, counters, is_hub=is_hub)
+    async with aclosing(api.blobs.worker), serving:
         log(f"serving {settings.url} from {settings.state}")
         if not writer.state.is_trusted_by_fleet:
             fingerprint = identity.server_cert_fingerprint(writer.identity)
@@ -219,6 +222,7 @@ async def _serve(
                 _announce_mdns(writer, settings),
                 alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
+                api.blobs.prepare_deltas(),
                 link.run(),
                 dashboard.serve_shared_dashboard(settings, log),
                 relay.run(writer, log),

@@ -20,6 +20,7 @@ from edge.settings import (
     invalid_setting_error,
     parse_number,
 )
+from edge.units import GIB, MIB
 
 SETTINGS_FILE = "hub.toml"
 DEFAULT_STATE_FOLDER = Path("/var/lib/tutti-hub")
@@ -29,6 +30,7 @@ LOOPBACK = ("localhost", "127.0.0.1")
 ANY_IPV4, ANY_IPV6 = "0.0.0.0", "::"  # noqa: S104 - compared, not bound
 POSTGRES_SCHEMES = ("postgresql://", "postgres://")
 WILDCARD_HOSTS = frozenset({"", ANY_IPV4})
+DEFAULT_BLOBS_MAX = 20 * GIB
 RELAY_OFF = "off"
 TRUE_WORDS = frozenset({"true", "yes", "1", "on"})
 FALSE_WORDS = frozenset({"false", "no", "0", "off"})
@@ -101,6 +103,12 @@ class Settings:
 
     A shorter lifetime limits the use of a stolen certificate. A device renews its certificate after
     two thirds of the certificate's lifetime, and can renew even a long-expired certificate.
+    """
+    blobs_max: int = DEFAULT_BLOBS_MAX
+    """The most disk space for the images that the hub stores, such as ``"20GiB"``.
+
+    At this limit, or with only 1 GiB of disk space left, the hub deletes cached deltas and then
+    refuses uploads.
     """
 
     @property
@@ -249,7 +257,7 @@ def _split_address(url: str, original: str) -> tuple[str, int | None]:
         raise ConfigError(f"cannot use the address {original!r}: {error}") from error
 
 
-def _parse_value(key: str, value: object, source: str) -> object:
+def _parse_value(key: str, value: object, source: str) -> object:  # noqa: PLR0911 - one per type
     match key:
         case "state":
             return Path(str(value)).absolute()
@@ -259,6 +267,8 @@ def _parse_value(key: str, value: object, source: str) -> object:
             return parse_database_url(value, source)
         case "announce":
             return _parse_flag(value, source)
+        case "blobs_max":
+            return _parse_size(key, value, source)
         case "certificate_days":
             return _parse_days(value, source)
     if not isinstance(value, str) or not value.isprintable():
@@ -308,6 +318,17 @@ def _parse_days(value: object, source: str) -> float:
         advice = "expected a positive number of days"
         raise invalid_setting_error("certificate_days", value, source, advice)
     return days
+
+
+def _parse_size(key: str, value: object, source: str) -> int:
+    from edge.manifest import scalars  # noqa: PLC0415 - it loads the whole manifest parser
+
+    is_digits = isinstance(value, str) and re.fullmatch(r"[0-9]{1,18}", value)
+    try:
+        return scalars.size_parser(MIB)(int(str(value)) if is_digits else value)
+    except ValueError as error:
+        advice = 'write a size of at least 1MiB, such as "20GiB"'
+        raise invalid_setting_error(key, value, source, advice) from error
 
 
 def _to_toml(value: object) -> str:

@@ -74,6 +74,34 @@ def file_reader(file: BinaryIO) -> ReadRange:
     return read
 
 
+def open_ranges(read: ReadRange, size: int) -> BinaryIO:
+    """Return a seekable file for a blob that can be read by byte ranges."""
+    return io.BufferedReader(_RangeFile(read, size))
+
+
+class _RangeFile(io.RawIOBase):
+    def __init__(self, read: ReadRange, size: int) -> None:
+        super().__init__()
+        self._read, self._size, self._offset = read, size, 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
+        self._offset = offset + (0, self._offset, self._size)[whence]
+        return self._offset
+
+    def readinto(self, buffer: memoryview, /) -> int:  # type: ignore[override]
+        length = min(len(buffer), self._size - self._offset)
+        part = self._read(self._offset, length) if length > 0 else b""
+        buffer[: len(part)] = part
+        self._offset += len(part)
+        return len(part)
+
+
 def _match_members(blob: BinaryIO, bases: Sequence[BinaryIO]) -> list[_Match]:
     """Return the members of a blob that have a predecessor, in order. Later bases win."""
     known: dict[object, BaseRange] = {}

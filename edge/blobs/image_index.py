@@ -6,6 +6,7 @@ layers are not covered by it.
 """
 
 import hashlib
+import re
 from collections.abc import Iterable
 from typing import Annotated
 
@@ -65,6 +66,11 @@ class ImageIndex(msgspec.Struct, frozen=True, array_like=True):
 def sha256_digest(data: bytes) -> str:
     """Return ``sha256:<hex>``."""
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
+
+
+def is_digest(text: str) -> bool:
+    """Return whether a text has the form ``sha256:<hex>``."""
+    return re.fullmatch(r"sha256:[0-9a-f]{64}", text) is not None
 
 
 def diff_ids(config: bytes) -> tuple[str, ...]:

@@ -35,6 +35,7 @@ RejectReason = Literal[
     "re-wrapped",
     "takes-away",
     "out-of-limits",
+    "missing-image",
     "not-stored",
 ]
 

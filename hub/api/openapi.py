@@ -15,6 +15,7 @@ from edge import envelope
 from edge.api import schemas
 from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
+from edge.api.blobs import DEVICE_AUTH_SCHEME, BlobQuery, BlobQueryResult, Digest, UploadStatus
 from edge.api.broker import BrokerChecks
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.api.cost import Costs
@@ -41,6 +42,8 @@ class Bundle(msgspec.Struct):
 
 BundleSchema = Annotated[Bundle, Meta(description=f"at most {envelope.BUNDLE_MAX} bytes")]
 SESSION_AUTH: list[JsonObject] = [{"session": []}]
+DEVICE_OR_SESSION_AUTH: list[JsonObject] = [{"device": []}, *SESSION_AUTH]
+BINARY = "application/octet-stream"
 LONG_POLL_LIMIT_TEXT = f"{MAX_LONG_POLL_SECONDS:g} at most"
 
 
@@ -65,6 +68,7 @@ def openapi_document(version: str) -> JsonObject:
             "schemas": named,
             "securitySchemes": {
                 "session": {"type": "http", "scheme": "bearer"},
+                "device": {"type": "http", "scheme": DEVICE_AUTH_SCHEME},
                 "integration": {"type": "http", "scheme": "bearer"},
             },
         },
@@ -141,6 +145,21 @@ def _submission(summary: str, *statuses: int) -> JsonObject:
     return described
 
 
+def _download(summary: str, *parameters: JsonObject) -> JsonObject:
+    """Describe a route from which devices and operators read binary data."""
+    described = _private(summary, Error, *parameters, errors=(400, 403, 404))
+    described["responses"]["200"] = _raw("success", BINARY)
+    described["responses"]["202"] = {"description": "a delta is being made; ask again"}
+    return described | {"security": DEVICE_OR_SESSION_AUTH}
+
+
+def _upload(summary: str, *parameters: JsonObject) -> JsonObject:
+    described = _private(summary, UploadStatus, *parameters, errors=(400, 408, 409, 413, 507))
+    return described | {"requestBody": {"required": True, "content": _content({}, BINARY)}}
+
+
+DIGEST_PARAM = _path("digest", Digest)
+FIRST_PIECE_PARAM = _query("first_piece", Counter, "the number of the piece after the header")
 NAME_PARAM = _path("name")
 CURSOR_PARAM = _query("after", str, "pagination cursor: start after this name")
 LIMIT_PARAM = _query("limit", Counter, "maximum number of devices")
@@ -289,6 +308,29 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ),
     ("get", "/v1/integrations/revoked", "metrics.list_revoked"): _private(
         "Integrations whose metrics token has been revoked", RevokedIntegrations
+    ),
+    ("post", "/v1/blobs/query", "blobs.query"): {
+        **_posted("Find stored images and blobs", BlobQuery, BlobQueryResult, 400, 401, 413),
+        "security": SESSION_AUTH,
+    },
+    ("get", "/v1/blobs/{digest}", "blobs.get_blob"): _download(
+        "Download a layer as the smallest pack for the offered bases",
+        DIGEST_PARAM,
+        _query("image", Digest, "the ID of an image with this layer") | {"required": True},
+        _query("bases", str, "the first 16 digits of each diff ID of the reader, comma-separated"),
+        FIRST_PIECE_PARAM,
+    ),
+    ("put", "/v1/blobs/{digest}", "blobs.put_blob"): _upload(
+        "Upload up to 16 pieces of a layer as a pack, which may be a delta against stored blobs",
+        DIGEST_PARAM,
+        _query("size", Counter, "the layer's uncompressed bytes") | {"required": True},
+        FIRST_PIECE_PARAM,
+    ),
+    ("get", "/v1/images/{digest}", "blobs.get_index"): _download(
+        "An image's configuration and layer sizes, as zstd-compressed MessagePack", DIGEST_PARAM
+    ),
+    ("put", "/v1/images/{digest}", "blobs.put_index"): _upload(
+        "Store an image whose layers have all been uploaded", DIGEST_PARAM
     ),
     ("get", "/v1/packages", "list_device_packages"): _public(
         "The file names of the Debian packages for devices", Packages

@@ -89,14 +89,17 @@ def error_response(status: int, reason: str, problem: str) -> Response:
     return as_json(Error(error=Problem(reason=reason, problem=problem)), status)
 
 
-async def read_body(request: Request, limit: int, quota: QuotaReservation) -> bytes:
+async def read_body(
+    request: Request, limit: int, quota: QuotaReservation, seconds: float = 0.0
+) -> bytes:
     """Read the request body, refusing it as soon as it exceeds the limit in bytes.
 
-    Bytes beyond `QUOTA_EXEMPT_BODY_BYTES` count against the shared memory quota.
+    Bytes beyond `QUOTA_EXEMPT_BODY_BYTES` count against the shared memory quota. ``seconds``
+    replaces `BODY_TIMEOUT`.
     """
-    content = bytearray()
+    content, seconds = bytearray(), seconds or BODY_TIMEOUT
     try:
-        async with asyncio.timeout(BODY_TIMEOUT):
+        async with asyncio.timeout(seconds):
             async for part in request.stream():
                 content += part
                 if len(content) > limit:
@@ -106,7 +109,7 @@ async def read_body(request: Request, limit: int, quota: QuotaReservation) -> by
                     problem = "too many uploads are in progress; try again in a moment"
                     raise RequestError(HTTP_UNAVAILABLE, "busy", problem)
     except TimeoutError as error:
-        problem = f"the request body did not arrive within {BODY_TIMEOUT:g} s"
+        problem = f"the request body did not arrive within {seconds:g} s"
         raise RequestError(HTTP_REQUEST_TIMEOUT, "too-slow", problem) from error
     return bytes(content)
 

@@ -40,6 +40,7 @@ from edge.runs.history import RUN_EVENT_KIND
 from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
+from hub.api.blob_routes import BlobRoutes
 from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
@@ -111,6 +112,7 @@ class Api:
         self.calls = RemoteCallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
         self.links = DashboardLinkRoutes(writer, info.dashboard)
         self.certificates = CertificateRoutes(writer)
+        self.blobs = BlobRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(
             exception_handlers={
@@ -125,6 +127,8 @@ class Api:
             endpoint = attrgetter(handler)(self)
             if operation.get("security") == openapi.SESSION_AUTH:
                 endpoint = self.require_session(endpoint)
+            elif operation.get("security") == openapi.DEVICE_OR_SESSION_AUTH:
+                endpoint = self._require_device_or_session(endpoint)
             self.app.router.add_route(path, endpoint, methods=[method])
 
     async def get_hub_info(self, _request: Request) -> Response:
@@ -384,10 +388,32 @@ class Api:
                 self._admit(request)
                 problem = "no valid session; log in by signing a nonce from /v1/challenge"
                 raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
-            request.state.operator = session.key
+            request.state.operator, request.state.device = session.key, ""
             writer = self._writer
             request.state.is_authorised = lambda: is_operator(session.key, writer.state.ledger)
             return await endpoint(request)
+
+        return guarded
+
+    def _require_device_or_session(self, endpoint: Endpoint) -> Endpoint:
+        """Like `require_session`, but also admit a device, as ``request.state.device``."""
+        for_operator = self.require_session(endpoint)
+
+        async def guarded(request: Request) -> Response:
+            if requests.bearer_token(request) is not None:
+                return await for_operator(request)
+            address, ledger = self._admit(request), self._writer.state.ledger
+            header = request.headers.get("authorization", "")
+            device = self._sessions.find_device(header, ledger, self._writer.clock())
+            if not device:
+                problem = "no valid login; sign a nonce from /v1/challenge"
+                raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
+            if ledger.is_revoked(device):
+                raise RequestError(requests.HTTP_FORBIDDEN, "revoked", "this device was revoked")
+            request.state.device = device
+            response = await endpoint(request)
+            self._rate_limits.refund_token(address)
+            return response
 
         return guarded
 

@@ -6,6 +6,8 @@
   operator in the fleet's signed list of keys (the trust document).
 - A token is random, stored as a digest, and stops working when its operator is removed from that
   list.
+- A device has no session. It sends a signed challenge with each download request, and may reuse it
+  until the challenge expires. So 10,000 devices cost no memory either.
 
 ``now`` is Unix time in seconds; random values are passed in as arguments.
 """
@@ -17,6 +19,7 @@ from dataclasses import dataclass, field
 from msgspec import Struct
 
 from edge import documents, envelope, sealing
+from edge.api import blobs
 from edge.documents import Session
 from edge.errors import WireError
 from edge.trust import Ledger, Refused, authority
@@ -85,6 +88,19 @@ class Sessions:
             return None
         return session if is_operator(session.key, ledger) else None
 
+    def find_device(self, authorization: str, ledger: Ledger, now: float) -> str:
+        """Return the ID of the enrolled device that signed an Authorization header, or ""."""
+        try:
+            scheme, device, nonce, signature = authorization.split(" ")
+            signature = sealing.to_text(bytes.fromhex(signature))
+        except ValueError:
+            return ""
+        enrolled = ledger.members.get(device)
+        if scheme != blobs.DEVICE_AUTH_SCHEME or not enrolled or not self._expiry(nonce, now):
+            return ""
+        message = blobs.device_login_message(self.hub, nonce)
+        return device if sealing.is_signed(enrolled.member.keys.sign, message, signature) else ""
+
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):
             problem = "the login request is not a signed challenge response"
@@ -103,17 +119,23 @@ class Sessions:
 
     def _redeem(self, nonce: str, now: float) -> bool:
         self.answered = {key: end for key, end in self.answered.items() if end > now}
+        ends_at = self._expiry(nonce, now)
+        if not ends_at or nonce in self.answered:
+            return False
+        self.answered[nonce] = ends_at
+        return True
+
+    def _expiry(self, nonce: str, now: float) -> float:
+        """Return when a challenge expires; 0.0 if it has expired or is not from this hub."""
         try:
             content = sealing.from_text(nonce)
         except ValueError:
-            return False
+            return 0.0
         body, proof = content[:-NONCE_HMAC_BYTES], content[-NONCE_HMAC_BYTES:]
-        is_ours = hmac.compare_digest(proof, self._proof(body))
-        if len(content) != NONCE_BYTES or not is_ours or nonce in self.answered:
-            return False
+        if len(content) != NONCE_BYTES or not hmac.compare_digest(proof, self._proof(body)):
+            return 0.0
         ends_at = float(int.from_bytes(body[NONCE_RANDOM_BYTES:]))
-        self.answered[nonce] = ends_at
-        return now < ends_at <= now + NONCE_TTL + 1.0
+        return ends_at if now < ends_at <= now + NONCE_TTL + 1.0 else 0.0
 
     def _remember(self, token: str, key: str, now: float) -> None:
         live = {key: each for key, each in self.sessions.items() if each.ends_at > now}

@@ -34,6 +34,8 @@ from edge.documents import (
 from edge.errors import WireError
 from edge.trust import Accepted, Known, Refused, judge
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
+from hub.blobs import access
+from hub.blobs.access import HasImage
 from hub.keys import enrolment
 from hub.store.state import HubState
 
@@ -45,7 +47,7 @@ NON_REPLAYABLE_DOCUMENT_KINDS = (Report, CertificateRequest, Session)
 
 HTTP_STATUSES: Mapping[str, int] = {
     **dict.fromkeys(("malformed", "unsigned", "wrong-kind", "future-dated"), 400),
-    **dict.fromkeys(("rolled-back", "conflict", "counter-jump"), 409),
+    **dict.fromkeys(("rolled-back", "conflict", "counter-jump", "missing-image"), 409),
     "out-of-limits": 429,
 }
 """The HTTP status for each reason to reject a document. Other reasons give 403."""
@@ -120,6 +122,7 @@ def verify_and_apply_documents(
     envelopes: Iterable[bytes],
     now: float,
     bearer: CertificateSubject | None = None,
+    has_image: HasImage = lambda _image_id, _scope: False,
 ) -> DocumentBatchResult:
     """Verify signed documents in order, and add the accepted ones to the hub's state.
 
@@ -132,6 +135,8 @@ def verify_and_apply_documents(
             verdict = _verify_as_enrolled(data, state, bearer, now) or verdict
         if not isinstance(verdict, Refused):
             verdict = _check_hub_policy(state, verdict, now) or verdict
+        if isinstance(verdict, Accepted):
+            verdict = access.check_deployment(state, verdict, has_image) or verdict
         verdicts.append(verdict)
         if isinstance(verdict, Refused):
             break

@@ -25,6 +25,7 @@ from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
 from edge.trust import Accepted, Refused, hubkeys
+from hub.blobs import store as blob_store
 from hub.calls.mailboxes import ReplyBuffers
 from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
 from hub.intake.adoption import AttachHubRequest, AttachHubResult
@@ -78,6 +79,7 @@ class StateWriter:
         """Why the shared dashboard's port cannot be opened, or ""."""
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
+        self.blobs = blob_store.BlobStore(str(hub_keys.folder / blob_store.FOLDER))
         self.calls = ReplyBuffers()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()
@@ -291,7 +293,9 @@ class StateWriter:
     async def _accept_bundle(self, envelopes: Sequence[bytes], certificate: str) -> BatchResponse:
         now = self.clock()
         bearer = certificates.certificate_owner(certificate, self.state) if certificate else None
-        bundle = bundles.verify_and_apply_documents(self.state, envelopes, now, bearer)
+        bundle = bundles.verify_and_apply_documents(
+            self.state, envelopes, now, bearer, self.blobs.has_image
+        )
         results, issued = self._issuer.issue_requested_certificates(self.state, bundle, now)
         is_due = bundle.affects_placement and not self.state.recovery.is_recovering
         decided = decision.compute_scheduling_decision(self.state, now) if is_due else None

@@ -1,0 +1,192 @@
+"""The routes of the blob store. Operators upload images; devices and operators download them.
+
+An image that the caller may not read gets the same response as one that does not exist.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Message, Receive, Scope, Send
+
+from edge.api import blobs as api
+from edge.api.blobs import BlobQuery
+from edge.blobs import image_index
+from edge.errors import RequestError
+from edge.units import GIB, MIB
+from hub.api import requests
+from hub.blobs import access, downloads
+from hub.blobs.downloads import PackBody
+from hub.blobs.jobs import StoreIndex, StorePieces
+from hub.blobs.supervisor import BlobWorker
+from hub.fleet.rate_limits import QuotaReservation, ResourceQuota
+from hub.intake.writer import StateWriter
+
+BINARY_MEDIA_TYPE = "application/octet-stream"
+HTTP_ACCEPTED = 202
+BLOB_MAX_BYTES = 64 * GIB
+QUERY_MAX_BYTES = 256 * 1024
+UPLOAD_TIMEOUT = 600.0
+"""Seconds for the body of an upload request: enough for the largest one at 70 kbit/s."""
+SEND_TIMEOUT = 120.0
+"""Seconds after which a download ends if the client does not read."""
+DELTA_WAIT = 20.0
+"""Seconds that a download request waits for a delta, before the client is told to ask again."""
+DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
+"""Concurrent downloads, in total and per device or operator. Other requests must still fit."""
+
+
+class BlobRoutes:
+    """The handlers. `Api` has put the caller into ``request.state``: a device or an operator."""
+
+    def __init__(self, writer: StateWriter) -> None:
+        """Set up the routes; call ``worker.aclose()`` at shutdown."""
+        self._writer, self._store = writer, writer.blobs
+        self.worker = BlobWorker(self._store)
+        self._bodies = ResourceQuota(total_max=64 * MIB, sender_max=32 * MIB)
+        self._downloads = ResourceQuota(total_max=DOWNLOADS_MAX, sender_max=CALLER_DOWNLOADS_MAX)
+
+    async def query(self, request: Request) -> Response:
+        """Return which of the given images and blobs the hub has."""
+        with self._bodies.reserve(request.state.operator) as hold:
+            body = await requests.read_body(request, QUERY_MAX_BYTES, hold)
+        try:
+            query = msgspec.json.decode(body, type=BlobQuery)
+        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+            raise requests.malformed_request_error(str(error)) from error
+        scope = self._scope(request)
+        result = await asyncio.to_thread(downloads.answer_query, self._store, query, scope)
+        return requests.as_json(result)
+
+    async def put_blob(self, request: Request) -> Response:
+        """Add pieces to an upload; the last ones store the blob if its digest is correct."""
+        digest, scope = _digest(request.path_params["digest"]), self._scope(request)
+        size = requests.get_int_query_param(request, "size", -1)
+        first = requests.get_int_query_param(request, "first_piece", 0)
+        if not 0 <= size <= BLOB_MAX_BYTES:
+            raise requests.malformed_request_error(f"size must be from 0 to {BLOB_MAX_BYTES}")
+        return await self._upload(
+            request,
+            lambda body: StorePieces(
+                digest=digest, size=size, scope=scope, first_piece=first, pack=body
+            ),
+        )
+
+    async def put_index(self, request: Request) -> Response:
+        """Store an image whose layers are all there."""
+        image_id, scope = _digest(request.path_params["digest"]), self._scope(request)
+        return await self._upload(
+            request, lambda body: StoreIndex(image_id=image_id, scope=scope, index=body)
+        )
+
+    async def get_index(self, request: Request) -> Response:
+        """Return an image's compressed index."""
+        image_id = _digest(request.path_params["digest"])
+        self._readable_images(request, image_id)
+        try:
+            index = await asyncio.to_thread(self._store.index_path(image_id).read_bytes)
+        except OSError as error:
+            raise _no_image_error(image_id) from error
+        return Response(index, media_type=BINARY_MEDIA_TYPE)
+
+    async def get_blob(self, request: Request) -> Response:
+        """Return the smallest pack of a layer for the offered bases, or 202 while it is made."""
+        store, scope = self._store, self._scope(request)
+        digest = _digest(request.path_params["digest"])
+        image_id = _digest(requests.get_query_param(request, "image"))
+        first_piece = requests.get_int_query_param(request, "first_piece", 0)
+        offered = frozenset(requests.get_query_param(request, "bases").split(","))
+        images = self._readable_images(request, image_id)
+        if digest not in downloads.layer_digests(store, image_id) or not store.find_blob(digest):
+            raise requests.not_found(f"there is no layer {digest} of image {image_id} on the hub")
+        bases, job = await asyncio.to_thread(
+            downloads.plan_download, store, digest, images, offered, scope
+        )
+        if job is not None:
+            done, _ = await asyncio.wait([self.worker.start_delta(job)], timeout=DELTA_WAIT)
+            if not done:
+                return Response(status_code=HTTP_ACCEPTED)
+        try:
+            body = await asyncio.to_thread(
+                downloads.open_smallest, store, digest, bases, first_piece
+            )
+        except OSError as error:  # such as a delta that was just evicted
+            problem = f"cannot read layer {digest}: {error.strerror}"
+            raise RequestError(requests.HTTP_UNAVAILABLE, "busy", problem) from error
+        caller = request.state.device or request.state.operator
+        return _PackResponse(body, self._downloads.reserve(caller))
+
+    async def prepare_deltas(self) -> None:
+        """Make the deltas for each new revision of a deployment, until cancelled."""
+        seen = {name: each.version for name, each in self._writer.state.ledger.deployments.items()}
+        while True:
+            changed, state = self._writer.changes.next_change_event(), self._writer.state
+            current = state.ledger.deployments
+            revised = [each for name, each in current.items() if seen.get(name) != each.version]
+            seen |= {each.name: each.version for each in revised}
+            for pair in [pair for each in revised for pair in access.upgrade_paths(state, each)]:
+                for job in await asyncio.to_thread(downloads.plan_deltas, self._store, *pair):
+                    self.worker.start_delta(job)
+            await changed.wait()
+
+    async def _upload(
+        self, request: Request, make_job: Callable[[bytes], StorePieces | StoreIndex]
+    ) -> Response:
+        with self._bodies.reserve(request.state.operator) as hold:
+            limit = api.UPLOAD_BODY_MAX_BYTES
+            body = await requests.read_body(request, limit, hold, seconds=UPLOAD_TIMEOUT)
+            return requests.as_json(await self.worker.run(make_job(body)))
+
+    def _scope(self, request: Request) -> str:
+        """Return the calling operator's permission scope; "" for a device."""
+        if request.state.device:
+            return ""
+        return self._writer.state.ledger.operators[request.state.operator].scope.name
+
+    def _readable_images(self, request: Request, image_id: str) -> list[str]:
+        """Return an image and its other versions that the caller may read, or raise 404."""
+        state, device = self._writer.state, request.state.device
+        uses = access.related_image_uses(state, image_id)
+        if device:
+            images = access.images_for_device(state, device, uses)
+        else:  # the store hides the images of other scopes
+            images = [image_id, *(each.image_id for each in uses)]
+        if image_id not in images or not self._store.find_image(image_id, self._scope(request)):
+            raise _no_image_error(image_id)
+        return list(dict.fromkeys((image_id, *images)))
+
+
+class _PackResponse(StreamingResponse):
+    """Sends a pack within the limit on concurrent downloads, and gives up on a stalled client."""
+
+    def __init__(self, body: PackBody, slot: QuotaReservation) -> None:
+        headers = {"Content-Length": str(body.size)}
+        super().__init__(body.chunks, headers=headers, media_type=BINARY_MEDIA_TYPE)
+        self._file, self._slot = body.file, slot
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_in_time(message: Message) -> None:
+            async with asyncio.timeout(SEND_TIMEOUT):
+                await send(message)
+
+        with self._file, self._slot:
+            if self._slot.try_reserve_more(1):
+                await super().__call__(scope, receive, send_in_time)
+            else:
+                problem = "too many downloads are in progress"
+                refusal = requests.error_response(requests.HTTP_UNAVAILABLE, "busy", problem)
+                await refusal(scope, receive, send)
+
+
+def _digest(text: str) -> str:
+    if not image_index.is_digest(text):
+        problem = f"{text[:80]!r} is not a digest; write sha256: and 64 hexadecimal digits"
+        raise requests.malformed_request_error(problem)
+    return text
+
+
+def _no_image_error(image_id: str) -> RequestError:
+    problem = f"there is no image {image_id} on the hub that you may read"
+    return requests.not_found(f"{problem}; upload it with `edgectl push`")

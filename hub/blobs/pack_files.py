@@ -1,0 +1,73 @@
+"""Reads the pack files in the blob store. It imports zstd, so the hub imports it lazily."""
+
+import io
+import os
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+from typing import BinaryIO
+
+from edge.blobs import packs
+from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece, ReadRange
+from hub.blobs.store import BlobStore
+
+CHUNK_BYTES = 128 * 1024
+
+
+def record_ends(pack: BinaryIO) -> list[int]:
+    """Return the end offset of the header and of each complete piece."""
+    size, ends, offset = os.fstat(pack.fileno()).st_size, [], 0
+    with suppress(InvalidPackError):
+        while (offset := offset + packs.record_size(os.pread(pack.fileno(), 4, offset))) <= size:
+            ends.append(offset)
+    return ends
+
+
+def blob_reader(pack: BinaryIO, size: int) -> ReadRange:
+    """Return a function that reads uncompressed byte ranges from a whole pack."""
+    ends = record_ends(pack)
+    if len(ends) != packs.piece_count(size) + 1:
+        raise InvalidPackError("a stored pack is damaged")
+
+    @lru_cache(maxsize=4)  # the prefixes of consecutive pieces overlap
+    def read_piece(number: int) -> bytes:
+        pack.seek(ends[number])
+        piece = packs.decode_record(packs.read_record(pack), Piece)
+        return packs.decompress_piece(piece, (), min(PIECE_BYTES, size - number * PIECE_BYTES))
+
+    def read(offset: int, length: int) -> bytes:
+        end, parts = min(offset + length, size), []
+        while offset < end:
+            number, start = divmod(offset, PIECE_BYTES)
+            parts.append(read_piece(number)[start : start + end - offset])
+            offset += len(parts[-1])
+        return b"".join(parts)
+
+    return read
+
+
+def find_smallest(
+    store: BlobStore, digest: str, has_base: Callable[[str], bool]
+) -> tuple[int, Path]:
+    """Return the size and file of a blob's smallest pack for a reader's bases."""
+    whole = store.pack_path(digest)
+    usable = [(whole.stat().st_size, whole)]
+    for path in store.delta_paths(digest):
+        with suppress(OSError, InvalidPackError), path.open("rb") as pack:
+            if all(map(has_base, packs.decode_record(packs.read_record(pack), Header).bases)):
+                usable.append((pack.seek(0, io.SEEK_END), path))
+    return min(usable)
+
+
+def resume_ranges(pack: BinaryIO, first_piece: int) -> tuple[range, ...]:
+    """Return the byte ranges of the header and of the pieces from ``first_piece``."""
+    ends = record_ends(pack) or [0]
+    return range(ends[0]), range(ends[min(first_piece, len(ends) - 1)], ends[-1])
+
+
+def read_ranges(pack: BinaryIO, ranges: tuple[range, ...]) -> Iterator[bytes]:
+    """Yield the bytes of a file's ranges in chunks."""
+    for part in ranges:
+        for offset in part[::CHUNK_BYTES]:
+            yield os.pread(pack.fileno(), min(CHUNK_BYTES, part.stop - offset), offset)
