@@ -126,6 +126,24 @@ class PairKey:
             return None
 
 
+class SecretKey:
+    """A symmetric key of 32 bytes (libsodium's secretbox)."""
+
+    def __init__(self, key: bytes) -> None:
+        self._key = key
+
+    def seal(self, nonce: bytes, content: bytes) -> bytes:
+        """Encrypt a message, which adds 16 bytes. The 24-byte nonce must never be reused."""
+        return sodium.crypto_secretbox(content, nonce, self._key)
+
+    def open(self, nonce: bytes, box: bytes) -> bytes | None:
+        """Decrypt a message; return None if it is not authentic."""
+        try:
+            return sodium.crypto_secretbox_open(box, nonce, self._key)
+        except (CryptoError, ValueError, TypeError):
+            return None
+
+
 def exchange_public(private: bytes) -> str:
     """Return the X25519 public key of 32 private bytes (RFC 7748 clamps them).
 

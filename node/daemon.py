@@ -40,6 +40,7 @@ from node.device.device import Device
 from node.device.wallclock import ClockJumpDetector
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
+from node.images.sharing.hooks import SharingHooks
 from node.network.manager import NetworkManager
 from node.network.overlay import OverlayNetwork
 from node.reconcile import assembly
@@ -152,6 +153,16 @@ class _Daemon:
         self.telemetry = self._build_telemetry()
         self.renewal = CertificateRenewer(agent=self.agent, link=self.hub, settings=settings)
         self.bundles = self._build_bundles()
+        self.hub_proxy = self._build_hub_proxy()
+
+    def _build_hub_proxy(self) -> HubProxy:
+        """Return the proxy for neighbours, and set up image sharing, which uses the same port."""
+        sharing = SharingHooks(self.agent, self.failover.mesh, lambda: self.image_folder)
+        self.reconciler.puller.claim = sharing.claim
+        self.failover.message_handlers.append(sharing.handle_message)
+        self.failover.view_listeners.append(sharing.handle_view_change)
+        port = self.settings.mesh_port
+        return HubProxy(agent=self.agent, port=port, accept_non_tls=sharing.accept)
 
     def _build_bundles(self) -> BundleActivator:
         context = BundleContext(
@@ -234,7 +245,7 @@ class _Daemon:
                     self.bundles.run(),
                     self._housekeeping(),
                     systemd.ping_watchdog(),
-                    HubProxy(agent=self.agent, port=self.settings.mesh_port).run(),
+                    self.hub_proxy.run(),
                 )
             ]
             await stopped.wait()

@@ -8,6 +8,12 @@ from contextlib import AbstractAsyncContextManager
 
 from msgspec import Struct
 
+SHARING_PREFIX = b"\xc1"
+"""The first byte of image sharing's mesh messages and TCP connections.
+
+It is not valid in MessagePack or TLS, so older devices ignore such a message.
+"""
+
 
 class BaseSourceConfig(Struct, frozen=True, kw_only=True):
     """The fields that all sources have."""
@@ -32,7 +38,17 @@ class BundleSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="bundl
     pack_key: bytes
 
 
-SourceConfig = BundleSourceConfig | HubSourceConfig
+class NeighbourSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="neighbour"):
+    """A device on the LAN that has offered an image or a layer."""
+
+    name: str
+    host: str
+    port: int
+    token: bytes
+    key: bytes
+
+
+SourceConfig = BundleSourceConfig | HubSourceConfig | NeighbourSourceConfig
 
 
 class Claim(Struct, frozen=True, kw_only=True):

@@ -3,11 +3,13 @@
 The mesh's port number forwards to the hub, and the next port to the broker; no other
 destination is possible. TLS is end to end, so the proxy sees no content, and the client
 still verifies the hub's certificate.
+
+A connection to the mesh's port that does not begin with TLS is for image sharing.
 """
 
 import asyncio
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from urllib.parse import urlsplit
 
@@ -21,6 +23,8 @@ MAX_CONNECTIONS = 128
 """The most proxied connections: two per neighbour, if only this device has an uplink."""
 CONNECT_TIMEOUT = 5.0  # seconds
 CHUNK_BYTES = 64 * 1024  # bytes
+FIRST_BYTES_TIMEOUT = 10.0  # seconds
+TLS_FIRST_BYTE = b"\x16"
 UpstreamResolver = Callable[[HubSite], tuple[str, int]]
 
 
@@ -29,6 +33,8 @@ class HubProxy(Struct, kw_only=True):
 
     agent: Agent
     port: int
+    accept_non_tls: Callable[[asyncio.StreamReader, int], Awaitable[None]]
+    """Takes over a connection by its file descriptor; this process's copy is closed afterwards."""
     _connections: int = 0
 
     async def run(self) -> None:
@@ -45,36 +51,50 @@ class HubProxy(Struct, kw_only=True):
 
     async def _listen(self, target: UpstreamResolver, port: int) -> asyncio.Server:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            with suppress(OSError):  # TimeoutError is one
-                await self._forward(reader, writer, target)
-            writer.close()
+            self._connections += 1
+            try:
+                with suppress(OSError, EOFError):  # TimeoutError is an OSError
+                    if self._connections <= MAX_CONNECTIONS:
+                        await self._dispatch(reader, writer, target)
+            finally:
+                self._connections -= 1
+                writer.close()
 
         return await asyncio.start_server(serve, port=port)
 
-    async def _forward(
+    async def _dispatch(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, target: UpstreamResolver
     ) -> None:
-        """Connect to the hub and pass bytes both ways until either side ends."""
+        async with asyncio.timeout(FIRST_BYTES_TIMEOUT):
+            first = await reader.readexactly(1)
+            if target is _hub and first != TLS_FIRST_BYTE:
+                await self.accept_non_tls(reader, writer.get_extra_info("socket").fileno())
+                return
         trust = self.agent.ledger.trust
-        if trust is None or not trust.hubs or self._connections >= MAX_CONNECTIONS:
-            return
-        self._connections += 1
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT):
-                hub_reader, hub_writer = await asyncio.open_connection(*target(trust.hubs[0]))
-            for each in (writer, hub_writer):
-                plain = each.get_extra_info("socket")
-                plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            try:
-                async with asyncio.TaskGroup() as both:
-                    both.create_task(_copy(reader, hub_writer))
-                    both.create_task(_copy(hub_reader, writer))
-            except* (OSError, EOFError):
-                pass
-            finally:
-                hub_writer.close()
-        finally:
-            self._connections -= 1
+        if trust is not None and trust.hubs:
+            await _forward(reader, writer, target(trust.hubs[0]), first)
+
+
+async def _forward(
+    reader: asyncio.StreamReader,
+    writer: asyncio.StreamWriter,
+    address: tuple[str, int],
+    first: bytes,
+) -> None:
+    """Connect to the hub and pass bytes both ways, from ``first`` on, until either side ends."""
+    async with asyncio.timeout(CONNECT_TIMEOUT):
+        hub_reader, hub_writer = await asyncio.open_connection(*address)
+    try:
+        for each in (writer, hub_writer):
+            each.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        hub_writer.write(first)
+        async with asyncio.TaskGroup() as both:
+            both.create_task(_copy(reader, hub_writer))
+            both.create_task(_copy(hub_reader, writer))
+    except* (OSError, EOFError):
+        pass
+    finally:
+        hub_writer.close()
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -4,7 +4,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from edge.errors import ConfigError
-from node.images.source_config import BundleSourceConfig, HubSourceConfig, SourceConfig
+from node.images.source_config import (
+    BundleSourceConfig,
+    HubSourceConfig,
+    NeighbourSourceConfig,
+    SourceConfig,
+)
 
 if TYPE_CHECKING:
     from edge.blobs.source import PackSource
@@ -21,5 +26,9 @@ def open_source(source: SourceConfig, image_config: bytes) -> "PackSource":
             from edge.bundles.source import BundleSource  # noqa: PLC0415
 
             return BundleSource(Path(source.folder), source.pack_key)
+        case NeighbourSourceConfig():
+            from node.images.sharing.client import NeighbourClient  # noqa: PLC0415
+
+            return NeighbourClient(source)
         case HubSourceConfig():
             raise ConfigError(f"cannot read images from the hub yet ({len(image_config)})")

@@ -9,12 +9,12 @@ import hashlib
 from collections.abc import Callable
 from collections.abc import Set as AbstractSet
 
-from edge import documents, envelope, placement
-from edge.documents import Deployment, Plan
+from edge import documents, envelope
+from edge.documents import Plan
 from edge.errors import WireError
-from edge.names import SiteName, deployment_of
+from edge.names import deployment_of
 from edge.trust import Ledger
-from node.desired import inventory
+from node.desired import eligibility, inventory
 from node.uplink import recovery
 from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVersions
@@ -116,19 +116,7 @@ def _may_run(neighbour: str, name: str, ledger: Ledger) -> bool:
         return ledger.has_ended(name)
     if ledger.plan is not None and name in _planned(ledger.plan):
         return True
-    return _is_for(neighbour, deployment, ledger)
-
-
-def _is_for(device: str, deployment: Deployment, ledger: Ledger) -> bool:
-    approval, plan = ledger.word_on(device), ledger.plan
-    site, labels = (approval.site, dict(approval.labels)) if approval else ("", {})
-    for each in plan.members if plan else ():
-        if each.device == device and each.facts is not None:
-            labels |= placement.facts_labels(each.facts)
-    return any(
-        placement.eligible(each, site=SiteName(site), labels=labels) is None
-        for each in deployment.workloads
-    )
+    return any(eligibility.may_run_on(neighbour, each, ledger) for each in deployment.workloads)
 
 
 def _counter(data: bytes) -> tuple[int, ...]:

@@ -1,0 +1,1 @@
+"""Image sharing within a site: one device downloads an image, and its neighbours copy it."""

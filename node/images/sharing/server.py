@@ -1,0 +1,100 @@
+"""The pack server: a subprocess that sends layers from Podman's store to neighbours.
+
+Its standard input is a Unix socket, on which the daemon passes each accepted connection together
+with a `Grant`. It exits when it is idle, or when the daemon does.
+"""
+
+import os
+import select
+import socket
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.blobs import image_index, packs, stored_layers
+from edge.errors import EdgeError, StoreError
+from node.images.sharing import channel
+from node.images.sharing.channel import CopyRequest, SealedChannel
+from node.images.sharing.messages import Grant
+
+IDLE_TIMEOUT = 5.0  # seconds
+REQUEST_TIMEOUT = 5.0
+SEND_TIMEOUT = 30.0
+"""Seconds in which a neighbour must accept a piece, or lose its turn."""
+QUEUED_INTERVAL = 5.0
+CONNECTIONS_MAX = 64
+MESSAGE_MAX_BYTES = 8192
+
+
+def serve_connection(connection: socket.socket, grant: Grant, turn: threading.Lock) -> None:
+    """Answer one request. ``turn`` lets only one pack be built at a time, to bound memory."""
+    with connection, suppress(OSError, EdgeError, msgspec.MsgspecError, UnicodeError):
+        sealed = SealedChannel(connection, grant.key, REQUEST_TIMEOUT, is_server=True)
+        _, body = sealed.receive(REQUEST_TIMEOUT, MESSAGE_MAX_BYTES)
+        request = msgspec.msgpack.decode(body, type=CopyRequest)
+        try:
+            _answer(sealed, request, grant, turn)
+        except StoreError as error:
+            sealed.send(channel.REFUSED, str(error).encode(errors="replace"), SEND_TIMEOUT)
+
+
+def _answer(
+    sealed: SealedChannel, request: CopyRequest, grant: Grant, turn: threading.Lock
+) -> None:
+    store = Path(grant.store)
+    index = stored_layers.read_index(store, grant.digest) if grant.is_image else None
+    if index and not request.digest:
+        sealed.send(channel.DATA, image_index.encode_index(index), SEND_TIMEOUT)
+        return
+    if grant.is_image and not index:
+        raise StoreError(f"image {grant.digest} is missing or damaged")
+    if request.digest not in (image_index.diff_ids(index.config) if index else (grant.digest,)):
+        raise StoreError("the layer was not offered")
+    while not turn.acquire(timeout=QUEUED_INTERVAL):
+        sealed.send(channel.QUEUED, b"", SEND_TIMEOUT)
+    try:
+        _send_pack(sealed, request, store)
+    finally:
+        turn.release()
+
+
+def _send_pack(sealed: SealedChannel, request: CopyRequest, store: Path) -> None:
+    layer = stored_layers.open_layers(store).get(request.digest)
+    if layer is None:
+        raise StoreError(f"layer {request.digest} was removed")
+    for record in packs.pack_whole(layer.read, layer.size, packs.FAST_LEVEL, request.first_piece):
+        sealed.send(channel.DATA, record, SEND_TIMEOUT)
+
+
+def main() -> None:
+    """Serve the connections that the daemon passes in."""
+    daemon, turn = socket.socket(fileno=0), threading.Lock()
+    threads: list[threading.Thread] = []
+    is_closing = False
+    while True:
+        is_readable = select.select([daemon], [], [], IDLE_TIMEOUT)[0]
+        threads = [each for each in threads if each.is_alive()]
+        if not is_readable:
+            if not threads:  # from now on the daemon starts a new server; finish what it has sent
+                daemon.shutdown(socket.SHUT_RD)
+                is_closing = True
+            continue
+        message, descriptors, _, _ = socket.recv_fds(daemon, MESSAGE_MAX_BYTES, 1)
+        if not message:
+            break
+        for connection in (socket.socket(fileno=each) for each in descriptors):
+            if len(threads) >= CONNECTIONS_MAX:
+                connection.close()
+                continue
+            arguments = (connection, msgspec.msgpack.decode(message, type=Grant), turn)
+            threads.append(threading.Thread(target=serve_connection, args=arguments))
+            threads[-1].start()
+    for thread in threads if is_closing else ():
+        thread.join()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()

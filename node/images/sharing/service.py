@@ -1,0 +1,138 @@
+"""Runs the claim table in the daemon: mesh messages, timers and incoming connections."""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from random import SystemRandom
+from typing import assert_never
+
+from netmesh.mesh import Mesh, seconds_since_boot
+from node.desired.agent import Agent
+from node.images.sharing import access, claims, messages
+from node.images.sharing.claims import ClaimEffect, ClaimTable, Proceed, SendMessage, WaitFor, Want
+from node.images.sharing.messages import Answer, Offer
+from node.images.sharing.offers import OfferBook
+from node.images.sharing.process import PackServerProcess
+from node.images.source_config import Claim, NeighbourSourceConfig
+
+SOURCES_MAX = 3
+"""The most neighbours that one pull tries, which bounds the delay if they are all faulty."""
+NEW_PEER_GRACE = 3.0
+"""Seconds for which a device counts as a neighbour while the mesh is still contacting it."""
+
+
+class SharingService:
+    """Takes turns with the neighbours on the LAN, and serves images to them."""
+
+    def __init__(self, agent: Agent, mesh: Mesh, store: Callable[[], Path]) -> None:
+        self._agent, self._mesh = agent, mesh
+        self._offers = OfferBook(store=store, shareable_images=self._shareable_images)
+        self._server = PackServerProcess()
+        self._table = ClaimTable(
+            me=mesh.device,
+            neighbours=self._neighbours,
+            may_copy=lambda device, scope, image: image in self._shareable_images(device, scope),
+            find_offer=self._offers.find_offer,
+            sequence=max(0, int(agent.device.clock() * 1000)),  # higher than before a restart
+        )
+        self._waiting: dict[int, tuple[Claim, asyncio.Future[Mapping[str, Offer]]]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    @asynccontextmanager
+    async def claim(self, claim: Claim) -> AsyncIterator[Sequence[NeighbourSourceConfig]]:
+        """Wait for this device's turn or for an offer; see `ClaimHook`."""
+        image_id, pulling = claim.image_id, self._offers.pulling
+        want = Want(
+            image_id=image_id,
+            digest=claim.digest,
+            scope=self._scope_of_image(image_id),
+            received_bytes=claim.received_bytes,
+        )
+        number = self._table.claim(want, seconds_since_boot())
+        offers = asyncio.get_running_loop().create_future()
+        self._waiting[number] = (claim, offers)
+        pulling.setdefault(image_id, set()).add(claim.digest)
+        try:
+            self.step()
+            sources = self._sources(await offers)
+            claim.report("")
+            yield sources
+        finally:
+            del self._waiting[number]
+            if claim.digest == image_id:
+                pulling.pop(image_id, None)
+            self._perform(self._table.release(number, seconds_since_boot()))
+
+    def handle_message(self, device: str, body: bytes) -> None:
+        """Handle a sharing message from the mesh."""
+        message = messages.decode(body)
+        if message is not None and device in self._neighbours():
+            self._perform(self._table.receive(device, message, seconds_since_boot()))
+
+    def step(self) -> None:
+        """Advance the waiting claims."""
+        self._perform(self._table.step(seconds_since_boot()))
+
+    async def accept(self, reader: asyncio.StreamReader, descriptor: int) -> None:
+        """Hand a connection to the pack server if it begins with a valid token."""
+        if grant := self._offers.redeem(await reader.readexactly(messages.TOKEN_BYTES)):
+            self._server.hand_over(descriptor, grant)
+
+    def _perform(self, effects: Iterable[ClaimEffect]) -> None:
+        for effect in effects:
+            match effect:
+                case SendMessage(device, message):
+                    self._mesh.send_message(device, messages.encode(message))
+                    if isinstance(message, Answer) and message.offer:
+                        with suppress(OSError):  # starting now saves the neighbour a wait
+                            self._server.start()
+                case WaitFor(number, device):
+                    peer = self._mesh.view.peers.get(device)
+                    name = peer.name if peer else "another pull"
+                    self._waiting[number][0].report(f"waiting for {name} to download it")
+                case Proceed(number, offers):
+                    if not (future := self._waiting[number][1]).cancelled():
+                        future.set_result(offers)
+                case _:
+                    assert_never(effect)
+        if self._timer is not None:
+            self._timer.cancel()
+        delay = self._table.wake_at - seconds_since_boot()
+        loop = asyncio.get_running_loop()
+        self._timer = loop.call_later(delay, self.step) if delay < claims.NEVER else None
+
+    def _neighbours(self) -> set[str]:
+        """Return the peers on the LAN. Bytes from any other would cross the uplink twice."""
+        recently = seconds_since_boot() - NEW_PEER_GRACE
+        return {
+            device
+            for device, peer in self._mesh.view.peers.items()
+            if (peer.state == "unknown" and peer.since > recently)
+            or (peer.state not in {"unknown", "dead"} and peer.path == "direct")
+        }
+
+    def _sources(self, offers: Mapping[str, Offer]) -> list[NeighbourSourceConfig]:
+        peers = self._mesh.view.peers
+        sources = [
+            NeighbourSourceConfig(
+                name=peer.name,
+                host=peer.address[0],
+                port=peer.address[1],
+                token=offer.token,
+                key=offer.key,
+                layer_size=offer.layer_size,
+            )
+            for device, offer in offers.items()
+            if (peer := peers.get(device)) and peer.address
+        ]
+        return SystemRandom().sample(sources, min(len(sources), SOURCES_MAX))  # spreads the load
+
+    def _shareable_images(self, device: str, scope: str) -> set[str]:
+        agent = self._agent
+        signed = access.shareable_images(device, scope, agent.ledger, agent.revisions.values())
+        return set(map(agent.image_ids.resolve, signed))
+
+    def _scope_of_image(self, image_id: str) -> str:
+        resolve = self._agent.image_ids.resolve
+        return access.scope_of_image(image_id, self._agent.revisions.values(), resolve)

@@ -1,0 +1,116 @@
+"""A site of three devices downloads an image once, and shares it without an uplink."""
+
+import socket
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support import labs, manual_node, registry_front, sites
+from tests.support.labs import Lab, wait
+
+pytestmark = pytest.mark.long
+NODES = ("n1", "n2", "n3")
+MANIFEST = """
+name = "web"
+[workload.web]
+image = "{registry}/{fault}/web:1"
+every = "*"
+ports = ["8080:80"]
+"""
+LOGIN = ("--username", "shop", "--password-stdin")
+TIMEOUT = 180.0
+BLOCK_REGISTRY = """
+table inet uplink {{
+    chain out {{
+        type filter hook output priority 0; policy accept;
+        ip daddr {address} drop
+    }}
+}}
+"""
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory) -> Iterator[Lab]:
+    """Three devices, and a front of the registry that logs each request."""
+    with labs.lab(tmp_path_factory.mktemp("sharing"), "--nodes", "3") as lab:
+        log, host = lab.folder / "front.log", f"{lab.prefix}.1"
+        log.touch()
+        front = subprocess.Popen([sys.executable, registry_front.__file__, str(log), host])
+        try:
+            wait(lambda: is_listening(host), "the front to listen")
+            lab.edgectl(
+                "registry",
+                "login",
+                f"{host}:{registry_front.PORT}",
+                "--plain-http",
+                *LOGIN,
+                given="till",
+            )
+            wait(lambda: sites.see_each_other(lab, NODES), "the mesh")
+            yield lab
+        finally:
+            front.terminate()
+            front.wait()
+
+
+def is_listening(host: str) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((host, registry_front.PORT)) == 0
+
+
+def deploy(lab: Lab, fault: str, *words: str, code: int | None = 0) -> None:
+    """Deploy to devices that have no images."""
+    if lab.rows("get", "deployments"):
+        lab.edgectl("delete", "web", "--yes")
+    for node in NODES:
+        wait(lambda node=node: not lab.run(node, "podman ps -aq"), "the containers to go")
+        lab.run(node, "podman rmi --all --force")
+    (lab.folder / "front.log").write_text("")
+    text = MANIFEST.format(registry=f"{lab.prefix}.1:{registry_front.PORT}", fault=fault)
+    lab.edgectl("deploy", lab.manifest("web", text), "--yes", *words, code=code)
+
+
+def layer_downloads(lab: Lab, node: str) -> Counter[str]:
+    """Count the requests for each layer of the image that ``node`` runs."""
+    config = lab.run(node, "podman ps --format '{{.ImageID}}'")
+    requests = (line.split() for line in (lab.folder / "front.log").read_text().splitlines())
+    return Counter(path for _, path, _ in requests if "/blobs/" in path and config not in path)
+
+
+def test_three_devices_download_each_layer_once(lab: Lab) -> None:
+    deploy(lab, "plain")
+    assert all(lab.fetch(each).startswith("web 1") for each in NODES)
+    assert set(layer_downloads(lab, "n1").values()) == {1}
+
+
+def test_neighbour_supplies_the_image_while_the_uplink_is_cut(lab: Lab) -> None:
+    deploy(lab, "plain")
+    lab.cut_hub_and_broker()
+    lab.run("n3", f"nft -f - <<'X'\n{BLOCK_REGISTRY.format(address=f'{lab.prefix}.1')}\nX")
+    try:
+        manual_node.end_daemon(lab, "n3")
+        lab.run("n3", "podman rm --all --force --time 0 && podman rmi --all --force")
+        assert not lab.fetch("n3")
+        lab.lab("start", "n3")
+        wait(lambda: lab.fetch("n3"), "n3 to run the image again", within=TIMEOUT)
+    finally:
+        lab.run("n3", "nft delete table inet uplink")
+        lab.lab("heal")
+    wait(lambda: {e["state"] for e in lab.rows("get", "nodes")} == {"ready"}, "the hub")
+
+
+def test_next_device_downloads_when_the_fetcher_loses_power(lab: Lab) -> None:
+    deploy(lab, "drips", "--timeout", "1s", code=None)
+
+    def find_fetcher() -> str:
+        shown = lab.edgectl("ps").stdout
+        return next((each for each in NODES if shown.count(f"waiting for {each}") == 2), "")
+
+    fetcher = wait(find_fetcher, "two devices to wait for the third")
+    lab.lab("kill", fetcher)
+    others = [each for each in NODES if each != fetcher]
+    wait(lambda: all(map(lab.fetch, others)), "the others to run the image", within=TIMEOUT)
+    assert max(layer_downloads(lab, others[0]).values()) <= 2
