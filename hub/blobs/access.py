@@ -8,6 +8,7 @@ from msgspec import Struct
 from edge import placement
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import platforms
 from edge.trust import Accepted, Refused
 from hub.keys import readers
 from hub.store.state import HubState
@@ -28,16 +29,24 @@ class ImageUse(Struct, frozen=True, kw_only=True):
 
     Images with the same role are versions of each other.
     """
+    users: tuple[Workload, ...]
+    """The workloads that may need the image. Any of a deployment's may create a seeded volume."""
 
 
 def image_uses(deployment: Deployment) -> Iterator[ImageUse]:
-    """Yield the `on_hub` images of one revision, for each architecture."""
+    """Yield the `on_hub` images of one revision, for each architecture that was uploaded."""
     for workload in deployment.workloads:
+        seeds = {each.archive.image_id for each in workload.seeds.values() if each.archive}
         for position, image in enumerate(workload.images):
             for platform in image.platforms if image.on_hub else ():
-                role = (deployment.name, workload.name, position, platform.architecture)
+                if platforms.lacks_image_id(platform):
+                    continue
                 yield ImageUse(
-                    image_id=platform.image_id, deployment=deployment, workload=workload, role=role
+                    image_id=platform.image_id,
+                    deployment=deployment,
+                    workload=workload,
+                    role=(deployment.name, workload.name, position, platform.architecture),
+                    users=deployment.workloads if platform.image_id in seeds else (workload,),
                 )
 
 
@@ -65,7 +74,8 @@ def images_for_device(state: HubState, device: str, uses: Sequence[ImageUse]) ->
     allowed = (
         each.image_id
         for each in uses
-        if placement.eligible(each.workload, site=approval.site, labels=labels) is None
+        for user in each.users
+        if placement.eligible(user, site=approval.site, labels=labels) is None
     )
     return list(dict.fromkeys(allowed))
 

@@ -138,6 +138,8 @@ def test_certificate_covers_every_name_and_listening_address(tmp_path: Path) -> 
         ("announce = 'perhaps'", "true or false"),
         ("certificate_days = 0", "number of days"),
         ("certificate_days = 'nan'", "number of days"),
+        ("blobs_max = 20", "20GiB"),
+        ("blobs_max = 'much'", "20GiB"),
         ("url = ", "hub.toml"),
         ('url = "https://a\\u000ab"', "expected a string"),
     ],
@@ -156,7 +158,9 @@ def test_rendered_toml_loads_to_the_same_settings(tmp_path: Path) -> None:
         mosquitto='sh -c "a \\"b\\""',
         announce="no",
         certificate_days="30",
+        blobs_max="2GiB",
     )
+    assert config.blobs_max == 2 << 30
     text = settings.render_toml(config)
     assert load(tmp_path, text) == config
     assert settings.render_toml(Settings()) == ""

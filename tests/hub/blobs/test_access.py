@@ -1,0 +1,47 @@
+"""Which images of a deployment the hub must have, who needs them, and which deltas it prepares."""
+
+from edge import model
+from edge.model.folders import Folder, FolderArchive
+from hub.blobs import access
+from hub.store.state import HubState
+from tests.support import builders
+from tests.support.blob_hub import deployment
+from tests.support.builders import IMAGE_ID, MANIFEST, NOW, Device
+
+N1 = Device("n1")
+
+
+def state_with(*revisions):
+    state = HubState(hub="", ledger=builders.ledger_of(builders.enrolled(N1)))
+    for each in revisions:
+        state.cache.history.put(each, "", b"")
+    return state
+
+
+def test_an_architecture_without_an_image_id_is_not_needed():
+    platforms = (
+        model.PlatformImage(architecture="amd64", manifest=MANIFEST, image_id=IMAGE_ID),
+        model.PlatformImage(architecture="s390x", manifest=MANIFEST, image_id=MANIFEST),
+    )
+    revision = deployment(
+        "web", 1, IMAGE_ID, image=builders.image(platforms=platforms, on_hub=True)
+    )
+    assert [each.image_id for each in access.image_uses(revision)] == [IMAGE_ID]
+
+
+def test_a_seed_is_readable_wherever_any_workload_of_its_deployment_may_run():
+    seed = Folder(archive=FolderArchive(manifest=MANIFEST, image_id=IMAGE_ID, files=1, size=1))
+    away = builders.workload("away", sites=("away",), seeds={"data": seed})
+    for workloads, expected in (((away,), []), ((away, builders.workload()), [IMAGE_ID])):
+        uses = list(access.image_uses(builders.deployment(workloads=workloads)))
+        assert access.images_for_device(state_with(), N1.id, uses) == expected
+
+
+def test_deltas_start_from_the_running_revisions_or_else_from_the_previous_one():
+    ids = [f"sha256:{digit * 64}" for digit in "abc"]
+    revisions = [deployment("web", number + 1, each) for number, each in enumerate(ids)]
+    state = state_with(*revisions)
+    assert access.upgrade_paths(state, revisions[2]) == [(ids[2], ids[1])]
+    report = builders.report(N1, replicas=(builders.status("web/web.1", 1),))
+    state.add_device_report(report, NOW, None)
+    assert access.upgrade_paths(state, revisions[2]) == [(ids[2], ids[0])]
