@@ -524,6 +524,7 @@ class _Daemon:
             before_start=self._before_start,
             record_job_note=self.failover.record_job_run,
             before_stop=self.network.drain,
+            hub_proxy_url=lambda: self.hub.proxy_url,
         )
         return assembly.build_reconciler(dependencies)
 

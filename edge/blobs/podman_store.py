@@ -4,7 +4,7 @@ Podman's API does not list layers, which versions of an image mostly share. Anyt
 unreadable counts as missing.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 
 import msgspec
@@ -18,6 +18,7 @@ class StorageEntry(msgspec.Struct, frozen=True, rename="kebab"):
     """For a layer: the ID of its parent layer."""
     layer: str = ""
     """For an image: the ID of its top layer."""
+    names: tuple[str, ...] | None = None
     compressed_diff_digest: str = ""
     diff_digest: str = ""
     diff_size: int = 0
@@ -54,6 +55,14 @@ def layer_chain(image: StorageEntry, layers: Mapping[str, StorageEntry]) -> Iter
     while at and left:
         yield at
         at, left = layers[at].parent if at in layers else "", left - 1
+
+
+def images_with_layers(store: Path, diff_ids: Collection[str]) -> tuple[str, ...]:
+    """Return the IDs of the images that have any of these layers, with ``sha256:``."""
+    layers = stored_layers(store)
+    wanted = {each.id for each in layers.values() if each.diff_digest in diff_ids}
+    images = stored_images(store).values()
+    return tuple(f"sha256:{e.id}" for e in images if not wanted.isdisjoint(layer_chain(e, layers)))
 
 
 def _read(store: Path, pattern: str) -> Mapping[str, StorageEntry]:

@@ -141,6 +141,29 @@ def read_index(store: Path, image_id: str) -> ImageIndex | None:
     return ImageIndex(config, tuple(each.diff_size for each in complete))
 
 
+def has_wrong_layers(store: Path, image_id: str) -> bool:
+    """Return whether a stored image provably has other layers than its ID stands for.
+
+    Podman 4.3 does not compare an image's layers with its configuration. A store that cannot be
+    read proves nothing, and neither does a layer without a diff ID, as after a zstd:chunked pull.
+    """
+    image = podman_store.stored_images(store).get(image_id.removeprefix("sha256:"))
+    config = read_config(store, image_id)
+    if image is None or config is None:
+        return False
+    layers = podman_store.stored_layers(store)
+    chain = list(podman_store.layer_chain(image, layers))[::-1]
+    if any(each not in layers for each in chain) or (image.layer and not chain):
+        return False
+    try:
+        expected = image_index.diff_ids(config)
+    except WireError:
+        return False
+    actual = [layers[each].diff_digest for each in chain]
+    pairs = zip(actual, expected, strict=False)
+    return len(actual) != len(expected) or any(a and a != b for a, b in pairs)
+
+
 def _read_file(folder: Path, name: bytes, start: int, end: int) -> bytes:
     """Read part of a regular file. An image's author chooses the names, so no link is followed."""
     *parents, last = os.path.normpath(b"/" + name.lstrip(b"/")).split(b"/")

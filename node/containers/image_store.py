@@ -1,10 +1,12 @@
 """Podman's image store: pulls by digest, verifies, and removes without force."""
 
 from collections.abc import Mapping
+from pathlib import Path
 from urllib.parse import quote
 
 import msgspec
 
+from edge.blobs import stored_layers
 from edge.errors import RuntimeFailure, TrustError
 from edge.model import Image, PlatformImage
 from edge.placement import platforms
@@ -26,8 +28,20 @@ class ImageStore:
 
     def __init__(self, api: PodmanApi) -> None:
         self._api = api
+        self._folder: Path | None = None
         self._seen: set[str] = set()
         self._volume_paths: dict[str, tuple[str, ...]] = {}
+
+    def set_folder(self, folder: Path) -> None:
+        """Set Podman's storage folder, in which the layers of each image are checked."""
+        if folder != self._folder:
+            self._folder, self._seen = folder, set()
+
+    def check_layers(self, image_id: str) -> None:
+        """Raise before a container is created from an image that only has the right ID."""
+        if self._has_wrong_layers(image_id):
+            self._seen.discard(image_id)
+            raise RuntimeFailure(f"cannot use image {image_id}: its layers are not the signed ones")
 
     def has_image_cached(self, image_id: str) -> bool:
         """Return whether an image is present, using the cache."""
@@ -36,8 +50,9 @@ class ImageStore:
         return image_id in self._seen
 
     def has_image_uncached(self, image_id: str) -> bool:
-        """Ask Podman whether an image is present, bypassing the cache."""
-        return self._api.exists(f"/images/{without_sha256_prefix(image_id)}")
+        """Ask Podman whether an image is present with the right layers, bypassing the cache."""
+        is_listed = self._api.exists(f"/images/{without_sha256_prefix(image_id)}")
+        return is_listed and not self._has_wrong_layers(image_id)
 
     def forget_cached_image(self, image_id: str) -> None:
         """Drop an image from the cache, because it may be gone."""
@@ -48,6 +63,7 @@ class ImageStore:
 
         The caller needs the ID when the deployment pins only the manifest digest.
         """
+        self._remove_if_wrong(platform.image_id)
         name = f"{proxy.source if proxy else image.reference}@{platform.manifest}"
         query = {"reference": name, "quiet": "true"}
         if proxy:
@@ -60,6 +76,9 @@ class ImageStore:
         if last.get("error"):
             raise RuntimeFailure(f"cannot pull {image.pinned}: {last['error']}")
         image_id = self._verify(image, platform, name)
+        if self._remove_if_wrong(image_id):
+            problem = "its layers are not those that its configuration lists; push it again"
+            raise TrustError("image-differs", f"cannot use {image.pinned}: {problem}")
         if proxy:
             self._rename(image_id, name, proxy)
         self._seen.add(image_id)
@@ -86,6 +105,23 @@ class ImageStore:
         self._volume_paths.pop(image_id, None)
         for path in (*map(quote, names[1:]), without_sha256_prefix(image_id)):
             self._api.delete(f"/images/{path}")
+        return True
+
+    def _has_wrong_layers(self, image_id: str) -> bool:
+        return self._folder is not None and stored_layers.has_wrong_layers(self._folder, image_id)
+
+    def _remove_if_wrong(self, image_id: str) -> bool:
+        """Remove an image with the wrong layers, as Podman stores only one image for each ID."""
+        if not self._has_wrong_layers(image_id):
+            return False
+        self._seen.discard(image_id)
+        short = without_sha256_prefix(image_id)
+        try:
+            self._api.delete(f"/images/{short}")
+        except RuntimeFailure as error:
+            problem = f"cannot use image {image_id}: the stored image with that ID has other layers"
+            remedy = f"run `podman rmi --force {short[:12]}`"
+            raise TrustError("image-differs", f"{problem} and is in use; {remedy}") from error
         return True
 
     def _verify(self, image: Image, platform: PlatformImage, name: str) -> str:

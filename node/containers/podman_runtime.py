@@ -22,7 +22,6 @@ import msgspec
 from edge.documents import Deployment
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
-from edge.trust import host_access
 from node.containers import (
     container_spec,
     image_store,
@@ -165,6 +164,7 @@ class PodmanRuntime:
         self, image: Image, platform: PlatformImage, proxy: ProxyPull | None = None
     ) -> str:
         """Pull an image by digest and return its ID; remove it if it is not the signed image."""
+        await self.image_folder()
         return await run_in_thread(self._images.pull, image, platform, proxy)
 
     async def create(
@@ -174,10 +174,9 @@ class PodmanRuntime:
 
         The new container may reuse the `VOLUME` data of the containers in ``replaces``.
         """
-        sources = (each.source for each in replica.workload.volumes)
-        has_archives = bool(replica.seeded_workload.folder_images)
-        if self._store is None and (has_archives or any(map(host_access.is_host_path, sources))):
-            await self.image_folder()
+        await self.image_folder()
+        for image_id in container_spec.image_ids(replica, self._host.architecture):
+            await run_in_thread(self._images.check_layers, image_id)
         if replica.workload.telemetry:
             folder = container_spec.telemetry_folder(replica, self._host)
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
@@ -346,6 +345,7 @@ class PodmanRuntime:
         self._private.add(*filter(None, own))
         self._registries = info.get("registries") or {}
         self._store = Path(info["store"]["graphRoot"])
+        self._images.set_folder(self._store)
         return info
 
     def _can_never_start(self, container: str, problem: str) -> bool:

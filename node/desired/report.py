@@ -7,6 +7,7 @@ from edge.documents import Report, schemas
 from edge.model import Neighbour, ReplicaStatus
 from node.desired import inventory
 from node.desired.agent import Agent
+from node.images import source_config
 
 
 def build_report(  # noqa: PLR0913 - each is a field of the report
@@ -21,6 +22,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
 ) -> Report:
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device, features = agent.device, (secret_files.SECRET_FILES_FEATURE, secret_rotation.FEATURE)
+    packs = (source_config.PACKS_FEATURE,) if source_config.can_read_packs() else ()
     return Report(
         fleet=device.ledger.fleet,
         node=device.name,
@@ -33,7 +35,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         replicas=tuple(replicas),
         held=inventory.stored_documents(device.ledger, device.store.missing),
         schemas=schemas.encode_capabilities(
-            schemas.newest_schema(), __version__, (*features, *active_features)
+            schemas.newest_schema(), __version__, (*features, *packs, *active_features)
         ),
         neighbours=tuple(neighbours),
         failures=agent.rollouts.failures(),

@@ -6,7 +6,7 @@ which image may go. Removal is never forced, so Podman keeps images that are in 
 have other names.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.names import Digest, Short
+from edge.placement import platforms
 from edge.units import MIB
 from node.containers.actions import Pull
 from node.containers.replica import Replica
@@ -129,12 +130,17 @@ class ImageCollector(Struct, kw_only=True):
             self._drop(pull.platform.image_id)
 
     def next_image_to_remove(
-        self, replicas: Iterable[Replica], used: Iterable[str], space: FreeSpace, now: float
+        self,
+        replicas: Iterable[Replica],
+        used: Iterable[str],
+        space: FreeSpace,
+        now: float,
+        present: Container[str] = (),
     ) -> ImageRemoval:
         """Return the next image to garbage-collect.
 
-        ``replicas`` includes the replicas that may fail over to this device. Partial downloads that
-        are no longer needed are deleted immediately.
+        ``replicas`` includes the replicas that may fail over to this device, and ``present`` are
+        those of their images that are stored. Unneeded partial downloads are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
         usage = RetentionInput(
@@ -152,6 +158,9 @@ class ImageCollector(Struct, kw_only=True):
         retained = replace(retained, disk=largest_pull)
         resumable = retention.images_with_resumable_pulls(retained, used, space)
         partial.prune_partial_downloads(self.pulled.folder, resumable)
+        wanted = (platforms.images_to_pull(e.seeded_workload, self.architecture) for e in replicas)
+        missing = {key: each[key][0] for each in wanted for key in each if key not in present}
+        retained = retention.with_pull_inputs(retained, self.pulled.images, missing)
         removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)
         self._idle = removal.idle
         return removal

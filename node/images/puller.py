@@ -1,28 +1,39 @@
 """Pulls images, through the local registry proxy where possible."""
 
+import asyncio
 import os
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import nullcontext
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
+from weakref import WeakValueDictionary
 
-import msgspec
 from msgspec import Struct, field
+from msgspec.structs import replace
 
-from edge.errors import EdgeError, RuntimeFailure, TemporaryError
-from edge.registry.access import RegistryAccess
+from edge.errors import ConfigError, EdgeError, RuntimeFailure, StoreError, TemporaryError
+from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 from node.containers.actions import Pull
 from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE, ProxyPull, Runtime
 from node.device import disk_space
 from node.device.disk_space import DISK_RESERVE, FreeSpace
-from node.images import pull_route, retention
+from node.images import pull_route, retention, signature_policy
+from node.images.garbage_collection import PULLED_IMAGES_FILE, PulledImages
 from node.images.registry_proxy import partial
-from node.images.registry_proxy.messages import ProxyReply, PullError, ServeImageRequest
+from node.images.registry_proxy.messages import (
+    ProxyReply,
+    PullError,
+    PullWarning,
+    ServeImageRequest,
+    ServeLayerRequest,
+)
 from node.images.registry_proxy.process import RegistryProxyProcess
-from node.images.source_config import ClaimHook, SourceConfig
+from node.images.signature_policy import SignaturePolicy
+from node.images.source_config import Claim, ClaimHook, HubSourceConfig, SourceConfig
 
-POLICY_FILES = (Path.home() / ".config/containers/policy.json", Path("/etc/containers/policy.json"))
-"""Podman's image signature policy files. The first one that exists is used."""
-ACCEPT_ANYTHING_POLICY = "insecureAcceptAnything"
+LOCAL_REGISTRY = "localhost"
+"""The registry in the reference of a built or local image, which no registry has."""
+LAYER_ATTEMPTS_MAX = 12
+"""Pulls of one layer before the reconciler's backoff applies. Each rules out a source."""
 
 
 class ImagePuller(Struct, kw_only=True):
@@ -35,6 +46,15 @@ class ImagePuller(Struct, kw_only=True):
     free_space: Callable[[], FreeSpace]
     folder: Path
     """The state folder, in which partial downloads are kept."""
+    pulled: PulledImages
+    emit_event: Callable[[str, str, str], None] = lambda *_: None
+    """Records an event: kind, subject, text."""
+    on_progress: Callable[[], None] = lambda: None
+    load_policy: Callable[[], SignaturePolicy] = signature_policy.load_signature_policy
+    can_read_packs: bool = True
+    """Whether the zstd library is installed. Without it, only registries are used."""
+    hubs: Callable[[], Sequence[SourceConfig]] = tuple
+    """Returns the hub's blob store, if a hub is known."""
     is_confined: Callable[[str], bool] = lambda _: False
     """Returns True for an image unless a deployment with access to the host uses it."""
     claim: ClaimHook = lambda _: nullcontext(())
@@ -43,16 +63,28 @@ class ImagePuller(Struct, kw_only=True):
     """Returns the offline bundles that contain an image ID."""
     needed: dict[str, int] = field(default_factory=dict)
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
+    suspect_images: set[str] = field(default_factory=set)
+    """The IDs of stored images in which a pull found a corrupt layer."""
+    _retry_now: set[str] = field(default_factory=set)
+    _waiting: dict[str, str] = field(default_factory=dict)
+    """Image ID → the progress message while its pull waits for a neighbour."""
+    _finished_layers: int = 0
+    _layer_locks: WeakValueDictionary[str, asyncio.Lock] = field(
+        default_factory=WeakValueDictionary
+    )
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
     """Image ID → its reference, and the registry login with which the pull failed."""
     _open: dict[str, str] = field(default_factory=dict)
     """Image ID → the ID of its running request to the registry proxy."""
 
+    def __post_init__(self) -> None:
+        self.proxy.on_warning = self._on_warning
+
     @property
     def progress(self) -> dict[str, str]:
         """Return a progress message for each slow pull, by image ID."""
         messages = {image: self.proxy.progress(ident) for image, ident in self._open.items()}
-        return {image: text for image, text in messages.items() if text}
+        return {image: text for image, text in (messages | self._waiting).items() if text}
 
     def pop_retryable_images(self) -> frozenset[str]:
         """Return the images whose pull failed and whose registry login has since changed.
@@ -64,15 +96,23 @@ class ImagePuller(Struct, kw_only=True):
         changed = {image for image, (name, login) in failed if self.access(name) != login}
         for image in changed:
             del self._failed[image]
+        changed, self._retry_now = changed | self._retry_now, set()
         return frozenset(changed)
 
+    def retry_failed_pulls(self) -> None:
+        """Reset the backoff of all failed pulls, because a new source has appeared."""
+        self._retry_now.update(self._failed)
+
     async def check_pullable(self, pull: Pull) -> None:
-        """Raise an error unless an image can be pulled again from its registry right now."""
+        """Raise an error unless an image can be pulled again right now."""
         request = await self._proxy_request(pull)
         if request is None:  # Podman contacts the registry but downloads nothing
             await self.runtime.pull(pull.image, pull.platform)
             return
-        answer = await self._ask_proxy(request)
+        request = self._with_sources(pull, request)
+        async with self._claim(request, request.image_id) as neighbours:
+            sources = (*neighbours, *request.sources)
+            answer = await self._ask_proxy(replace(request, sources=sources))
         if isinstance(answer, PullError):
             raise _error(pull, answer)
 
@@ -82,24 +122,28 @@ class ImagePuller(Struct, kw_only=True):
         Raises what `Runtime.pull` raises, and `TemporaryError` with the delay that the
         registry requested.
         """
+        image = pull.platform.image_id
         request = await self._proxy_request(pull)
         if request is None:
             await self.runtime.pull(pull.image, pull.platform)
             return
-        image = pull.platform.image_id
         folder = partial.download_folder(self.folder, image)
-        request = msgspec.structs.replace(request, partial=str(folder))
+        request = replace(self._with_sources(pull, request), partial=str(folder))
         self._open[image] = request.id
         self._failed.pop(image, None)
         login = self.access(pull.image.reference)
         try:
-            await self._pull_via_proxy(pull, request)
+            async with self._claim(request, image) as neighbours:
+                sources = (*neighbours, *request.sources)
+                await self._pull_via_proxy(pull, replace(request, sources=sources))
         except EdgeError:
             self._failed[image] = (pull.image.reference, login)
             raise
         finally:
             del self._open[image]
             await self.proxy.close(request.id)
+        partial.delete_download(self.folder, image)
+        await self._remove_interim_images(image)
 
     async def resolve_image_id(self, pull: Pull) -> str:
         """Return the image ID for an image that the deployment names only by digest.
@@ -130,36 +174,130 @@ class ImagePuller(Struct, kw_only=True):
         """Return the request for the proxy, or None if Podman must pull directly."""
         reference = pull.image.reference
         registry, _, repository = reference.partition("/")
+        is_built = pull.image.on_hub and registry == LOCAL_REGISTRY
         settings = await self.runtime.registry_config()
         access = pull_route.proxy_connection_settings(reference, settings, self.access(reference))
-        if access is None or not load_signature_policy().accepts_unsigned(reference):
+        is_allowed = self.load_policy().accepts_unsigned(reference)
+        if is_built and not is_allowed:
+            problem = "Podman's policy.json does not accept images from the hub"
+            remedy = f"accept {LOCAL_REGISTRY} and {PROXY_HOST} there, or use a registry"
+            raise ConfigError(f"cannot pull {reference}: {problem}; {remedy}")
+        if is_built and not self.can_read_packs:
+            problem = "this device has no zstd library, which images on the hub need"
+            raise ConfigError(f"cannot pull {reference}: {problem}; use a registry")
+        if not is_allowed or (access is None and not (pull.image.on_hub and self.can_read_packs)):
             return None
         return ServeImageRequest(
             id=f"{PROXY_NAMESPACE}/{os.urandom(16).hex()}",
             registry=registry,
             repository=repository,
             manifest=pull.platform.manifest,
-            access=access,
+            access=access or ANONYMOUS_ACCESS,
             store=str(await self.runtime.image_folder()),
             reserve=DISK_RESERVE,
             is_confined=self.is_confined(reference),
+            has_registry=access is not None and not is_built,
+            is_built=is_built,
         )
+
+    def _with_sources(self, pull: Pull, request: ServeImageRequest) -> ServeImageRequest:
+        image = pull.platform.image_id
+        hubs = self.hubs() if pull.image.on_hub else ()
+        sources = (*self.bundles(image), *hubs) if self.can_read_packs else ()
+        return replace(request, image_id=image, sources=sources)
+
+    @asynccontextmanager
+    async def _claim(
+        self, request: ServeImageRequest, digest: str
+    ) -> AsyncIterator[Sequence[SourceConfig]]:
+        """Claim an image or a layer at the site, and yield the neighbours that already have it."""
+        image = request.image_id
+        is_at_site = any(not isinstance(each, HubSourceConfig) for each in request.sources)
+        if not digest or not self.can_read_packs or (is_at_site and digest != image):
+            yield ()
+            return
+
+        def report(text: str) -> None:
+            if self._waiting.get(image) != text:
+                self._waiting[image] = text
+                self.on_progress()
+
+        claim = Claim(
+            image_id=image,
+            digest=digest,
+            received_bytes=lambda: self.proxy.activity(request.id) + self._finished_layers,
+            report=report,
+        )
+        try:
+            async with self.claim(claim) as neighbours:
+                if self._waiting.pop(image, None):
+                    self.on_progress()
+                yield neighbours
+        finally:
+            self._waiting.pop(image, None)
 
     async def _pull_via_proxy(self, pull: Pull, request: ServeImageRequest) -> None:
         answer = await self.proxy.serve(request)
         if isinstance(answer, PullError):
-            is_known = self.access(pull.image.reference) is not None
-            if is_known or not answer.is_locked_out:
-                raise _error(pull, answer)
-            await self._pull_directly(pull, answer)
+            await self._fall_back(pull, request, answer)
             return
         self._check_room(pull, answer.needed)
+        for digest in answer.missing or ("",):
+            # Another image on this device may be downloading the same layer.
+            lock = self._layer_locks.setdefault(digest or request.id, asyncio.Lock())
+            async with lock, self._claim(request, digest) as neighbours:
+                step = ServeLayerRequest(id=request.id, digest=digest, neighbours=tuple(neighbours))
+                if failure := await self._pull_layer(pull, step):
+                    await self._fall_back(pull, request, failure)
+                    return
+            self._finished_layers += 1
+
+    async def _pull_layer(self, pull: Pull, step: ServeLayerRequest) -> PullError | None:
+        """Pull the image that adds one layer; return the proxy's error if no source is left."""
+        for attempts_left in reversed(range(LAYER_ATTEMPTS_MAX)):
+            answer = await self.proxy.serve_layer(step)
+            if isinstance(answer, PullError):
+                return answer
+            name = retention.local_image_name(pull.image, pull.platform)
+            if answer.image_id != pull.platform.image_id:
+                name = retention.interim_image_name(pull.platform.image_id, answer.image_id)
+                self._record_interim_image(answer.image_id, name)
+            served = replace(pull.platform, manifest=answer.manifest, image_id=answer.image_id)
+            try:
+                await self.runtime.pull(pull.image, served, ProxyPull(answer.source, name))
+            except RuntimeFailure as error:
+                failure = self.proxy.pull_error(step.id)
+                if failure is None or not failure.can_retry or not attempts_left:
+                    raise (_error(pull, failure) if failure else error) from error
+            else:
+                break
+        return None
+
+    async def _fall_back(self, pull: Pull, request: ServeImageRequest, failure: PullError) -> None:
+        """Let Podman pull directly if that might work; otherwise raise the proxy's error."""
+        is_known = self.access(pull.image.reference) is not None
+        if is_known or not failure.is_locked_out or not request.has_registry:
+            raise _error(pull, failure)
+        await self._pull_directly(pull, failure)
+
+    def _record_interim_image(self, image: str, name: str) -> None:
+        """Record an interim image, so that it is garbage-collected if the pull never ends."""
         try:
-            via = ProxyPull(answer.source, retention.local_image_name(pull.image, pull.platform))
-            await self.runtime.pull(pull.image, pull.platform, via)
-        except RuntimeFailure as error:
-            failure = self.proxy.pull_error(request.id)
-            raise (_error(pull, failure) if failure else error) from error
+            self.pulled.add(image, name)
+        except StoreError as error:  # the pull matters more than its later cleanup
+            self.emit_event("failed", PULLED_IMAGES_FILE, str(error))
+
+    async def _remove_interim_images(self, image: str) -> None:
+        for interim, target in retention.interim_images(self.pulled.images).items():
+            if target == image:
+                with suppress(EdgeError):  # garbage collection tries again
+                    await self.runtime.remove_image(interim, ())
+                    self.pulled.forget_image(interim)
+
+    def _on_warning(self, warning: PullWarning) -> None:
+        self.suspect_images.update(warning.damaged_images)
+        kind = "damaged" if warning.damaged_images else "refused"
+        self.emit_event(kind, warning.image_id, warning.text)
 
     async def _pull_directly(self, pull: Pull, failure: PullError) -> str:
         """Pull without the proxy when the fleet has no registry login; return the image ID.
@@ -183,46 +321,3 @@ class ImagePuller(Struct, kw_only=True):
 def _error(pull: Pull, failure: PullError) -> TemporaryError:
     problem = f"cannot pull {pull.image.reference}: {failure.problem}"
     return TemporaryError(problem, retry_after=failure.retry_after)
-
-
-class _Rule(msgspec.Struct, frozen=True):
-    type: str = ""
-
-
-SignaturePolicyRules = tuple[_Rule, ...]
-
-
-class SignaturePolicy(msgspec.Struct, frozen=True):
-    """Podman's signature requirements for images (containers-policy.json(5)).
-
-    Podman selects rules by the name that an image is pulled under, so a pull through the
-    registry proxy could bypass one. If a rule applies, Podman pulls directly instead.
-    """
-
-    default: SignaturePolicyRules = (_Rule(ACCEPT_ANYTHING_POLICY),)
-    transports: Mapping[str, Mapping[str, SignaturePolicyRules]] = {}
-
-    def accepts_unsigned(self, reference: str) -> bool:
-        """Return whether Podman's policy allows pulling this image without a signature.
-
-        That must hold both for the registry's name and for the local proxy's.
-        """
-        rules = (*self._rules(reference), *self._rules(PROXY_HOST))
-        return all(each.type == ACCEPT_ANYTHING_POLICY for each in rules)
-
-    def _rules(self, reference: str) -> SignaturePolicyRules:
-        scopes = self.transports.get("docker", {})
-        fitting = [e for e in scopes if not e or pull_route.image_matches_prefix(reference, e)]
-        return scopes[max(fitting, key=len)] if fitting else self.default
-
-
-def load_signature_policy(files: Iterable[Path] = POLICY_FILES) -> SignaturePolicy:
-    """Load Podman's image signature policy; a damaged file is left for Podman to report."""
-    for file in files:
-        try:
-            return msgspec.json.decode(file.read_bytes(), type=SignaturePolicy)
-        except FileNotFoundError:
-            continue
-        except (OSError, msgspec.MsgspecError, UnicodeError):
-            break
-    return SignaturePolicy()

@@ -1,9 +1,9 @@
 """Repairs images that are corrupt on disk, by removing and pulling them again.
 
-An image is checked only after several consecutive failures, at most once a day, and is removed only
-if it is provably corrupt (`node.images.damage`). Before the removal, its registry must respond and
-the time of the repair must be saved. So an SD card that corrupts every write causes only one pull a
-day.
+An image is checked after several consecutive failures, at most once a day, or when a pull finds one
+of its layers corrupt. It is removed only if it is provably corrupt (`node.images.damage`). Before
+the removal, a source must offer it and the time of the repair must be saved. So an SD card that
+corrupts every write causes only one pull a day.
 """
 
 import asyncio
@@ -75,6 +75,8 @@ class ImageRepairer(Struct, kw_only=True):
 
         ``now`` is a monotonic time.
         """
+        if image in self.puller.suspect_images:
+            return True
         return failures >= FAILURES_BEFORE_CHECK and now >= self._next_check.get(image, now)
 
     async def repair(self, pull: Pull, now: float) -> bool:
@@ -85,6 +87,7 @@ class ImageRepairer(Struct, kw_only=True):
         image = pull.platform.image_id
         async with self._lock:
             self._next_check[image] = now + DAY
+            self.puller.suspect_images.discard(image)
             try:
                 damage = await self._check(image)
                 if not damage.file:
@@ -135,7 +138,7 @@ class ImageRepairer(Struct, kw_only=True):
         checksum.write(path, msgspec.json.encode({**recent, image: now}))
 
     async def _check_registry(self, pull: Pull, now: float) -> None:
-        """Raise if the registry cannot deliver the image right now."""
+        """Raise if no source can deliver the image right now."""
         try:
             await self.puller.check_pullable(pull)
         except EdgeError:

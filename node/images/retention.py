@@ -7,6 +7,9 @@
 * The previous revision's image is needed for a rollback until all local replicas of the newest
   revision have stayed healthy for the required period (the bake time). It is then kept for a day,
   as the rollout may still fail elsewhere.
+* While a needed image is missing, its earlier versions are kept for a day, as bases for deltas. So
+  are its interim images, which hold the layers pulled so far. Other interim images go after a
+  minute.
 * Unneeded images are removed after an hour, one at a time, while the device is idle; after a minute
   if the disk is nearly full. The timers restart with the daemon.
 * While `deploy --watch` signs a deployment's revisions, its unneeded images also go after a minute.
@@ -15,6 +18,7 @@
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Deployment
 from edge.model import Image, PlatformImage, ReplicaPlace
@@ -22,6 +26,7 @@ from edge.placement import platforms
 from edge.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
 from node.containers.replica import Replica
+from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE
 from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
@@ -40,6 +45,7 @@ LOW_DISK_BYTES = (
     + disk_space.IMAGE_UNPACK_SIZE_FACTOR * disk_space.ASSUMED_IMAGE_SIZE_BYTES
 )
 """Free bytes below which a typical image could not be pulled safely."""
+INTERIM_NAME_PREFIX = f"{PROXY_HOST}/{PROXY_NAMESPACE}/interim-"
 MAX_TAG_CHARS = 128  # characters, by the distribution specification
 SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
 
@@ -52,7 +58,7 @@ class RetainedImages(Struct, frozen=True, kw_only=True):
     disk: int = 0
     """Bytes needed by the largest image pull that did not fit on the disk."""
     short_lived: frozenset[str] = frozenset()
-    """The images of the repositories for which `deploy --watch` keeps making new ones."""
+    """Leftover interim images, and those that `deploy --watch` keeps making new versions of."""
 
 
 class RetentionInput(Struct, frozen=True, kw_only=True):
@@ -116,6 +122,39 @@ def retained_images(
         spare=frozenset(spare - needed),
         short_lived=frozenset(e for e, names in inputs.names.items() if watched & {*names}) - spare,
     )
+
+
+def with_pull_inputs(
+    retained: RetainedImages,
+    pulled: Mapping[str, Collection[str]],
+    missing: Mapping[str, Image],
+) -> RetainedImages:
+    """Also keep the interim images and delta bases of the ``missing`` images, given by ID."""
+    interim = interim_images(pulled)
+    references = {each.reference for each in missing.values() if each.on_hub}
+    useful = {image for image, target in interim.items() if target in missing}
+    useful |= {image for image, names in pulled.items() if not references.isdisjoint(names)}
+    return replace(
+        retained,
+        spare=(retained.spare | useful) - retained.needed,
+        short_lived=retained.short_lived.union(interim) - useful,
+    )
+
+
+def interim_image_name(target: str, interim: str) -> str:
+    """Return the name of an interim image, which says for which image ID it was pulled."""
+    tag = interim.partition(":")[2][:SHORT_DIGEST_LENGTH]
+    return f"{INTERIM_NAME_PREFIX}{target.partition(':')[2]}:{tag}"
+
+
+def interim_images(pulled: Mapping[str, Collection[str]]) -> dict[str, str]:
+    """Map the ID of each interim image to that of the image it was pulled for."""
+    return {
+        image: "sha256:" + name.removeprefix(INTERIM_NAME_PREFIX).partition(":")[0]
+        for image, names in pulled.items()
+        for name in names
+        if name.startswith(INTERIM_NAME_PREFIX)
+    }
 
 
 def images_with_resumable_pulls(

@@ -3,8 +3,11 @@
 `node.images.registry_proxy.pack_sources` opens them. The daemon itself never reads a pack.
 """
 
+import importlib.util
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
+from functools import cache
 
 from msgspec import Struct
 
@@ -13,6 +16,18 @@ SHARING_PREFIX = b"\xc1"
 
 It is not valid in MessagePack or TLS, so older devices ignore such a message.
 """
+PACKS_FEATURE = "packs"
+"""The feature that a device reports if it can read packs."""
+
+
+@cache
+def can_read_packs() -> bool:
+    """Return whether the zstd library is installed, without importing it."""
+    try:
+        name = "_zstd" if sys.version_info >= (3, 14) else "backports.zstd"
+        return importlib.util.find_spec(name) is not None
+    except ImportError:
+        return False
 
 
 class BaseSourceConfig(Struct, frozen=True, kw_only=True):
@@ -25,10 +40,14 @@ class BaseSourceConfig(Struct, frozen=True, kw_only=True):
 class HubSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="hub"):
     """The hub's blob store."""
 
-    state: str
-    """The device's state folder, which has its keys and the hubs' addresses."""
-    url: str = ""
-    """The address to try first, such as that of a neighbour's hub proxy."""
+    endpoints: tuple[tuple[str, str], ...]
+    """The URLs to try, each with the host name to expect in the certificate."""
+    ca: str
+    time_floor: float
+    """The time at which the hub's certificate must be valid; the clock may be wrong."""
+    device: str
+    signing_seed: bytes
+    """The device's private key for the hub's challenge. It only travels through a pipe."""
 
 
 class BundleSourceConfig(BaseSourceConfig, frozen=True, kw_only=True, tag="bundle"):

@@ -16,6 +16,7 @@ from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import facts
 from node.device.disk_space import FreeSpace
+from node.images import source_config
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import RegistryProxyProcess
@@ -27,6 +28,7 @@ from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.runs.scheduler import JobScheduler
 from node.settings import Settings
+from node.uplink import hub_source
 
 
 class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
@@ -46,6 +48,8 @@ class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
     record_job_note: Callable[[Slot, str], None]
     """Asks the site's quorum members to record the progress of an at-most-once job."""
     before_stop: PreStopHook
+    hub_proxy_url: Callable[[], str]
+    """Returns the URL of the neighbour's hub proxy that is in use, or ""."""
 
     @property
     def free_space(self) -> FreeSpace:
@@ -65,6 +69,11 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         free_space=lambda: deps.free_space,
         folder=settings.state,
+        pulled=PulledImages(settings.state),
+        emit_event=agent.emit_event,
+        on_progress=deps.wakeup.request_replan,
+        can_read_packs=source_config.can_read_packs(),
+        hubs=lambda: hub_source.hub_sources(agent.device, deps.hub_proxy_url() or settings.hub),
     )
     collector = _image_collector(deps, puller)
     rotator = SecretRotator(agent=agent, host=deps.host)
@@ -110,7 +119,7 @@ def _image_collector(deps: ReconcilerDependencies, puller: ImagePuller) -> Image
     collector = ImageCollector(
         agent=deps.agent,
         runtime=deps.runtime,
-        pulled=PulledImages(deps.settings.state),
+        pulled=puller.pulled,
         architecture=deps.agent.facts.architecture,
         sizes=puller.needed,
     )

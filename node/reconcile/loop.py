@@ -226,7 +226,8 @@ class Reconciler(Struct, kw_only=True):
     ) -> float:
         """Garbage-collect one unused image if idle; return when to check again."""
         used, space = self._snapshot.used, observed.free_space or self.free_space()
-        candidate = self.image_collector.next_image_to_remove(replicas, used, space, now)
+        present = self._snapshot.images
+        candidate = self.image_collector.next_image_to_remove(replicas, used, space, now, present)
         if candidate.image and not self._flight.busy:  # otherwise a finishing chain wakes the loop
             self._flight.begin(f"{GC_KEY_PREFIX}{candidate.image}")
             group.create_task(self._remove(candidate))

@@ -1,14 +1,17 @@
-"""Parses image manifests, and estimates the disk space that a pull needs.
+"""Reads image manifests, describes interim images, and estimates the disk space of a pull.
 
 Podman keeps every downloaded layer until the last one is unpacked. A layer's unpacked
 size is in its gzip footer (RFC 1952, ISIZE); without that, a typical ratio is used.
 """
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 
 import msgspec
 
+from edge.blobs import image_index, podman_store
+from edge.blobs.image_index import LAYERS_MAX, TAR_MEDIA_TYPE, ImageIndex, Layer
+from edge.blobs.podman_store import StorageEntry
 from edge.errors import WireError
 
 MAX_UNPACK_RATIO = 8
@@ -20,6 +23,8 @@ The estimate in `node.device.disk_space` also adds the size of the download.
 """
 GZIP_SIZE_FIELD_BYTES = 4  # the unpacked size modulo 2**32
 MIN_UNPACK_RATIO = 0.99  # incompressible data grows slightly when compressed
+BASE_IMAGES_MAX = 3
+"""How many stored images are offered as delta bases. Each layer costs 70 bytes of uplink."""
 
 
 class ImageLayer(msgspec.Struct, frozen=True):
@@ -27,6 +32,15 @@ class ImageLayer(msgspec.Struct, frozen=True):
 
     digest: str
     size: int
+    media_type: str = msgspec.field(default="", name="mediaType")
+
+    @property
+    def oci_layer(self) -> Layer:
+        """Return this layer as an entry of an OCI manifest, which has no Docker media types."""
+        if self.media_type.endswith("tar"):
+            return Layer(self.digest, self.size)
+        compression = "zstd" if self.media_type.endswith("zstd") else "gzip"
+        return Layer(self.digest, self.size, f"{TAR_MEDIA_TYPE}+{compression}")
 
 
 class ImageManifest(msgspec.Struct, frozen=True):
@@ -45,6 +59,51 @@ def parse_manifest(body: bytes, digest: str) -> ImageManifest:
         return msgspec.json.decode(body, type=ImageManifest)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot read the manifest {digest}: {error}") from error
+
+
+def check_plain_manifest(index: ImageIndex, signed_digest: str) -> None:
+    """Raise `WireError` unless a built image's index has the signed layer sizes."""
+    if image_index.sha256_digest(index.plain_manifest) != signed_digest:
+        raise WireError(f"the index of image {index.image_id} does not have the signed sizes")
+
+
+def interim_config(config: bytes, diff_ids: Sequence[str]) -> bytes:
+    """Return the configuration of an image that only holds the lower layers of another.
+
+    Its history is unique, because Podman does not remove an image that looks like a parent.
+    """
+    original = msgspec.json.decode(config, type=dict[str, msgspec.Raw])
+    copied = ("architecture", "os", "variant", "created")
+    comment = f"first {len(diff_ids)} layers of {image_index.sha256_digest(config)}"
+    interim: dict[str, object] = {key: original[key] for key in copied if key in original}
+    interim["rootfs"] = {"type": "layers", "diff_ids": diff_ids}
+    interim["history"] = [{"created": "1970-01-01T00:00:00Z", "comment": comment}] * len(diff_ids)
+    return msgspec.json.encode(interim)
+
+
+def delta_base_digests(
+    images: Mapping[str, StorageEntry],
+    layers: Mapping[str, StorageEntry],
+    reference: str,
+    own: Container[str],
+) -> list[str]:
+    """Return the diff IDs of the last images pulled from a repository, except the ``own`` ones.
+
+    ``images`` are in Podman's order, oldest first.
+    """
+    versions = [
+        image
+        for image in images.values()
+        if any(name.rpartition(":")[0] == reference for name in image.names or ())
+    ]
+    chains = (podman_store.layer_chain(each, layers) for each in versions[::-1][:BASE_IMAGES_MAX])
+    digests = (layers[each].diff_digest for chain in chains for each in chain if each in layers)
+    return [each for each in dict.fromkeys(digests) if each not in own][:LAYERS_MAX]
+
+
+def peak_tar_bytes(sizes: Collection[int]) -> int:
+    """Return the peak disk use of pulling tars one at a time: each is on disk twice at first."""
+    return sum(sizes) + max(sizes, default=0)
 
 
 def unpacked_size(tail: bytes, size: int) -> int:

@@ -4,6 +4,7 @@ import msgspec
 
 from edge.errors import EdgeError, RequestError, TemporaryError, Unreachable
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
+from node.images.source_config import SourceConfig
 
 HTTP_UNAUTHORISED = 401
 
@@ -26,6 +27,24 @@ class ServeImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """The folder for partial downloads of slow layers; "" to keep none."""
     is_confined: bool = False
     """Whether no deployment with host access uses the image. If so, redirects are restricted."""
+    image_id: str = ""
+    """The signed image ID; "" to only look it up in the registry's manifest."""
+    sources: tuple[SourceConfig, ...] = ()
+    """The sources of packs that may have the whole image, in the order to try them."""
+    has_registry: bool = True
+    """Whether the registry is the last source."""
+    is_built: bool = False
+    """Whether ``manifest`` is the digest of the plain manifest, which fixes the layers' sizes."""
+
+
+class ServeLayerRequest(msgspec.Struct, frozen=True, kw_only=True, tag="layer"):
+    """Asks the proxy for the manifest that adds one missing layer of a served image."""
+
+    id: str
+    digest: str
+    """The layer's diff ID; "" if none is missing."""
+    neighbours: tuple[SourceConfig, ...] = ()
+    """Neighbours that have this layer, to try before the image's sources."""
 
 
 class StopServingRequest(msgspec.Struct, frozen=True, kw_only=True, tag="close"):
@@ -43,7 +62,11 @@ class ImageReady(msgspec.Struct, frozen=True, kw_only=True, tag="offer"):
     needed: int
     """Bytes of disk needed to download and unpack the image."""
     image_id: str = ""
-    """The image's ID, read from the image manifest."""
+    """The image's ID. For a layer request, it may be that of an interim image."""
+    missing: tuple[str, ...] = ()
+    """The diff IDs of the layers to download, from the bottom up."""
+    manifest: str = ""
+    """For a layer request: the digest of the manifest to pull."""
 
 
 class PullError(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):
@@ -55,6 +78,17 @@ class PullError(msgspec.Struct, frozen=True, kw_only=True, tag="trouble"):
     """The delay in seconds that the registry requested, if any."""
     is_locked_out: bool = False
     """Whether a direct pull might work, because Podman may have its own login, CA or route."""
+    can_retry: bool = False
+    """Whether the layer should be requested again at once, to get it from the next source."""
+
+
+class PullWarning(msgspec.Struct, frozen=True, kw_only=True, tag="warning"):
+    """Reports wrong data that the pull works around."""
+
+    image_id: str
+    text: str
+    damaged_images: tuple[str, ...] = ()
+    """The IDs of the stored images with a corrupt layer; none if the sender was at fault."""
 
 
 class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
@@ -62,11 +96,13 @@ class PullProgress(msgspec.Struct, frozen=True, kw_only=True, tag="step"):
 
     id: str
     words: str
+    """The new progress message; "" to keep the last one."""
+    has_new_data: bool = False
 
 
-ProxyRequest = ServeImageRequest | StopServingRequest
+ProxyRequest = ServeImageRequest | ServeLayerRequest | StopServingRequest
 ProxyReply = ImageReady | PullError
-ProxyMessage = ProxyReply | PullProgress
+ProxyMessage = ProxyReply | PullProgress | PullWarning
 
 
 def encode_message(message: ProxyRequest | ProxyMessage) -> bytes:

@@ -1,9 +1,9 @@
 """Opens the sources of packs that the daemon describes. Each client is imported when needed."""
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from edge.errors import ConfigError
 from node.images.source_config import (
     BundleSourceConfig,
     HubSourceConfig,
@@ -15,12 +15,8 @@ if TYPE_CHECKING:
     from edge.blobs.source import PackSource
 
 
-def open_source(source: SourceConfig, image_config: bytes) -> "PackSource":
-    """Return a source's client without connecting yet.
-
-    ``image_config`` is the configuration of the image being pulled, or b"" until it is known. It
-    proves to a neighbour that a layer belongs to the image.
-    """
+def open_source(source: SourceConfig) -> "PackSource":
+    """Return a source's client without connecting yet."""
     match source:
         case BundleSourceConfig():
             from edge.bundles.source import BundleSource  # noqa: PLC0415
@@ -31,4 +27,18 @@ def open_source(source: SourceConfig, image_config: bytes) -> "PackSource":
 
             return NeighbourClient(source)
         case HubSourceConfig():
-            raise ConfigError(f"cannot read images from the hub yet ({len(image_config)})")
+            return _open_hub(source)
+
+
+def _open_hub(hub: HubSourceConfig) -> "PackSource":
+    from edge import sealing, tls  # noqa: PLC0415 - saves memory
+    from edge.blobs import hub_client  # noqa: PLC0415 - needs zstd
+
+    def check_dates(certificate: object) -> None:
+        if isinstance(certificate, dict):
+            tls.check_validity(certificate, hub.time_floor, hub.time_floor)
+
+    context = tls.client_context(hub.ca.encode())
+    connect = partial(hub_client.connect_to_hub, hub.endpoints, context, check_dates)
+    login = hub_client.device_login(hub.device, sealing.SigningKey(hub.signing_seed).sign)
+    return hub_client.BlobClient(connect, login)

@@ -105,6 +105,11 @@ def prune_partial_downloads(folder: Path, needed: Container[str]) -> None:
                 shutil.rmtree(path, ignore_errors=True)
 
 
+def delete_download(folder: Path, image: str) -> None:
+    """Delete the partial download of an image ID."""
+    shutil.rmtree(download_folder(folder, image), ignore_errors=True)
+
+
 def download_folder(folder: Path, image: str) -> Path:
     """Return the folder for the partial download of an image ID."""
     return folder / PARTIAL_LAYERS_DIR / image.removeprefix("sha256:")

@@ -1,20 +1,27 @@
 """Starts the registry proxy for the first pull, and stops it after the last."""
 
 import asyncio
+import os
 import sys
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import cast
 
 from node.images.registry_proxy import messages
 from node.images.registry_proxy.messages import (
     ProxyReply,
+    ProxyRequest,
     PullError,
     PullProgress,
+    PullWarning,
     ServeImageRequest,
+    ServeLayerRequest,
     StopServingRequest,
 )
 
 PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
+PROXY_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1"}
+"""Otherwise glibc keeps the freed buffers of each of the proxy's threads."""
 STDIN_FD = 0  # the file descriptor of standard input
 
 
@@ -24,6 +31,7 @@ class RegistryProxyProcess:
     def __init__(self, on_step: Callable[[], None], command: Sequence[str] = PROXY_COMMAND) -> None:
         """``on_step`` is called whenever a slow pull reports progress."""
         self._on_step = on_step
+        self.on_warning: Callable[[PullWarning], None] = lambda _: None
         self._command = command
         self._starting = asyncio.Lock()
         self._process: _Subprocess | None = None
@@ -35,9 +43,23 @@ class RegistryProxyProcess:
         async with self._starting:
             if self._process is None or self._process.exited.is_set():
                 _, self._process = await asyncio.get_running_loop().subprocess_exec(
-                    lambda: _Subprocess(self._on_step), *self._command, stderr=None
+                    lambda: _Subprocess(self._on_step, self.on_warning),
+                    *self._command,
+                    stderr=None,
+                    env=os.environ | PROXY_ENVIRONMENT,
                 )
         return await self._process.ask(request)
+
+    async def serve_layer(self, request: ServeLayerRequest) -> ProxyReply:
+        """Ask for the manifest that adds one layer of an image that is being served."""
+        if self._process is None or self._process.exited.is_set():
+            return PullError(id=request.id, problem="the local registry proxy exited")
+        self._process.errors.pop(request.id, None)
+        return await self._process.ask(request)
+
+    def activity(self, request_id: str) -> int:
+        """Return a count that grows every few seconds while a pull receives data."""
+        return self._process.activity[request_id] if self._process else 0
 
     def pull_error(self, request_id: str) -> PullError | None:
         """Return the first error that the proxy reported for a request, if any."""
@@ -63,8 +85,11 @@ class RegistryProxyProcess:
 class _Subprocess(asyncio.SubprocessProtocol):
     """The pipes and state of one proxy process."""
 
-    def __init__(self, on_step: Callable[[], None]) -> None:
-        self._on_step = on_step
+    def __init__(
+        self, on_step: Callable[[], None], on_warning: Callable[[PullWarning], None]
+    ) -> None:
+        self._on_step, self._on_warning = on_step, on_warning
+        self.activity: Counter[str] = Counter()
         self.progress: dict[str, str] = {}
         self.exited = asyncio.Event()
         self.errors: dict[str, PullError] = {}
@@ -81,8 +106,12 @@ class _Subprocess(asyncio.SubprocessProtocol):
         for line in lines:
             message = messages.decode_message(line)
             if isinstance(message, PullProgress):
-                self.progress[message.id] = message.words
-                self._on_step()
+                self.activity[message.id] += message.has_new_data
+                if message.words:
+                    self.progress[message.id] = message.words
+                    self._on_step()
+            elif isinstance(message, PullWarning):
+                self._on_warning(message)
             else:
                 self._on_reply(message)
 
@@ -95,7 +124,7 @@ class _Subprocess(asyncio.SubprocessProtocol):
         for request_id in self._open:
             self._on_reply(PullError(id=request_id, problem=problem))
 
-    async def ask(self, request: ServeImageRequest) -> ProxyReply:
+    async def ask(self, request: ServeImageRequest | ServeLayerRequest) -> ProxyReply:
         """Send a request and return the proxy's reply."""
         answer: asyncio.Future[ProxyReply] = asyncio.get_running_loop().create_future()
         self._waiting[request.id] = answer
@@ -111,9 +140,10 @@ class _Subprocess(asyncio.SubprocessProtocol):
         self._open.discard(request_id)
         self.errors.pop(request_id, None)
         self.progress.pop(request_id, None)
+        self.activity.pop(request_id, None)
         self._send(StopServingRequest(id=request_id))
 
-    def _send(self, message: ServeImageRequest | StopServingRequest) -> None:
+    def _send(self, message: ProxyRequest) -> None:
         self._input().write(messages.encode_message(message))
 
     def end(self) -> None:

@@ -1,6 +1,6 @@
 """The registry proxy: a subprocess that serves images to Podman on loopback.
 
-It contacts the real registry with the fleet's login, CA and HTTP proxy, and resumes
+It gets layers from neighbours, bundles, the hub or the real registry, and resumes
 interrupted downloads. Each image is served below a random path. To save memory, the
 daemon starts it for the first pull and closes its standard input after the last.
 """
@@ -10,21 +10,27 @@ import socket
 import ssl
 import sys
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Lock, Thread
 
+from msgspec.structs import replace
+
+from edge.blobs import image_index
 from edge.errors import EdgeError, TrustError
 from edge.registry import error_responses
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
 from edge.services.zones import RegistryRedirectGuard
 from node.images.registry_proxy import messages
+from node.images.registry_proxy.image_pull import ImagePull, SourceFailedError
 from node.images.registry_proxy.messages import (
     ImageReady,
     ProxyMessage,
+    PullError,
     PullProgress,
     ServeImageRequest,
+    ServeLayerRequest,
     StopServingRequest,
 )
 from node.images.registry_proxy.source import ImageSource
@@ -43,7 +49,8 @@ class RegistryProxyServer(ThreadingHTTPServer):
     def __init__(self) -> None:
         """Listen on a free loopback port."""
         super().__init__((LISTEN_ADDRESS, 0), _Handler)
-        self.sources: dict[str, ImageSource] = {}
+        self.sources: dict[str, ImagePull] = {}
+        self._memory_lock = Lock()
         self._output_lock = Lock()
 
     def handle_line(self, line: bytes) -> None:
@@ -52,6 +59,8 @@ class RegistryProxyServer(ThreadingHTTPServer):
         if isinstance(request, StopServingRequest):
             if source := self.sources.pop(request.id, None):
                 source.close()
+        elif isinstance(request, ServeLayerRequest):
+            Thread(target=self._prepare, args=(request,), daemon=True).start()
         else:
             Thread(target=self._open, args=(request,), daemon=True).start()
 
@@ -69,17 +78,34 @@ class RegistryProxyServer(ThreadingHTTPServer):
         def report(text: str) -> None:
             self.send(PullProgress(id=request.id, words=text))
 
-        source = ImageSource(request, connect, time.monotonic, time.sleep, report)
+        registry = ImageSource(request, connect, time.monotonic, time.sleep, report)
+        source = self.sources[request.id] = ImagePull(registry, self.send, self._memory_lock)
         try:
-            needed = source.open()
+            needed = source.open() if request.image_id else registry.open()
         except EdgeError as error:
             source.close()
             self.send(messages.exception_to_pull_error(request.id, error, _advice(request, error)))
             return
-        self.sources[request.id] = source
-        name = f"{LISTEN_ADDRESS}:{self.server_port}/{request.id}"
-        offer = ImageReady(id=request.id, source=name, needed=needed, image_id=source.image_id)
-        self.send(offer)
+        ready = self._ready(request.id, request.image_id or registry.image_id)
+        self.send(replace(ready, needed=needed, missing=source.missing))
+
+    def _prepare(self, request: ServeLayerRequest) -> None:
+        source = self.sources.get(request.id)
+        if source is None:
+            self.send(PullError(id=request.id, problem="the local registry proxy was restarted"))
+            return
+        try:
+            image_id = source.prepare(request.digest, request.neighbours)
+        except EdgeError as error:
+            advice = _advice(source.request, error)
+            self.send(messages.exception_to_pull_error(request.id, error, advice))
+            return
+        digest = image_index.sha256_digest(source.manifest)
+        self.send(replace(self._ready(request.id, image_id), manifest=digest))
+
+    def _ready(self, request_id: str, image_id: str) -> ImageReady:
+        name = f"{LISTEN_ADDRESS}:{self.server_port}/{request_id}"
+        return ImageReady(id=request_id, source=name, needed=0, image_id=image_id)
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -101,10 +127,10 @@ class _Handler(BaseHTTPRequestHandler):
         source = self.server.sources.get("/".join(parts[2:4]))
         if self.path == "/v2/":
             self._answer(b"{}", "application/json")
-        elif source is None or len(parts) != URL_PATH_PART_COUNT:
+        elif source is None or not source.manifest or len(parts) != URL_PATH_PART_COUNT:
             self.send_error(HTTP_NOT_FOUND)
-        elif parts[4] == "manifests" and parts[5] == source.request.manifest:
-            self._answer(source.body, source.media_type)
+        elif parts[4] == "manifests" and parts[5] == image_index.sha256_digest(source.manifest):
+            self._answer(source.manifest, image_index.MANIFEST_MEDIA_TYPE)
         else:
             self._send_blob(source, parts[5])
 
@@ -118,7 +144,7 @@ class _Handler(BaseHTTPRequestHandler):
         if self.command == "GET":
             self.wfile.write(body)
 
-    def _send_blob(self, source: ImageSource, digest: str) -> None:
+    def _send_blob(self, source: ImagePull, digest: str) -> None:
         size, at = source.size(digest), self._offset()
         if size is None or at > size:
             self.send_error(HTTP_NOT_FOUND)
@@ -129,15 +155,14 @@ class _Handler(BaseHTTPRequestHandler):
             return
         self.close_connection = True  # unless all of it goes out
         try:
-            for part in source.read(digest, at):
-                self.wfile.write(part)
-                if text := source.progress.count_received_bytes(len(part), time.monotonic()):
-                    self.server.send(PullProgress(id=source.request.id, words=text))
-                if source.request.id not in self.server.sources:
-                    return  # the pull was cancelled
+            with closing(source.read(digest, at)) as parts:
+                for part in parts:
+                    self.wfile.write(part)
+                    del part  # or two pieces of a pack would be in memory
         except EdgeError as error:
-            self.server.sources.pop(source.request.id, None)
-            self.server.send(messages.exception_to_pull_error(source.request.id, error))
+            source.manifest = b""  # Podman's own retries must fail at once
+            failure = messages.exception_to_pull_error(source.request.id, error)
+            self.server.send(replace(failure, can_retry=isinstance(error, SourceFailedError)))
         else:
             self.close_connection = False
 

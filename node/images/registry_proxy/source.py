@@ -11,7 +11,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge.blobs import podman_store
+from edge.blobs import image_index, podman_store
+from edge.blobs.image_index import Layer
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError, Unreachable, WireError
 from edge.registry import mirrors
 from edge.registry.client import RegistryClient
@@ -22,6 +23,7 @@ from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
 
 READ_CHUNK_BYTES = 64 * 1024
+CONFIG_MAX_BYTES = 4 * 1024 * 1024  # Podman's limit
 MIN_REPORTED_RETRY_DELAY = 15.0
 """Retry pauses of at least this many seconds are shown to users."""
 SAVE_PARTIAL_AFTER_SECONDS = 15.0
@@ -104,12 +106,11 @@ class ImageSource:
     ) -> None:
         """Prepare the download without connecting yet; ``clock`` must be monotonic."""
         self.request = request
-        self.body = b""
-        """The image manifest's raw bytes, as served to Podman."""
-        self.media_type = ""
         self.image_id = ""
+        self.config = b""
+        self.layers: tuple[Layer, ...] = ()
         self.progress = ProgressReporter(0, clock())
-        self._clock, self._sleep, self._on_progress = clock, sleep, on_progress
+        self.clock, self.sleep, self._on_progress = clock, sleep, on_progress
         origins = mirrors.pull_sources(request.registry, request.repository, request.access)
         self._origins = tuple((connect(each), each.repository) for each in origins)
         self._first = 0
@@ -119,21 +120,46 @@ class ImageSource:
         self._needed = 0
         self._partial = PartialDownload(Path(request.partial) if request.partial else None)
 
-    def open(self) -> int:
-        """Read the manifest; return the bytes of disk that the image will take."""
+    def open(self, config: bytes = b"") -> int:
+        """Read the manifest; return the bytes of disk that the image will take.
+
+        The configuration of the signed image is downloaded too, unless ``config`` has it.
+        """
+        self.config = config
         parsed = self._find()
         self.image_id = parsed.config.digest
+        self.layers = tuple(each.oci_layer for each in parsed.layers)
         self._blobs = {each.digest: each for each in (*parsed.layers, parsed.config)}
         present = podman_store.layer_digests(Path(self.request.store))
-        missing = {each.digest: each for each in parsed.layers if each.digest not in present}
-        if manifest.worst_case_disk_bytes(missing.values()) > self._free():
+        diff_ids = dict(enumerate(self._read_diff_ids()))
+        missing = {
+            layer.digest: layer
+            for position, layer in enumerate(parsed.layers)
+            if present.isdisjoint((layer.digest, diff_ids.get(position)))
+        }
+        if manifest.worst_case_disk_bytes(missing.values()) > self.free_bytes():
             for each in missing.values():
                 self._unpacked[each.digest] = self._footer(each)
-        self.progress.total = sum(each.size for each in missing.values())
         self._needed = manifest.peak_disk_bytes(missing.values(), self._unpacked)
         if not self._has_room_to_spare():
             self._partial.delete_chunks()
         return self._needed
+
+    def _read_diff_ids(self) -> tuple[str, ...]:
+        """Check that the manifest describes the signed image, and return that image's diff IDs."""
+        signed = self.request.image_id
+        if not signed:
+            return ()
+        if self.image_id != signed:
+            raise WireError(f"the registry has image {self.image_id}, but {signed} was signed")
+        if not self.config and self._blobs[signed].size <= CONFIG_MAX_BYTES:
+            self.config = b"".join(self.read(signed, 0))
+        if image_index.sha256_digest(self.config) != signed:
+            raise TemporaryError(f"cannot use the configuration of {signed}: digest mismatch")
+        diff_ids = image_index.diff_ids(self.config)
+        if len(diff_ids) != len(self.layers):
+            raise WireError(f"the manifest of {signed} has other layers than its configuration")
+        return diff_ids
 
     def close(self) -> None:
         """Close idle connections; running downloads continue."""
@@ -153,7 +179,6 @@ class ImageSource:
                     raise
                 self._first += 1
             else:
-                self.body, self.media_type = response.body, response.media_type
                 return parsed
 
     def size(self, digest: str) -> int | None:
@@ -186,7 +211,7 @@ class ImageSource:
         """Yield a blob from the saved chunks where possible, else from a registry."""
         origin, backoff = self._first, self._backoff(self._first)
         is_old = self._partial.has_chunks_of_layer(blob.digest)
-        keep_at = self._clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER_SECONDS)
+        keep_at = self.clock() + (0.0 if is_old else SAVE_PARTIAL_AFTER_SECONDS)
         while at < blob.size:
             if saved := self._partial.read(blob.digest, at):
                 at += len(saved)
@@ -194,11 +219,11 @@ class ImageSource:
                 continue
             try:
                 for part in self._download(origin, blob, at):
-                    if self._clock() >= keep_at and self._has_room_to_spare():
+                    if self.clock() >= keep_at and self._has_room_to_spare():
                         self._partial.buffer_received_data(blob.digest, at, part)
                     at += len(part)
                     yield part  # the consumer may be slower than the network
-                    backoff.record_received_bytes(len(part), self._clock())
+                    backoff.record_received_bytes(len(part), self.clock())
                     if self._partial.has_byte_at_offset(blob.digest, at):
                         break
             except RuntimeFailure:
@@ -214,20 +239,20 @@ class ImageSource:
     def _backoff(self, origin: int) -> DownloadBackoff:
         """Return a new retry backoff for a download source. Mirrors get a shorter timeout."""
         is_last = origin + 1 == len(self._origins)
-        return DownloadBackoff(self._clock(), STALL_TIMEOUT if is_last else MIRROR_STALL_TIMEOUT)
+        return DownloadBackoff(self.clock(), STALL_TIMEOUT if is_last else MIRROR_STALL_TIMEOUT)
 
     def _wait(self, backoff: DownloadBackoff, error: EdgeError) -> bool:
         """Wait before retrying a download; return False if it is time to give up."""
         if not isinstance(error, TemporaryError):
             return False
         retry_after = 0.0 if isinstance(error, Unreachable) else error.retry_after
-        pause = backoff.next_delay(self._clock(), retry_after)
+        pause = backoff.next_delay(self.clock(), retry_after)
         if pause is None:
             return False
         if pause >= MIN_REPORTED_RETRY_DELAY:
             self._on_progress(f"waiting for the registry: {error}")
             self.progress.skip_rate_limit_once()
-        self._sleep(pause)
+        self.sleep(pause)
         return True
 
     def _download(self, origin: int, blob: ImageLayer, at: int) -> Iterator[bytes]:
@@ -248,11 +273,11 @@ class ImageSource:
 
         Other programs write to the same disk, so this is checked repeatedly.
         """
-        free, reserve = self._free(), self.request.reserve
+        free, reserve = self.free_bytes(), self.request.reserve
         rest = blob.size - at + self._unpacked.get(blob.digest, 0)
         if free < reserve + rest:
             self._partial.delete_chunks()
-            free = self._free()
+            free = self.free_bytes()
         if free < reserve + rest:
             problem = f"cannot finish the pull: it needs {rest // MIB} MiB of disk, "
             space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
@@ -260,9 +285,10 @@ class ImageSource:
 
     def _has_room_to_spare(self) -> bool:
         """Return whether the disk has room for a saved chunk besides the whole image."""
-        return self._free() >= self.request.reserve + self._needed + CHUNK_BYTES
+        return self.free_bytes() >= self.request.reserve + self._needed + CHUNK_BYTES
 
-    def _free(self) -> float:
+    def free_bytes(self) -> float:
+        """Return the free space on the disk that holds Podman's storage."""
         if not self.request.store:
             return float("inf")
         disk = os.statvfs(self.request.store)

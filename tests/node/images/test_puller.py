@@ -4,6 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from edge.errors import EdgeError, RuntimeFailure, TemporaryError
 from edge.model import MIB
@@ -12,8 +13,16 @@ from node.containers.actions import Pull
 from node.containers.runtime import ProxyPull
 from node.device.disk_space import FreeSpace
 from node.images import retention
-from node.images.puller import ImagePuller, load_signature_policy
-from node.images.registry_proxy.messages import ImageReady, ProxyReply, PullError, ServeImageRequest
+from node.images.garbage_collection import PulledImages
+from node.images.puller import ImagePuller
+from node.images.registry_proxy.messages import (
+    ImageReady,
+    ProxyReply,
+    PullError,
+    ServeImageRequest,
+    ServeLayerRequest,
+)
+from node.images.signature_policy import load_signature_policy
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 
@@ -37,6 +46,10 @@ class FakeProxy:
         self.partial = request.partial
         return self.answer
 
+    async def serve_layer(self, _request: ServeLayerRequest) -> ProxyReply:
+        platform = PULL.platform
+        return replace(self.answer, image_id=platform.image_id, manifest=platform.manifest)
+
     def pull_error(self, _ident: str) -> PullError | None:
         return self.later
 
@@ -55,6 +68,7 @@ def new_puller(proxy: FakeProxy, access: RegistryAccess | None = None) -> ImageP
         access=lambda _: access,
         free_space=lambda: space,
         folder=Path("/state"),
+        pulled=PulledImages(Path("/state")),
     )
 
 

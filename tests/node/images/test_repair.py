@@ -31,6 +31,7 @@ def new_repairer(folder: Path, *images: str, answer: ProxyReply = OFFER) -> Imag
     runtime = FakeRuntime()
     space = FreeSpace(disk_free=1024 * MIB, memory_total=1, memory_available=1)
     puller = ImagePuller(
+        pulled=PulledImages(Path("/state")),
         runtime=runtime,
         proxy=FakeProxy(answer),
         access=lambda _: None,
