@@ -3,16 +3,18 @@
 import io
 import os
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import lru_cache
 from pathlib import Path
 from typing import BinaryIO
 
 from edge.blobs import packs
+from edge.blobs.image_index import is_digest
 from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece, ReadRange
 from hub.blobs.store import BlobStore
 
 CHUNK_BYTES = 128 * 1024
+CACHED_PIECES = 8  # the prefixes of consecutive pieces overlap
 
 
 def record_ends(pack: BinaryIO) -> list[int]:
@@ -24,27 +26,36 @@ def record_ends(pack: BinaryIO) -> list[int]:
     return ends
 
 
-def blob_reader(pack: BinaryIO, size: int) -> ReadRange:
-    """Return a function that reads uncompressed byte ranges from a whole pack."""
-    ends = record_ends(pack)
-    if len(ends) != packs.piece_count(size) + 1:
-        raise InvalidPackError("a stored pack is damaged")
+class BlobReaders(ExitStack):
+    """Opens stored blobs for one job. They share one cache, so many bases need no more memory."""
 
-    @lru_cache(maxsize=4)  # the prefixes of consecutive pieces overlap
-    def read_piece(number: int) -> bytes:
-        pack.seek(ends[number])
-        piece = packs.decode_record(packs.read_record(pack), Piece)
-        return packs.decompress_piece(piece, (), min(PIECE_BYTES, size - number * PIECE_BYTES))
+    def __init__(self, store: BlobStore, scope: str = "") -> None:
+        """Allow access to the blobs that a scope has uploaded; "" allows all."""
+        super().__init__()
+        self._store, self._scope = store, scope
+        self._read_piece = lru_cache(maxsize=CACHED_PIECES)(_read_piece)
 
-    def read(offset: int, length: int) -> bytes:
-        end, parts = min(offset + length, size), []
-        while offset < end:
-            number, start = divmod(offset, PIECE_BYTES)
-            parts.append(read_piece(number)[start : start + end - offset])
-            offset += len(parts[-1])
-        return b"".join(parts)
+    def open(self, digest: str) -> tuple[ReadRange, int]:
+        """Return a function that reads a blob's uncompressed byte ranges, and the blob's size."""
+        blob = self._store.find_blob(digest, self._scope) if is_digest(digest) else None
+        if blob is None:
+            raise InvalidPackError(f"the pack needs {digest[:71]!r}, which is missing")
+        pack = self.enter_context(self._store.pack_path(digest).open("rb"))
+        ends, size = record_ends(pack), blob.size
+        if len(ends) != packs.piece_count(size) + 1:
+            raise InvalidPackError(f"the stored pack of {digest} is damaged")
 
-    return read
+        def read(offset: int, length: int) -> bytes:
+            end, parts = min(offset + length, size), []
+            while offset < end:
+                number, start = divmod(offset, PIECE_BYTES)
+                piece_size = min(PIECE_BYTES, size - number * PIECE_BYTES)
+                piece = self._read_piece(pack, ends[number], piece_size)
+                parts.append(piece[start : start + end - offset])
+                offset += len(parts[-1])
+            return b"".join(parts)
+
+        return read, size
 
 
 def find_smallest(
@@ -71,3 +82,8 @@ def read_ranges(pack: BinaryIO, ranges: tuple[range, ...]) -> Iterator[bytes]:
     for part in ranges:
         for offset in part[::CHUNK_BYTES]:
             yield os.pread(pack.fileno(), min(CHUNK_BYTES, part.stop - offset), offset)
+
+
+def _read_piece(pack: BinaryIO, offset: int, size: int) -> bytes:
+    pack.seek(offset)
+    return packs.decompress_piece(packs.decode_record(packs.read_record(pack), Piece), (), size)

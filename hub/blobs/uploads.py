@@ -4,13 +4,12 @@ import io
 import os
 from collections import deque
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 
 from edge import files
 from edge.api.blobs import UPLOAD_PIECES_MAX, UploadStatus
 from edge.blobs import image_index, packs
-from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece, ReadRange
+from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece
 from edge.errors import RequestError
 from hub.blobs import pack_files
 from hub.blobs.jobs import StoreIndex, StorePieces
@@ -84,8 +83,8 @@ def _whole_pieces(store: BlobStore, job: StorePieces) -> Iterator[bytes]:
     """Yield the records of the request's pieces, recompressed if they depend on a base."""
     pack = io.BytesIO(job.pack)
     header = packs.decode_record(packs.read_record(pack), Header)
-    with ExitStack() as stack:
-        bases = [_open_base(store, each, job.scope, stack) for each in header.bases]
+    with pack_files.BlobReaders(store, job.scope) as readers:
+        bases = [readers.open(each)[0] for each in header.bases]
         offsets = range(job.first_piece * PIECE_BYTES, job.size, PIECE_BYTES)
         for offset in offsets[:UPLOAD_PIECES_MAX]:
             if pack.tell() == len(job.pack):
@@ -96,11 +95,3 @@ def _whole_pieces(store: BlobStore, job: StorePieces) -> Iterator[bytes]:
             yield packs.encode_record(Piece((), frame))
     if pack.read(1):
         raise InvalidPackError("the request has too many pieces")
-
-
-def _open_base(store: BlobStore, digest: str, scope: str, stack: ExitStack) -> ReadRange:
-    blob = store.find_blob(digest, scope) if image_index.is_digest(digest) else None
-    if blob is None:
-        raise InvalidPackError(f"the pack is a delta against {digest[:71]!r}, which is missing")
-    pack = stack.enter_context(store.pack_path(digest).open("rb"))
-    return pack_files.blob_reader(pack, blob.size)

@@ -14,10 +14,10 @@ import threading
 import traceback
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, assert_never
+from typing import assert_never
 
 import msgspec
 
@@ -38,11 +38,11 @@ SWITCH_INTERVAL = 0.0005
 def make_delta(store: BlobStore, job: MakeDelta) -> UploadStatus:
     """Cache a delta, and evict older ones if the store is then over its limit."""
     files.make_folder(store.temporary_folder)
-    with ExitStack() as stack:
-        blob = _open_blob(store, job.digest, stack)
-        bases = {each: _open_blob(store, each, stack) for each in job.bases}
+    with pack_files.BlobReaders(store) as readers:
+        blob = deltas.open_ranges(*readers.open(job.digest))
+        bases = {each: deltas.open_ranges(*readers.open(each)) for each in job.bases}
         temporary = Path(
-            stack.enter_context(tempfile.TemporaryDirectory(dir=store.temporary_folder))
+            readers.enter_context(tempfile.TemporaryDirectory(dir=store.temporary_folder))
         )
         with (temporary / "delta").open("wb") as file:
             for record in deltas.pack_delta(blob, bases):
@@ -111,14 +111,6 @@ def _answer(request: JobRequest, output_lock: threading.Lock) -> None:
     with output_lock:
         sys.stdout.buffer.write(jobs.encode_message(result))
         sys.stdout.buffer.flush()
-
-
-def _open_blob(store: BlobStore, digest: str, stack: ExitStack) -> BinaryIO:
-    blob = store.find_blob(digest)
-    if blob is None:
-        raise RequestError(404, "not-found", f"there is no blob {digest}")
-    pack = stack.enter_context(store.pack_path(digest).open("rb"))
-    return deltas.open_ranges(pack_files.blob_reader(pack, blob.size), blob.size)
 
 
 if __name__ == "__main__":
