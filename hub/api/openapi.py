@@ -17,6 +17,7 @@ from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.blobs import DEVICE_AUTH_SCHEME, BlobQuery, BlobQueryResult, Digest, UploadStatus
 from edge.api.broker import BrokerChecks
+from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.api.cost import Costs
 from edge.api.deployments import Deployments, Revision, RolloutRow, Status
@@ -343,6 +344,18 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
             "404": _response("not found"),
         },
     },
+    ("post", "/v1/sites/{name}/bundle", "bundles.export_site"): _private(
+        "Sign a site's assignments ahead, and return the documents for its offline bundle",
+        SiteExport,
+        NAME_PARAM,
+        errors=(403, 404, 409),
+    ),
+    ("post", "/v1/reports", "bundles.import_report"): _private(
+        "Import a status report that an offline bundle carried back",
+        ImportedReport,
+        errors=(400, 413),
+    )
+    | _body(ReportFile),
     ("get", "/metrics", "metrics.scrape"): {
         "summary": "Fleet metrics for Prometheus",
         "security": [{"integration": []}],

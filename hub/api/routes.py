@@ -41,6 +41,7 @@ from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
 from hub.api.blob_routes import BlobRoutes
+from hub.api.bundle_routes import BundleRoutes
 from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
@@ -111,6 +112,7 @@ class Api:
         """The cache key and content of the last certificate revocation list."""
         self.calls = RemoteCallRoutes(writer=writer, poll=self.poll, bodies=self._bodies)
         self.links = DashboardLinkRoutes(writer, info.dashboard)
+        self.bundles = BundleRoutes(writer, self._bodies)
         self.certificates = CertificateRoutes(writer)
         self.blobs = BlobRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)

@@ -137,6 +137,20 @@ def messages_for_device(  # noqa: PLR0913 - the last two are optional
     return _secrets(fleet, cache, status, set(assigned), withheld), desired
 
 
+def messages_until_report(
+    fleet: FleetName, node: NodeName, request: RetainedMessage
+) -> Iterator[RetainedMessage]:
+    """Yield the retained messages of a device that an offline bundle may have updated.
+
+    What was retained before is older than the bundle, so it is cleared. ``request`` asks for lost
+    documents; it is sent even if there are none, so that a connected device reports at once.
+    """
+    for build in (topics.secrets, topics.plan, topics.desired):
+        yield RetainedMessage(topic=build(fleet, node), rank=PUBLISH_ORDER_FIRST)
+    text = request.text or msgspec.json.encode(Question(streams=()))
+    yield msgspec.structs.replace(request, text=text)
+
+
 def reported_documents(report: Report | None) -> dict[str, Held]:
     """Return the documents that a device's status report lists as stored, by document name."""
     return {each.stream: each for each in report.held} if report else {}
@@ -168,6 +182,12 @@ def prepend_rollback_revisions(
         yield from (fallback, document) if fallback else (document,)
 
 
+def current_secrets(cache: DocumentCache, device: str) -> list[CachedDocument]:
+    """Return the secrets that are encrypted for a device, except those of deleted deployments."""
+    sealed = _cached_documents(cache, sorted(cache.sealed.get(device, ())))
+    return [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
+
+
 def retained_topics(fleet: FleetName, name: NodeName) -> tuple[str, ...]:
     """Return the topics on which the broker retains messages for or from a device."""
     to_device = (topics.secrets, topics.plan, topics.wanted, topics.desired)
@@ -197,8 +217,7 @@ def _secrets(
     def order(document: CachedDocument) -> tuple[bool, str]:
         return document.stream.split("/")[1] not in assigned, document.stream
 
-    sealed = _cached_documents(cache, cache.sealed.get(status.device, ()))
-    current = [document for document in sealed if not _is_deleted(cache, _owner(document.stream))]
+    current = current_secrets(cache, status.device)
     held = reported_documents(status.latest.report if status.latest else None)
     released = (document for document in current if document.stream not in withheld)
     missing = missing_documents(sorted(released, key=order), held)

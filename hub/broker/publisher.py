@@ -21,6 +21,7 @@ from hub.broker import messages, site_messages
 from hub.broker.reply_tracker import DeviceReplyTracker
 from hub.broker.site_messages import FailoverPlanDocuments
 from hub.fleet import devices, retained
+from hub.fleet.devices import DeviceStatus
 from hub.fleet.retained import ClearRetained, PublishRetained, RetainedMessage, RetainedTopicUpdate
 from hub.intake.work_queue import PublishBatch
 from hub.intake.writer import StateWriter
@@ -203,8 +204,12 @@ def desired_retained_messages(
         if status is None and state.recovery.unknown_devices.was_sent_document_request(node):
             streams = state.recovery.unknown_devices.requested_document_names(node)
             desired.append(_recovery_request(fleet, NodeName(node), streams))
+        assignment = state.assignments.get(status.device) if status else None
+        if status and not status.is_revoked and assignment and assignment.ahead:
+            request = _device_recovery_request(state, status)
+            desired += messages.messages_until_report(fleet, status.name, request)
+            continue
         if status is not None:
-            assignment = state.assignments.get(status.device)
             health = health_reports.health_reports_for_device(sources, status, assignment)
             withheld = secret_rotation.withheld_secrets(state.ledger, state.rotations, status)
             desired += messages.messages_for_device(
@@ -213,10 +218,14 @@ def desired_retained_messages(
         if status is not None and not status.is_revoked:
             plan = state.ledger.plans.get(status.site)
             desired.append(site_messages.failover_plan_message(source, status, plan))
-            streams = state.recovery.requested_document_names(status.device)
-            boot = state.recovery.boot_counters.get(status.device, 0)
-            desired.append(_recovery_request(fleet, status.name, streams, boot))
+            desired.append(_device_recovery_request(state, status))
     return tuple(desired)
+
+
+def _device_recovery_request(state: HubState, status: DeviceStatus) -> RetainedMessage:
+    streams = state.recovery.requested_document_names(status.device)
+    boot = state.recovery.boot_counters.get(status.device, 0)
+    return _recovery_request(FleetName(state.ledger.fleet), status.name, streams, boot)
 
 
 def _recovery_request(

@@ -81,6 +81,16 @@ def failover_plan_message(
     )
 
 
+def plan_document_names(ledger: Ledger, plan: Plan) -> tuple[str, ...]:
+    """Return the names of all documents that a failover plan depends on, in verification order."""
+    return (*document_cache.identity_document_names(ledger, plan), *_site_document_names(plan))
+
+
+def _site_document_names(plan: Plan) -> tuple[str, ...]:
+    deployments = (f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan))
+    return (f"voters/{plan.site}", f"site/{plan.site}", *dict.fromkeys(deployments))
+
+
 def _slots_and_services(plan: Plan) -> Iterator[str]:
     """Yield the replica IDs in a failover plan, then the services that it routes between sites."""
     yield from (each.slot for each in plan.slots)
@@ -111,12 +121,7 @@ def _possibly_missing(
     The caller filters them by the device's status report. ``member_streams`` names the documents
     that identify the plan's devices; a change to one causes a new plan.
     """
-    streams = (
-        *member_streams,
-        plan.stream.replace("plan/", "voters/", 1),
-        plan.stream.replace("plan/", "site/", 1),
-        *dict.fromkeys(f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan)),
-    )
+    streams = (*member_streams, *_site_document_names(plan))
     documents = (source.cache.get(stream) for stream in streams)
     new = (each for each in documents if each and each.digest not in has_digests)
     return messages.prepend_rollback_revisions(source.cache, new)

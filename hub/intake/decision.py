@@ -22,7 +22,7 @@ from edge.trust import Ledger
 from hub.autoscaling import autoscaler
 from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
-from hub.placement import assignments, drains, site_plans, takeovers
+from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges, CurrentPlacement, DesiredPlacement
 from hub.placement.colocation import TakenOverReplicas
 from hub.placement.moves import DeploymentsToSchedule
@@ -79,12 +79,17 @@ class SignedDocument(Struct, frozen=True, kw_only=True):
     envelope: bytes
 
 
-def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecision:
-    """Decide which device runs which replica; ``now`` is in seconds since the epoch."""
+def compute_scheduling_decision(
+    state: HubState, now: float, exported: frozenset[str] = frozenset()
+) -> SchedulingDecision:
+    """Decide which device runs which replica; ``now`` is in seconds since the epoch.
+
+    The devices with the IDs in ``exported`` get assignments for an offline bundle.
+    """
     if not state.is_trusted_by_fleet:
         deployments = state.ledger.deployments
         return SchedulingDecision(placement=Placement(places={}), deployments=deployments)
-    snapshot = _snapshot(state, now)
+    snapshot = _snapshot(state, now, exported)
     specs = state.rollout_specs
     records, states = state.rollout_records, {}
     targets = manager.deployments_to_schedule(state.ledger.deployments, specs, records)
@@ -99,7 +104,7 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
             break
         # A rollout finished or began to roll back, which changes what must be placed.
         placed, inputs, desired = _schedule(state, snapshot, targets, now)
-    desired = replace(desired, versions=manager.revisions_by_replica(states.values()))
+    desired = replace(desired, versions=_revisions(state, snapshot, states), exported=exported)
     plan = assignments.compute_assignment_changes(desired, inputs)
     sources = replace(state.rollout_health_sources, rollouts=states)
     evidence = health_reports.pick_reports_to_forward(sources)
@@ -108,6 +113,8 @@ def compute_scheduling_decision(state: HubState, now: float) -> SchedulingDecisi
     )
     former, orphaned = _stored_data(state, snapshot, targets, plan)
     failover_input = _site_plan_input(state, snapshot.statuses, targets, plan)
+    if exported:  # a bundle cannot wait for the rate limit on failover plans
+        failover_input = replace(failover_input, signed_at={})
     rotation_input = RotationInput(
         ledger=state.ledger,
         history=state.cache.history,
@@ -188,13 +195,37 @@ class _FleetSnapshot(Struct, frozen=True, kw_only=True):
     holders: Mapping[Slot, NodeName]
     scales: AutoscalerStatuses
     sizes: replica_counts.ReplicaCounts
+    exported: frozenset[str]
+    """IDs of the devices for which an offline bundle is being exported."""
+    awaited: frozenset[str]
+    """IDs of the other devices that have not connected since their bundle was exported."""
 
 
-def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
+def _revisions(
+    state: HubState, snapshot: _FleetSnapshot, rollouts: Mapping[str, RolloutState]
+) -> dict[Slot, int]:
+    """Return the revision of each replica in a rollout. A bundle's revisions stay as exported."""
+    revisions = manager.revisions_by_replica(rollouts.values())
+    ahead = (state.assignments[device] for device in snapshot.awaited)
+    if bundled := {(each.node, e.slot): e.version for each in ahead for e in each.replicas}:
+        keys = ((unit.node, unit.slot) for each in rollouts.values() for unit in each.scope.units)
+        revisions |= {
+            Slot(slot): bundled[node, slot] for node, slot in keys if (node, slot) in bundled
+        }
+    if not snapshot.exported:
+        return revisions
+    nodes = {name for name, each in snapshot.statuses.items() if each.device in snapshot.exported}
+    return revisions | manager.revisions_ahead(rollouts.values(), nodes, snapshot.holders)
+
+
+def _snapshot(state: HubState, now: float, exported: frozenset[str]) -> _FleetSnapshot:
     reports = [each.report for each in state.reports.values()]
     taken = takeovers.find_new_failovers(state.ledger, state.slot_owners, reports, state.targets)
     last = state.assignments.values()
     statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now)
+    awaited = offline_sites.awaited_devices(state.assignments, state.reports) - exported
+    if awaited or exported:
+        statuses = offline_sites.as_offline(statuses, awaited | exported)
     holders = assignments.owners_by_replica(last, state.slot_owners, taken)
     phases = {name: each.step.memory.phase for name, each in state.rollout_states.items()}
     inputs = AutoscalerInput(
@@ -212,6 +243,8 @@ def _snapshot(state: HubState, now: float) -> _FleetSnapshot:
         reports=reports,
         taken_over=taken,
         holders=holders,
+        exported=exported,
+        awaited=awaited,
     )
 
 
@@ -259,6 +292,9 @@ def _place(state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSche
         for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]
+    if snapshot.exported:
+        nodes = {e.name for e in snapshot.statuses.values() if e.device in snapshot.exported}
+        views = [replace(each, reporting=True) if each.name in nodes else each for each in views]
     return placement.assign(targets.deployments.values(), views, current)
 
 

@@ -29,13 +29,13 @@ from edge.rate_limit import RateLimit
 from edge.runs.history import RUN_EVENT_KIND
 from edge.telemetry import messages as telemetry
 from edge.telemetry.messages import MetricsMessage
-from edge.trust import Accepted, Known, Refused, judge
+from edge.trust import Accepted, Known, Refused, Verdict, judge
 from hub.fleet import neighbours
 from hub.fleet.devices import DevicePresence
 from hub.fleet.rate_limits import RateLimiter
 from hub.intake import device_events
 from hub.keys import enrolment
-from hub.placement import takeovers
+from hub.placement import offline_sites, takeovers
 from hub.rollouts import manager, secret_rotation
 from hub.store import recovery, unknown_devices
 from hub.store.state import HubState
@@ -118,6 +118,32 @@ class MessageHandler(Struct, kw_only=True):
         effects = self._dispatch(state, node, leaf, message, now)
         events = self._presence_events(state, node, before, now)
         return structs.replace(effects, events=(*effects.events, *events)) if events else effects
+
+    def import_report(
+        self, state: HubState, data: bytes, now: float
+    ) -> tuple[Verdict, MessageEffects]:
+        """Handle a report from an offline bundle, which does not make its device seem online."""
+        verdict = judge(data, state.ledger, now)
+        if isinstance(verdict, Refused):
+            return verdict, NO_EFFECTS
+        report = verdict.document
+        if not isinstance(report, Report):
+            return Refused(reason="wrong-kind", problem="it is not a status report"), NO_EFFECTS
+        if isinstance(verdict, Known):
+            return verdict, NO_EFFECTS
+        before = state.reports.get(report.device)
+        state.add_document(verdict)
+        state.add_device_report(report, before.received_at if before else 0.0, None)
+        self._record_counter(state, report)
+        text = "imported a status report from an offline bundle"
+        event = Event(at=now, kind="accepted", subject=report.node, text=text)
+        return verdict, MessageEffects(
+            reported=report.device,
+            needs_decision=True,
+            needs_fleet_publish=True,
+            is_change=True,
+            events=(event,),
+        )
 
     def _presence_events(
         self, state: HubState, node: NodeName, before: DevicePresence | None, now: float
@@ -205,6 +231,7 @@ class MessageHandler(Struct, kw_only=True):
             node=report.node,
             reported=report.device,
             needs_decision=has_changed
+            or offline_sites.awaits_report(state.assignments.get(report.device), before)
             or state.is_handing_over
             or any(
                 takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)

@@ -24,7 +24,7 @@ from edge.documents import Assignment, Document, Plan
 from edge.errors import ConfigError, StoreError, TrustError, WireError
 from edge.events.details import EventFields
 from edge.mqtt.events import MqttMessage
-from edge.trust import Accepted, Refused, hubkeys
+from edge.trust import Accepted, Refused, Verdict, hubkeys
 from hub.blobs import store as blob_store
 from hub.calls.mailboxes import ReplyBuffers
 from hub.intake import adoption, bundles, certificates, decision, decision_events, recovery_requests
@@ -183,6 +183,31 @@ class StateWriter:
             self.backlog.record_rejected_message(refused, now)
         if report := self._recovery.record_returned_documents(self.state, sender, envelopes, now):
             self.handle_message(report)
+
+    async def sign_ahead(
+        self, exported: frozenset[str], check: Callable[[SchedulingDecision], str]
+    ) -> str:
+        """Sign assignments for an offline bundle, or return the problem that ``check`` finds."""
+        await self.flush()  # the assignments refer to the devices' last reports
+        async with self._writing():
+            now = self.clock()
+            decided = decision.compute_scheduling_decision(self.state, now, exported)
+            if problem := check(decided):
+                return problem
+            signed = self._sign(decided)
+            await self.database.commit(_batch(decided, signed, now))
+        self._after_commit(signed)
+        return ""
+
+    async def import_report(self, data: bytes) -> Verdict:
+        """Verify and store a status report that an offline bundle carried back."""
+        async with self._locked():
+            verdict, effects = self._handler.import_report(self.state, data, self.clock())
+            self._apply_effects(effects)
+        await self.flush()
+        if effects.needs_decision:
+            await self.run_scheduler()
+        return verdict
 
     async def run_scheduler(self) -> None:
         """Make a scheduling decision, then sign and store the changes."""

@@ -26,7 +26,7 @@ from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import volumes
 from hub.fleet.devices import DeviceStatus
-from hub.placement import colocation, fencing, moves
+from hub.placement import colocation, fencing, moves, offline_sites
 from hub.placement.colocation import TakenOverReplicas
 
 MAX_REPLICAS_PER_DEVICE = 1024  # the limit of `edge.documents.Assignment`
@@ -62,6 +62,8 @@ class DesiredPlacement(Struct, frozen=True, kw_only=True):
     """The previous revision of each deployment whose rollout is still in progress."""
     versions: Mapping[Slot, int] = field(default_factory=dict)
     """The revision that each replica in a rollout should run; 0 if it must not start yet."""
+    exported: frozenset[str] = frozenset()
+    """IDs of the devices that get a new assignment for an offline bundle."""
 
 
 class CurrentPlacement(Struct, frozen=True, kw_only=True):
@@ -425,10 +427,13 @@ def _changed_assignments(
     for name, status in current.statuses.items():
         last = current.last.get(status.device)
         replicas = _cap_replicas(contents.get(name, ()), last)
-        if status.is_revoked or not _differs(last, replicas, desired):
+        is_exported = status.device in desired.exported
+        is_ahead = is_exported or offline_sites.awaits_report(last, status.latest)
+        is_due = is_exported or (last is not None and last.ahead != is_ahead)
+        if status.is_revoked or not (is_due or _differs(last, replicas, desired)):
             continue
         floor = current.seq_floors.get(status.device, 0)
-        yield Assignment(
+        new = Assignment(
             fleet=current.fleet,
             node=name,
             device=status.device,
@@ -437,6 +442,8 @@ def _changed_assignments(
             seq=max(last.seq if last else 0, floor) + 1,
             replicas=replicas,
         )
+        latest = status.latest
+        yield offline_sites.mark_ahead(new, last, latest) if is_ahead and latest else new
 
 
 def _cap_replicas(

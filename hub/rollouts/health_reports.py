@@ -291,6 +291,7 @@ def _needed_proofs(
     assigned = _slots_on_new_revision(assignment.replicas, scope)
     # Removing a slot of the new revision counts as a rollback too.
     updates, rolls_back = bool(assigned - running), bool(running - assigned)
+    rolls_back |= assignment.ahead  # an earlier offline bundle may have updated the device
     wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
     wave_proofs = selected.waves.get(wave, ()) if updates else ()
     return (*wave_proofs, *(selected.bad if rolls_back else ()))

@@ -47,6 +47,12 @@ class RolloutState(Struct, frozen=True, kw_only=True):
         return memory.phase not in FINAL_PHASES or bool(memory.changing)
 
     @property
+    def is_held(self) -> bool:
+        """Return whether no further replica may get the new revision for now."""
+        memory = self.step.memory
+        return memory.phase == "paused" or bool(memory.doubted and not memory.verdict)
+
+    @property
     def target_revision(self) -> int:
         """Return the revision that all replicas should reach: the new or the rollback one."""
         is_rollback = self.step.memory.is_rollback
@@ -131,6 +137,24 @@ def to_rollout_records(states: RolloutStates) -> dict[str, RolloutRecord]:
 def revisions_by_replica(states: Iterable[RolloutState]) -> dict[Slot, int]:
     """Return the revision that each replica in a rollout should run now."""
     return {slot: each for state in states for slot, each in state.versions.items()}
+
+
+def revisions_ahead(
+    states: Iterable[RolloutState], nodes: Collection[str], holders: Mapping[Slot, NodeName]
+) -> dict[Slot, int]:
+    """Return the revisions of these devices' replicas as if it were their turn in each rollout.
+
+    A replica that would have to leave a device outside ``nodes`` still waits for its turn.
+    """
+    revisions = {}
+    for state in (each for each in states if not each.is_held):
+        for unit in state.scope.units:
+            slot = Slot(unit.slot)
+            if unit.node not in nodes or holders.get(slot, unit.node) not in nodes:
+                continue
+            is_dropped = state.step.memory.is_rollback and not unit.can_roll_back
+            revisions[slot] = 0 if is_dropped else state.target_revision
+    return revisions
 
 
 def report_affects_rollout(states: RolloutStates, before: Report | None, after: Report) -> bool:

@@ -147,13 +147,18 @@ def _unit(
     status = reported.statuses.get(slot)
     failure = reported.failures.get((slot, newest.version))
     is_proved = status is not None and status.proved and status.version == newest.version
+    running, assigned = status.version if status else 0, place.version if place else 0
+    holder = snapshot.statuses.get(source)
+    last = snapshot.current.last.get(holder.device) if holder else None
+    if last is not None and last.ahead and failure is None:
+        assigned = running  # the offline bundle may never have been applied
     return RolloutReplica(
         slot=slot,
         node=name,
         site=device.site,
         wave=wave,
-        running=status.version if status else 0,
-        assigned=place.version if place else 0,
+        running=running,
+        assigned=assigned,
         state=status.state if status else "",
         healthy=status is not None and status.healthy,
         is_failing=status is not None and is_replica_failing(status),

@@ -1,0 +1,66 @@
+"""The routes that export a site's offline bundle, and import the reports that it carries back."""
+
+from functools import partial
+
+import msgspec
+from msgspec import Struct
+from starlette.requests import Request
+from starlette.responses import Response
+
+from edge.api.bundles import ImportedReport, ReportFile
+from edge.bundles import reports
+from edge.errors import RequestError
+from edge.text_utils import join_truncated
+from hub.api import bundle_rows, requests
+from hub.fleet import devices
+from hub.fleet.rate_limits import ResourceQuota
+from hub.intake.writer import StateWriter
+from hub.placement import offline_sites
+
+REPORT_REQUEST_MAX_BYTES = 2 * reports.REPORT_FILE_MAX_BYTES  # base64 in JSON
+
+
+class BundleRoutes(Struct):
+    """The routes for offline bundles. Both need an operator session."""
+
+    writer: StateWriter
+    bodies: ResourceQuota
+
+    async def export_site(self, request: Request) -> Response:
+        """Sign a site's assignments ahead, and return each device's documents."""
+        writer, site = self.writer, request.path_params["name"][:63]
+        state, now = writer.state, writer.clock()
+        statuses = devices.device_statuses(state.ledger, state.device_liveness_data, now).values()
+        members = [each for each in statuses if each.site == site and not each.is_revoked]
+        if not members:
+            raise requests.not_found(f"site {site!r} has no devices; see `edgectl get nodes`")
+        problem = f"cannot export a bundle for site {site}"
+        if state.recovery.is_recovering or not state.is_trusted_by_fleet:
+            reason = "the hub signs nothing at the moment; see `edgectl doctor`"
+            raise RequestError(requests.HTTP_CONFLICT, "conflict", f"{problem}: {reason}")
+        excluded = {e.name: why for e in members if (why := offline_sites.exclusion_reason(e))}
+        included = [each for each in members if each.name not in excluded]
+        if not included:
+            reason = join_truncated(f"{name}: {why}" for name, why in excluded.items())
+            raise RequestError(requests.HTTP_CONFLICT, "no-devices", f"{problem}: {reason}")
+        operator = state.ledger.operators[request.state.operator]
+        check = partial(bundle_rows.permission_problem, operator, included, now)
+        if reason := await writer.sign_ahead(frozenset(each.device for each in included), check):
+            raise RequestError(requests.HTTP_FORBIDDEN, "out-of-scope", f"{problem}: {reason}")
+        text = "signed the site's assignments for an offline bundle"
+        writer.emit_event("assigned", site, text, site=site, operator=operator.name)
+        return requests.as_json(bundle_rows.site_export(writer.state, included, excluded))
+
+    async def import_report(self, request: Request) -> Response:
+        """Decrypt, verify and store a device's status report."""
+        with self.bodies.reserve(requests.client_rate_limit_key(request)) as hold:
+            body = await requests.read_body(request, REPORT_REQUEST_MAX_BYTES, hold)
+        try:
+            box = msgspec.json.decode(body, type=ReportFile).box
+        except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
+            raise requests.malformed_request_error(str(error)) from error
+        report = reports.open_report(box, self.writer.identity.key)
+        if report is None:
+            problem = "it is damaged, or was written for another fleet's hub"
+            return requests.as_json(ImportedReport(result="refused", problem=problem))
+        return requests.as_json(bundle_rows.import_result(await self.writer.import_report(report)))
