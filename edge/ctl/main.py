@@ -69,7 +69,7 @@ COMMANDS = {
     "net": ("net:net", "List services and test connectivity."),
     "cost": ("cost:cost", "Show network traffic and disk writes."),
     "doctor": ("doctor:doctor", "Diagnose problems and suggest fixes."),
-    "bundle": ("bundle:bundle", "Create a support bundle for a bug report."),
+    "bundle": ("bundle:bundle", "Update an offline site, or create a support bundle."),
     "context": ("context:context", "Manage and switch between fleets."),
     "key": ("key:key", "Create, unlock or lock your operator key."),
     "operator": ("operator:operator", "Manage operators and their access."),

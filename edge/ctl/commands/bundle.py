@@ -1,4 +1,4 @@
-"""`edgectl bundle`: creates a support bundle for a bug report."""
+"""`edgectl bundle`: offline bundles, and the support bundle for a bug report."""
 
 import io
 import platform
@@ -12,17 +12,31 @@ import click
 import msgspec
 from msgspec import Struct
 
-from edge import __version__, files
+from edge import __version__, files, units
+from edge.ctl.bundles import report_import
 from edge.ctl.commands import doctor
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_NODES, GlobalOptions, global_options
 from edge.ctl.output import bundle_fields, scrub, tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import fanout
 from edge.ctl.remote.fanout import FanoutResult
 from edge.errors import EdgeError, Unreachable
+from edge.names import is_name
+from edge.text_utils import pluralise, replace_unprintable
 
 CONTENTS_FILE = "CONTENTS.txt"
 DEPLOYMENTS_FILE = "deployments.json"
+EXPORT_NOTE = (
+    "At the site, run `edge-node import DIR` on one device. Waves, bake times, maintenance\n"
+    "windows and rollback apply there; a later pause or abort needs a new bundle."
+)
+IMPORT_RESULTS = {
+    "accepted": "imported",
+    "known": "already imported",
+    "outdated": "skipped, because the hub has a newer report",
+    "refused": "refused",
+}
 OMITTED_HUB_FIELDS = ("ca", "box")
 """Fields of the hub's info that the bundle omits: its CA certificate and its key backup."""
 
@@ -37,7 +51,47 @@ class BundleFile(Struct, frozen=True, kw_only=True):
 
 @click.group()
 def bundle() -> None:
-    """Create a support bundle for a bug report."""
+    """Update an offline site, or create a support bundle."""
+
+
+@bundle.command("export")
+@click.option("--site", required=True, help="The site to update.")
+@click.argument("folder", metavar="DIR", type=click.Path(file_okay=False, path_type=Path))
+@global_options
+def export_bundle(opts: GlobalOptions, site: str, folder: Path) -> None:
+    """Write a site's updates and images to DIR, such as a USB stick.
+
+    Deploy first, then export. At the site, run `edge-node import DIR` on one device.
+    """
+    from edge.ctl.bundles import export  # it imports zstd
+
+    if not is_name(site):
+        raise click.BadParameter(f"{site!r} is not a site's name", param_hint="--site")
+    with open_fleet(opts.context) as fleet:
+        result = export.export_bundle(fleet, site, folder)
+    for warning in result.warnings:
+        terminal.print_message(f"warning: {replace_unprintable(warning)}")
+    content = f"{pluralise(len(result.nodes), 'device')}, {pluralise(len(result.images), 'image')}"
+    summary = f"wrote {result.folder}: {content}, {units.format_size(result.size)}"
+    opts.print_result(result, f"{summary}\n{EXPORT_NOTE}")
+
+
+@bundle.command("import")
+@click.argument("folder", metavar="DIR", type=click.Path(file_okay=False, path_type=Path))
+@global_options
+def import_reports(opts: GlobalOptions, folder: Path) -> None:
+    """Send the reports that an offline site wrote to DIR to the hub."""
+    with open_fleet(opts.context) as fleet:
+        results = report_import.import_reports(fleet.hub, folder)
+    lines = []
+    for name, each in results.items():
+        detail = f": {each.problem}" if each.result == "refused" else ""
+        lines.append(f"{each.node or name}: {IMPORT_RESULTS[each.result]}{detail}")
+        lines += (f"  {line}" for line in each.summary)
+    opts.print_result(results, "\n".join(map(replace_unprintable, lines)))
+    if refused := sum(each.result == "refused" for each in results.values()):
+        problem = f"cannot import {refused} of {pluralise(len(results), 'report')}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; `edge-node import` writes them again")
 
 
 @bundle.command()

@@ -19,6 +19,7 @@ from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
 from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
+from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.api.calls import Inbound, Outbound
 from edge.api.cost import Costs
 from edge.api.deployments import DeploymentRow, Deployments, Revision, Status
@@ -362,6 +363,21 @@ class HubClient:
         reply = self._get_raw("/v1/integrations/revoked")
         is_older_hub = reply.status == HTTP_NOT_FOUND
         return () if is_older_hub else _decode(reply, RevokedIntegrations).names
+
+    def export_site(self, site: str) -> SiteExport:
+        """Have the hub sign a site's assignments ahead; return the content of its bundle."""
+        return self._post_for_bundle(f"/v1/sites/{quote(site, safe='')}/bundle", b"", SiteExport)
+
+    def import_report(self, box: bytes) -> ImportedReport:
+        """Submit a sealed status report that an offline bundle carried back."""
+        body = msgspec.json.encode(ReportFile(box=box))
+        return self._post_for_bundle("/v1/reports", body, ImportedReport)
+
+    def _post_for_bundle(self, path: str, body: bytes, model: type[ResponseT]) -> ResponseT:
+        reply = self._authenticated(lambda auth: self._connection.post(path, body, auth))
+        if reply.status == HTTP_NOT_FOUND and b"404: Not Found" in reply.body:
+            raise _too_old("offline bundles")
+        return _decode(reply, model)
 
     def close(self) -> None:
         """Close the connection; the next request reopens it."""

@@ -1,0 +1,1 @@
+"""Exports offline bundles, and imports the reports that they carry back."""
