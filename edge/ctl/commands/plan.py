@@ -44,10 +44,10 @@ def plan(
     with errors_exit_as_failure(exit_code=exit_code):
         file, compose = default_file.choose(file, compose)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
-        from edge.ctl.deploy import data_warnings, manifests, plan_text
+        from edge.ctl.deploy import data_warnings, download_sizes, plan_text
 
         drafts, settings = _plan_drafts(fleet, file, compose)
-        plans = [manifests.plan_with_pull_sizes(fleet, each) for each in drafts]
+        plans = [download_sizes.plan_with_download_sizes(fleet, each) for each in drafts]
     render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
     _show(opts, file, [render(each) for each in plans])
     for draft in drafts:

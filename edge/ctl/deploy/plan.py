@@ -53,6 +53,17 @@ class NetworkPolicyChange(msgspec.Struct, frozen=True, kw_only=True):
     kind: ReplicaChangeKind
 
 
+class SiteDownload(msgspec.Struct, frozen=True, kw_only=True):
+    """An estimate of the bytes that a site downloads for the ``devices`` that need an image."""
+
+    site: str
+    devices: int
+    bytes: int | None
+    """None if the size of an image is unknown."""
+    is_upper_bound: bool = False
+    """Whether the hub may send much less, such as a delta that it has not made yet."""
+
+
 class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that `edgectl plan` shows; most field names are keys of its JSON."""
 
@@ -89,6 +100,7 @@ class DeployPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The expected downtime of each workload."""
     pulls: tuple[str, ...] = ()
     """The expected image downloads."""
+    site_downloads: tuple[SiteDownload, ...] = ()
     shortages: tuple[str, ...] = ()
     """Warnings about devices that may have too little memory or disk space."""
 

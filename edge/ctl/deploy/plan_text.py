@@ -5,15 +5,17 @@ from typing import Any
 
 from edge import units
 from edge.ctl.deploy import network_policy
-from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
+from edge.ctl.deploy.plan import DeployPlan, ReplicaChange, SiteDownload
 from edge.ctl.output.tables import pick_fields
 from edge.names import replica_of
 from edge.revision_diff import FieldDiff, SectionDiff
+from edge.text_utils import pluralise
 
 CHANGE_SYMBOLS = {"new": "+", "moved": ">", "changed": "~", "unchanged": "=", "removed": "-"}
 DIFF_SECTION_SYMBOLS = {"added": "+", "removed": "-", "changed": "~"}
 REPLICA_CHANGE_JSON_FIELDS = ("slot", "workload", "kind", "node", "before", "wave", "order", "pull")
 NETWORK_POLICY_JSON_FIELDS = ("caller", "service", "ports", "kind")
+SITE_DOWNLOAD_JSON_FIELDS = ("site", "devices", "bytes", "is_upper_bound")
 PLAN_JSON_FIELDS = (
     *("name", "version", "is_new_version", "unplaced", "hopeless", "weakenings", "notes"),
     *("warnings", "secrets", "prospects", "voters", "course", "losses", "pulls", "shortages"),
@@ -27,6 +29,7 @@ def format_plan(plan: DeployPlan) -> str:
     lines += [f"  rollout: {each}" for each in plan.course]
     lines += [f"  downtime: {each}" for each in plan.losses]
     lines += [f"  download: {each}" for each in plan.pulls]
+    lines += [f"  download: {_site_download(each)}" for each in plan.site_downloads]
     lines += [f"  warning: {each}" for each in plan.shortages]
     lines += [f"  {each}" for each in network_policy.format_connections(plan.calls, plan.name)]
     lines += [f"  warning: {each}" for each in plan.weakenings]
@@ -41,7 +44,13 @@ def plan_to_json(plan: DeployPlan) -> dict[str, Any]:
     result = pick_fields(plan, PLAN_JSON_FIELDS)
     result["notes"] = (*plan.notes, *plan.call_notes)
     result["calls"] = [pick_fields(each, NETWORK_POLICY_JSON_FIELDS) for each in plan.calls]
-    return {**result, "changes": changes, "parts": diff_to_json(plan)["parts"]}
+    sites = [pick_fields(each, SITE_DOWNLOAD_JSON_FIELDS) for each in plan.site_downloads]
+    return {
+        **result,
+        "site_downloads": sites,
+        "changes": changes,
+        "parts": diff_to_json(plan)["parts"],
+    }
 
 
 def format_diff(plan: DeployPlan) -> str:
@@ -88,6 +97,14 @@ def _details(change: ReplicaChange) -> Iterator[str]:
         yield change.order
     if change.pull:
         yield f"downloads {units.format_mib(change.pull)}"
+
+
+def _site_download(download: SiteDownload) -> str:
+    size = "an unknown amount"
+    if download.bytes is not None:
+        bound = "at most" if download.is_upper_bound else "about"
+        size = f"{bound} {units.format_size(download.bytes)}"
+    return f"site {download.site}: {size} for {pluralise(download.devices, 'device')}"
 
 
 def _location(before: str, node: str) -> str:
