@@ -6,11 +6,16 @@ from typing import NamedTuple
 
 import msgspec
 
-from edge.model.folders import Folder, FolderEntry
+from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
 from edge.text_utils import pluralise
+from edge.units import format_size
 
 BUDGET = 240 * 1024
 """Bytes that the folders of a deployment may take at most; its settings need the rest."""
+ARCHIVE_MAX_BYTES, ARCHIVE_MAX_ENTRIES = 64 << 20, 20_000
+"""The limits of a larger folder, which travels as an image (`edge.manifest.folder_archives`)."""
+ARCHIVE_ENCODED_BYTES = 256
+"""Bytes that such a folder takes in the deployment, without its secrets."""
 DIGEST_CHARS = 12  # enough to notice an edit
 
 
@@ -40,7 +45,15 @@ def encoded_size(folder: Folder) -> int:
     return len(msgspec.json.encode(folder))
 
 
+def needs_archive(folder: Folder) -> bool:
+    """Return whether a folder is too large for any deployment."""
+    return len(folder.entries) > MAX_FOLDER_ENTRIES or encoded_size(folder) > BUDGET
+
+
 def describe(folder: Folder) -> str:
     """Summarise a folder by its number of files and its digest."""
     count = sum(not each.is_folder for each in folder.entries)
+    if folder.archive:
+        files = pluralise(count + folder.archive.files, "file")
+        return f"{files}, {format_size(folder.archive.size)} via the hub ({digest(folder)})"
     return f"{pluralise(count, 'file')} ({digest(folder)})"

@@ -46,6 +46,14 @@ def without_seeds(workload: Workload) -> Workload:
     return replace(workload, seeds={}, secrets=container_secrets(workload))
 
 
+def without_seed(workload: Workload, volume: str) -> Workload:
+    """Return a workload without one seed and its secrets."""
+    seeds = {name: folder for name, folder in workload.seeds.items() if name != volume}
+    names = seed_secrets_by_path(workload, volume).values()
+    secrets = {name: at for name, at in workload.secrets.items() if name not in names}
+    return replace(workload, seeds=seeds, secrets=secrets)
+
+
 def world_readable_secret_paths(workload: Workload) -> frozenset[str]:
     """Return the secret files that every user in the container may read."""
     names = (name for name in workload.secrets if name.startswith(WORLD_READABLE_PREFIX))

@@ -148,6 +148,10 @@ class Manifest:
     """Workload name → its placement settings that come from a Swarm stack file."""
     local_folders: Mapping[str, LocalFolder] = field(default_factory=dict, compare=False)
     """Volume name → the folder of its seed, or the one that a Compose file cannot send."""
+    folder_layers: Mapping[str, tuple[bytes, bytes]] = field(
+        default_factory=dict, compare=False, repr=False
+    )
+    """Image ID → configuration and tar, for the folders that are too large to be signed."""
 
 
 def images(manifest: Manifest) -> tuple[str, ...]:

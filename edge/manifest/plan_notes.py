@@ -8,6 +8,7 @@ capability NET_ADMIN".
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+from edge import folders
 from edge.model import Resources, Workload
 
 DEFAULT_PIDS_LIMIT = Resources().pids
@@ -92,6 +93,7 @@ def _mounted_files(workload: Workload) -> Iterator[str]:
             single.append(target)
             continue
         names = [each.path for each in mount.folder.entries if not each.is_folder]
+        names += [folders.describe(mount.folder)] if mount.folder.archive else []
         secrets = (each for each in workload.secrets.values() if each.startswith(f"{target}/"))
         names[:0] = (f"{each.removeprefix(f'{target}/')} (secret)" for each in sorted(secrets))
         more = len(names) - MAX_LISTED_FILES

@@ -274,7 +274,7 @@ def test_folders_are_there_at_the_first_start_and_later_edits_are_reported(lab):
     for name, text in {
         "conf/a": "one",
         "conf/key": key,
-        "big/b": "b" * 300_000,
+        "big/b": key + "b" * 300_000,  # too large for a secret, so it is not sent
         "big/.git/config": "",
     }.items():
         (project / name).parent.mkdir(parents=True, exist_ok=True)
@@ -332,7 +332,7 @@ def test_an_outgrown_folder_is_refused_until_a_named_volume_replaces_it(lab):
     deploy(lab, *words)
     lab.edgectl("cp", "--archive", "grown/src", "volume/grown/src@n1:/")
     (project / "src/a").write_text("new")
-    (project / "src/b").write_text("b" * 300_000)
+    (project / "src/b").write_text("PRIVATE KEY" + "b" * 300_000)  # it cannot be sent
     refusal = lab.edgectl("deploy", *words, "--yes", code=None)
     assert refusal.returncode
     (fill,) = suggested_commands(refusal.stderr, "src")

@@ -143,6 +143,11 @@ def from_layers(config: bytes, layers: list[tuple[ReadRange, int]]) -> LocalImag
     return LocalImage(ImageIndex(config, tuple(size for _, size in layers)), readers)
 
 
+def from_memory(config: bytes, tar: bytes) -> LocalImage:
+    """Return an image with one layer."""
+    return from_layers(config, [(lambda offset, length: tar[offset : offset + length], len(tar))])
+
+
 def decompress_layer(blob: IO[bytes]) -> tuple[ReadRange, int]:
     """Copy a plain, gzip or zstd layer to a temporary tar; return its reader and size."""
     from edge.blobs.packs import zstd  # type: ignore[attr-defined]

@@ -14,6 +14,7 @@ from edge.ctl.output import progress_bar, terminal
 from edge.ctl.registry.resolver import ImageResolver, Logins
 from edge.errors import ConfigError, EdgeError, ImageError, RequestError, TemporaryError
 from edge.model import Image, PlatformImage, Workload
+from edge.model.folders import ARCHIVE_REFERENCE
 from edge.text_utils import pluralise
 
 DELTA_MIN_BYTES = 256 << 10
@@ -37,7 +38,11 @@ class ImageUploader:
         cache, needed = self._resolver.cache, hub_images.stored_platforms(workloads)
         with closing(self._opened.hub.new_blob_client()) as hub:
             for image_id, (image, _) in (hub_images.stored_platforms(deployed) | needed).items():
-                if not hub_images.has_no_registry(image) or cache.get(image_id) is not None:
+                is_program = image.reference != ARCHIVE_REFERENCE
+                if (
+                    not (is_program and hub_images.has_no_registry(image))
+                    or cache.get(image_id) is not None
+                ):
                     continue
                 local = self.local_images.get(image_id)
                 try:

@@ -123,6 +123,9 @@ def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     workloads = tuple(map(overrides.without_overrides, deployment.workloads))
     exported = export.export_manifest(replace(deployment, workloads=workloads))
     mounted = mounted_files.entries_by_path(workloads)
+    if into is not None and any(each.folder_images for each in workloads):
+        problem = f"cannot export {name} with its files: its large folders are stored as images"
+        raise ConfigError(f"{problem}; leave out --into, and copy the folders with `edgectl cp`")
     if into is None:
         terminal.print_data(exported.text.rstrip())
         for file_name in (*exported.files, *exported.folders, *(["the mounts"] if mounted else [])):

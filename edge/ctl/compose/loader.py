@@ -10,7 +10,7 @@ from typing import cast
 import msgspec
 
 from edge import folders, manifest
-from edge.ctl.compose import project, seeding
+from edge.ctl.compose import mounted_files, project, seeding
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
@@ -19,7 +19,7 @@ from edge.ctl.output import terminal, toml
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ManifestError
 from edge.folders import FolderContents
-from edge.manifest import Draft, Manifest
+from edge.manifest import Draft, Manifest, folder_archives
 from edge.manifest.parser import MAX_MANIFEST_BYTES
 from edge.model import FILE_MAX
 from edge.model.folders import FolderEntry
@@ -118,10 +118,12 @@ def _load(
     parsed, folder = _to_manifest(bare, file, files), Path(file).parent
     if bare.content == result.content:
         return result, parsed
+    room = seeding.signed_bytes_max(parsed)
     result, local_folders = seeding.choose_seeds(result, parsed, files)
     with _compose_errors(result):
         parsed = _to_manifest(result, file, files)
         parsed = manifest.with_seeds(parsed, lambda name: _read_seed(str(folder / name), files))
+    parsed = folder_archives.archive_large_folders(parsed, "seeds", room)
     return result, replace(parsed, local_folders=local_folders)
 
 
@@ -147,6 +149,8 @@ def _to_manifest(result: ConversionResult, file: str, files: ProjectFiles) -> Ma
     with _compose_errors(result):
         parsed = manifest.parse(toml.format_manifest(result.content), file=file)
         parsed = manifest.with_mounts(manifest.with_files(parsed, read_file), read_mount)
+    room = PAYLOAD_MAX - mounted_files.RESERVED_BYTES_PER_WORKLOAD * len(parsed.workloads)
+    parsed = folder_archives.archive_large_folders(parsed, "mounts", room)
     _check_signable(parsed, result)
     drafts = tuple(_with_compose_lines(item, result) for item in parsed.workloads)
     given = {item.name: _secret_value(item, files) for item in result.secrets}

@@ -61,7 +61,9 @@ class FolderMount(ManifestField, frozen=True):
 
     folder: Folder
     fallback: "tuple[Translation, ...]"
-    """The volume that replaces the entry if the folder does not fit in the deployment."""
+    """The volume that replaces the entry if the folder cannot be sent."""
+    is_archived: bool = False
+    """Whether the folder does not fit in the deployment, and travels as an image."""
 
 
 class IgnoredKey(msgspec.Struct, frozen=True):

@@ -32,9 +32,9 @@ Outcomes = Mapping[str, Sequence[Translation]]
 
 
 def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[Translation]]:
-    """Replace the read-only folders that do not fit in the deployment with volumes.
+    """Mark the read-only folders that do not fit in the deployment, and travel as images.
 
-    The smallest folders are sent first. Each service that mounts a folder has its own copy.
+    The smallest folders are signed first. Each service that mounts a folder has its own copy.
     """
     room = PAYLOAD_MAX - RESERVED_BYTES_PER_WORKLOAD * len(outcomes)
     size_by_source: dict[str, int] = {}
@@ -43,6 +43,7 @@ def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[T
             room -= len(repr((field.path[1:], field.value)).encode())
             if isinstance(field, FolderMount):
                 size = size_by_source.get(str(field.value), 0)
+                size += PAYLOAD_MAX * folders.needs_archive(field.folder)
                 size_by_source[str(field.value)] = size + folders.encoded_size(field.folder)
             elif file := read_file(field, own, project):
                 room -= len(msgspec.json.encode(file))
@@ -60,8 +61,10 @@ def _with_volumes(own: Sequence[Translation], sent: set[str]) -> Iterator[Transl
     for each in own:
         if not isinstance(each, FolderMount):
             yield each
-        elif each.value not in sent:
+        elif each.value not in sent and each.path[1] in taken:
             yield from each.fallback
+        elif each.value not in sent:
+            yield msgspec.structs.replace(each, is_archived=True)
         elif (target := each.path[1]) in taken:
             problem = f"{target} is mounted twice, so {each.value} is mounted file by file"
             yield Notice(f"warning: {problem}; remove one of the mounts", each.at)

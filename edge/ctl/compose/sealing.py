@@ -57,6 +57,8 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The file's size in bytes."""
     origin: YamlCursor
     """The position of ``text`` in the Compose file."""
+    archive: FolderMount | None = None
+    """The large folder that has this file. It is not sent unless its credentials are encrypted."""
 
     @property
     def is_file(self) -> bool:
@@ -82,6 +84,8 @@ def move_credentials_to_secrets(
     valid = {name for name, own in result.items() if not _rejection(name, own, project)}
     for entry in (each for each in entries if each.workload in valid):
         own = result[entry.workload]
+        if entry.archive and not any(each is entry.archive for each in own):
+            continue  # it has become a volume
         if _holds_credential(entry, known, project):
             name = _secret_name(entry, names)
             names.add(name)
@@ -121,7 +125,8 @@ def _entries(
                 target = f"{path[1]}/{each.path}"
                 if not each.is_folder and target not in covered:
                     inner = ManifestField(("files", target), f"{field.value}/{each.path}", field.at)
-                    yield _with_content(replace(entry, field=inner), each, project)
+                    archive = field if field.is_archived else None
+                    yield _with_content(replace(entry, field=inner, archive=archive), each, project)
         elif file := mounted_files.read_file(field, outcomes, project):
             yield _with_content(entry, file, project)
 
@@ -230,8 +235,24 @@ def _seal_or_warn(
     if not obstacle:
         notice = f"{target} seems to hold a credential, so it becomes a secret"
         return [*sealed, Notice(f"{notice}: {NO_ROLLOUT_RISK}", at)] if entry.is_file else sealed
+    if entry.archive:
+        return _without_folder(outcomes, entry.archive, f"{entry.file} looks secret: {obstacle}")
     warning = f"warning: {entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"
     return [*outcomes, Notice(warning, at)]
+
+
+def _without_folder(
+    outcomes: Sequence[Translation], folder: FolderMount, problem: str
+) -> list[Translation]:
+    """Replace a large folder with a volume, and drop the secrets that were taken from it."""
+    # Only the fields that were made from this folder share its position.
+    own = (
+        e
+        for e in outcomes
+        if not isinstance(e, Notice | ManifestField | SecretSource) or e.at is not folder.at
+    )
+    notice = Notice(f"warning: {folder.value} is not mounted from here: {problem}", folder.at)
+    return [*own, *folder.fallback, notice]
 
 
 def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:

@@ -1,8 +1,8 @@
 """Chooses the local folders that are sent as seeds, and encrypts their credentials.
 
 A seed is the initial content of a new volume.
-Seeds get the space that the rest of the deployment leaves, the smallest first. A folder that cannot
-be sent is no error: its volume starts empty.
+Seeds get the space that the rest of the deployment leaves, the smallest first; the others travel as
+images. A folder that cannot be sent is no error: its volume starts empty.
 """
 
 import copy
@@ -47,6 +47,7 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     source: str
     """The folder, relative to the Compose file."""
     size: int
+    """The bytes that it takes in the deployment at least."""
     is_empty: bool
     """An empty seed still makes the volume writable for the container's user."""
     secrets: Mapping[str, str]
@@ -88,7 +89,7 @@ def choose_seeds(
             )
     empty = {each.volume for each in candidates if each.is_empty}
     content, secrets = without_seeds(result).content, list(result.secrets)
-    room = _free_bytes(bare)
+    room = signed_bytes_max(bare) - len(msgspec.json.encode([e.template for e in bare.workloads]))
     for each in sorted(candidates, key=lambda each: (each.size, each.volume)):
         path, extended = local[each.volume].path, _with_seed(content, each)
         if problem := _obstacle(extended, room - each.size):
@@ -105,10 +106,9 @@ def choose_seeds(
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 
 
-def _free_bytes(bare: Manifest) -> int:
-    """Return the room for seeds, even if every optional secret ends up signed as plain text."""
-    used = len(msgspec.json.encode([each.template for each in bare.workloads]))
-    used += len(msgspec.json.encode([bare.given[name] for name in bare.optional_secrets]))
+def signed_bytes_max(bare: Manifest) -> int:
+    """Return the room for seeded workloads, even if all optional secrets become plain text."""
+    used = len(msgspec.json.encode([bare.given[name] for name in bare.optional_secrets]))
     return PAYLOAD_MAX - used - RESERVED_BYTES - RESERVED_BYTES_PER_WORKLOAD * len(bare.workloads)
 
 
@@ -141,7 +141,9 @@ def _candidate(volume: str, source: str, folder: Folder, known: Collection[str])
         name = _secret_name(volume, entry.path)
         secrets[name] = entry.path
         entries.append(FolderEntry(path=entry.path, mode=entry.mode, secret=name))
-    size = folders.encoded_size(Folder(entries=tuple(entries))) + len(volume)
+    archived = folders.encoded_size(Folder(entries=tuple(e for e in entries if e.secret)))
+    size = folders.encoded_size(Folder(entries=tuple(entries)))
+    size = min(size, archived + folders.ARCHIVE_ENCODED_BYTES) + len(volume)
     return _Candidate(
         volume=volume, source=source, size=size, is_empty=not entries, secrets=secrets
     )

@@ -61,7 +61,7 @@ def _without_internal(workload: Workload) -> tuple[Workload, str]:
 
 
 def _without_seeds(workload: Workload) -> tuple[Workload, str]:
-    has_contents = any(folder.entries for folder in workload.seeds.values())
+    has_contents = any(folder.entries or folder.archive for folder in workload.seeds.values())
     loss = "a new volume starts without the contents of its folder" if has_contents else ""
     return secret_files.without_seeds(workload), loss
 

@@ -113,7 +113,7 @@ class ManifestImages:
                 image, known, wanted if name in copied else old
             )
         self._check_disks(images, logins)
-        if self._local_names or copied:
+        if self._local_names or copied or self._manifest.folder_layers:
             workloads = self._resolve_with_hub(images, logins, nodes, labels)
         else:
             workloads = manifest.resolve(self._manifest, images)
@@ -128,9 +128,11 @@ class ManifestImages:
         labels: ExtraLabels,
     ) -> tuple[Workload, ...]:
         """Build the images that have no registry, and mark those that the hub is to store."""
-        from edge.ctl.build import resolution, upload  # most deploys need neither
+        from edge.ctl.build import local_images, resolution, upload  # most deploys need none
 
         builder = resolution.ImageBuilder(self._opened, self._manifest, nodes, labels)
+        for image_id, (config, tar) in self._manifest.folder_layers.items():
+            builder.local_images[image_id] = local_images.from_memory(config, tar)
         local = {name: builder.resolve(name) for name in self._local_names}
         workloads = builder.apply_via_hub(manifest.resolve(self._manifest, {**images, **local}))
         self.uploader = upload.ImageUploader(self._opened, builder, self._resolver, logins)

@@ -30,7 +30,7 @@ def keep_volumes(
                 continue
             inside = {path for path in workload.secrets.values() if path.startswith(f"{target}/")}
             unsent = inside - old_secrets  # they would hide files of the volume
-            workload = _with_volume(workload, Volume(source=names[0], target=target), unsent)
+            workload = with_volume(workload, Volume(source=names[0], target=target), unsent)
             paths = join_truncated(sorted(unsent))
             secrets = f" Its secret files are not sent either: {paths}." if unsent else ""
             warnings.append(
@@ -48,7 +48,8 @@ def _volume_names(folder: str) -> tuple[str, str]:
     return name, syntax.to_manifest_name(f"{name}-folder")
 
 
-def _with_volume(workload: Workload, volume: Volume, unsent: Collection[str]) -> Workload:
+def with_volume(workload: Workload, volume: Volume, unsent: Collection[str]) -> Workload:
+    """Replace a mounted folder with a volume, and drop the secret files ``unsent``."""
     return replace(
         workload,
         volumes=(*workload.volumes, volume),

@@ -7,21 +7,23 @@ from errno import EFBIG
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
-import msgspec
-
 from edge import files, folders
-from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError
 from edge.folders import FolderContents
-from edge.model.folders import MAX_FOLDER_ENTRIES, Folder, FolderEntry
-from edge.units import KIB, format_size
+from edge.model.folders import Folder, FolderEntry
+from edge.units import MIB, format_size
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64
 MAX_MEASURED_FILES = 10_000
 GIT_FOLDER = ".git"
 """Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
-TOO_LARGE_MESSAGE = f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all)"
+TOO_LARGE_MESSAGE = (
+    f"a folder has at most {folders.ARCHIVE_MAX_BYTES // MIB}MiB "
+    f"in {folders.ARCHIVE_MAX_ENTRIES} files and subfolders"
+)
+WHITEOUT_PREFIX = ".wh."
+"""In an image's layer, such a name marks a deleted file."""
 
 
 def read_folder(top: Path, project: Path) -> FolderContents:
@@ -36,10 +38,17 @@ def read_folder(top: Path, project: Path) -> FolderContents:
             skipped.append(item)
         else:
             entries.append(item)
-        size += len(msgspec.json.encode(item))
-        if size > folders.BUDGET or len(entries) > MAX_FOLDER_ENTRIES:
+            size += len(item.content)
+        if (
+            size > folders.ARCHIVE_MAX_BYTES
+            or len(entries) + len(skipped) > folders.ARCHIVE_MAX_ENTRIES
+        ):
             raise OSError(EFBIG, f"{TOO_LARGE_MESSAGE}; {_describe_size(top)}")
-    return FolderContents(Folder(entries=tuple(entries)), tuple(skipped))
+    folder = Folder(entries=tuple(entries))
+    reserved = next((e.path for e in entries if f"/{WHITEOUT_PREFIX}" in f"/{e.path}"), "")
+    if reserved and folders.needs_archive(folder):
+        raise OSError(EFBIG, f"a large folder cannot contain {reserved!r}; rename that file")
+    return FolderContents(folder, tuple(skipped))
 
 
 def write_folder(top: Path, folder: Folder) -> None:
@@ -83,7 +92,7 @@ def _walk(parents: tuple[Path, ...], prefix: str, project: Path) -> Iterator[Fol
             yield from _walk((*parents, target), f"{path}/", project)
         elif S_ISREG(mode):
             with target.open("rb") as file:
-                content = file.read(folders.BUDGET + 1)
+                content = file.read(min(target.stat().st_size, folders.ARCHIVE_MAX_BYTES) + 1)
             yield folders.file_entry(path, mode & PERMISSION_BITS, content)
         else:
             yield path

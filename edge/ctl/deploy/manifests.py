@@ -3,7 +3,7 @@
 import os
 import re
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from errno import EACCES, EFBIG, EINVAL
 from itertools import islice
@@ -32,7 +32,7 @@ from edge.ctl.deploy import (
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
-from edge.ctl.deploy.plan import DeployPlan, without_compose_defaults
+from edge.ctl.deploy.plan import without_compose_defaults
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -43,12 +43,13 @@ from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
 from edge.folders import FolderContents
-from edge.manifest import Manifest
+from edge.manifest import Manifest, folder_archives
 from edge.model import Workload
 from edge.model.folders import FolderEntry
 from edge.names import workload_of
 from edge.secret_files import SECRET_FILES_FEATURE
-from edge.units import MIB
+from edge.text_utils import join_truncated
+from edge.units import KIB, MIB
 
 if TYPE_CHECKING:
     from edge.ctl.compose.project import ConversionResult
@@ -61,20 +62,30 @@ MAX_LISTED_FILES = 100
 STDIN_NAME = "stdin"
 SERVICES_KEY_PATTERN = re.compile(r"^services[ \t]*:", re.MULTILINE)
 YAML_SUFFIXES = frozenset({".yaml", ".yml"})
+SIGNING_BYTES_PER_WORKLOAD = 2 * KIB
+"""Room for what signing adds to a manifest's workload, such as image digests."""
+PathCallback = Callable[[Path], None]
 
 
-def load_manifest(path: Path, options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS) -> Manifest:
-    """Load a manifest or Compose file; the path ``-`` means stdin."""
+def load_manifest(
+    path: Path,
+    options: ComposeOptions = DEFAULT_COMPOSE_OPTIONS,
+    on_read: PathCallback | None = None,
+) -> Manifest:
+    """Load a manifest or Compose file; the path ``-`` means stdin.
+
+    ``on_read`` is called with each other file or folder that is looked for.
+    """
     text, file = _text(path)
     with _explain_kubernetes(text, file):
-        return _parse(text, file, options)
+        return _parse(text, file, options, on_read)
 
 
-def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
+def _parse(text: str, file: str, options: ComposeOptions, on_read: PathCallback | None) -> Manifest:
     if is_compose(file, text) or options.is_discovered:
         from edge.ctl.compose import loader  # imports the YAML parser: 50 ms
 
-        return loader.load_compose(text, file, ProjectFolder(file, Path()), options)
+        return loader.load_compose(text, file, ProjectFolder(file, Path(), on_read), options)
     if options.more_files or options.env_files:
         raise ManifestError("several -f and --env-file are for Compose files only", file=file)
     if options.profiles or options.without:
@@ -82,9 +93,12 @@ def _parse(text: str, file: str, options: ComposeOptions) -> Manifest:
     parsed = manifest.parse(text, file=file)
     if options.node:
         parsed = manifest.bound(parsed, options.node, text)
-    parsed = manifest.with_mounts(parsed, ProjectFolder(file).read_mount)
-    parsed = manifest.with_seeds(parsed, ProjectFolder(file).read_folder)
-    return manifest.with_files(parsed, ProjectFolder(file).read)
+    project = ProjectFolder(file, on_read=on_read)
+    room = envelope.PAYLOAD_MAX - SIGNING_BYTES_PER_WORKLOAD * len(parsed.workloads)
+    parsed = manifest.with_files(manifest.with_mounts(parsed, project.read_mount), project.read)
+    parsed = folder_archives.archive_large_folders(parsed, "mounts", room)
+    parsed = manifest.with_seeds(parsed, project.read_folder)
+    return folder_archives.archive_large_folders(parsed, "seeds", room)
 
 
 def convert_compose(path: Path, options: ComposeOptions) -> "ConversionResult":
@@ -136,10 +150,12 @@ def _text(path: Path) -> tuple[str, str]:
 class ProjectFolder:
     """Reads files in the folder of a manifest or Compose file, and nowhere else."""
 
-    def __init__(self, file: str, start: Path | None = None) -> None:
+    def __init__(
+        self, file: str, start: Path | None = None, on_read: PathCallback | None = None
+    ) -> None:
         """Resolve paths relative to ``start``, by default the folder of ``file``."""
         self._folder = Path(file).parent
-        self._start = start or self._folder
+        self._start, self._on_read = start or self._folder, on_read
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
@@ -154,7 +170,7 @@ class ProjectFolder:
 
     def read_outside(self, name: str, patterns: Iterable[str]) -> bytes:
         """Like `read`, for a file in any folder whose real name matches one of ``patterns``."""
-        anywhere = ProjectFolder("/", self._start)
+        anywhere = ProjectFolder("/", self._start, self._on_read)
         path = anywhere._resolve(name)
         if path.exists() and not any(map(path.match, patterns)):
             problem = "the file is not in the folder of the manifest"
@@ -194,6 +210,8 @@ class ProjectFolder:
             raise OSError(EINVAL, "invalid path") from error
         if not path.is_relative_to(self._folder.resolve()):
             raise PermissionError(EACCES, "the file is not in the folder of the manifest")
+        if self._on_read is not None:
+            self._on_read(path)
         return path
 
 
@@ -205,11 +223,21 @@ def prepare_from_file(
     is_dry: bool,
     is_yes: bool = False,
 ) -> PreparedDeploy:
-    """Load a manifest, resolve its images to digests, and preview the deploy.
-
-    The registries and the hub are queried in parallel.
-    """
+    """Load a manifest, resolve its images to digests, and preview the deploy."""
     parsed = load_manifest(file, options)
+    return prepare_from_manifest(opened, parsed, options, is_dry=is_dry, is_yes=is_yes)
+
+
+def prepare_from_manifest(  # noqa: PLR0913 - three are flags
+    opened: Fleet,
+    parsed: Manifest,
+    options: ComposeOptions,
+    *,
+    is_dry: bool = False,
+    is_yes: bool = False,
+    is_temporary: bool = False,
+) -> PreparedDeploy:
+    """Resolve a manifest's images and preview the deploy; hub and registries answer in parallel."""
     lookup = ManifestImages(opened, parsed)
     templates = [each.template for each in parsed.workloads]
     rows = planner.fetch_fleet_state(opened, parsed.name, templates)
@@ -220,6 +248,9 @@ def prepare_from_file(
     workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
     request = build_request(parsed, workloads, lookup.declared_volumes)
     request = replace(request, can_retry=True, uploader=lookup.uploader)
+    if is_temporary and not downgrade.is_forced(os.environ):
+        is_readable = not _outdated_machines(opened, request, rows)
+        request = replace(request, is_temporary=is_readable)
     rows = with_constraint_labels(opened, rows, [request], can_approve=can_approve)
     if rows.labels:
         from edge.ctl.secrets import approval_prompt  # rarely needed
@@ -247,6 +278,7 @@ def prepare_from_request(
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
     request, fitted = _fit_compose_to_fleet(opened, request, rows)
+    request = _without_unsupported_archives(opened, request, rows)
     if downgrade.is_forced(os.environ):
         request = downgrade_on_request(request)
     else:
@@ -292,6 +324,7 @@ def build_request(
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
         local_folders=parsed.local_folders,
+        project_folder=os.path.dirname(parsed.file),  # noqa: PTH120 - "" for the current folder
         swarm=parsed.swarm,
         is_compose=parsed.section != "workload",
     )
@@ -355,7 +388,36 @@ def _downgrade_for_old_machines(
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
     if workloads == request.workloads:
         return request
-    views = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    if not (machines := _outdated_machines(opened, request, rows)):
+        return request
+    for line in downgrade.format_warnings(request.name, machines, losses):
+        terminal.print_message(line)
+    return replace(request, workloads=workloads)
+
+
+def _without_unsupported_archives(
+    opened: Fleet, request: DeployRequest, rows: FleetStatus
+) -> DeployRequest:
+    """Return a Compose request without large folders, if some machine cannot transfer them."""
+    if not (request.is_compose and any(each.folder_images for each in request.workloads)):
+        return request
+    from edge.ctl.deploy import archive_fallback  # rarely needed
+
+    if downgrade.is_forced(os.environ):
+        return archive_fallback.without_archives(request, f"{downgrade.FORCED_SETTING} is set")
+    unable = {each.name for each in rows.nodes if each.schema and hub_images.lacks_packs(each)}
+    if not (machines := _outdated_machines(opened, request, rows, unable)):
+        return request
+    reason = f"Tutti on {join_truncated(machines)} is too old or lacks its zstd library"
+    return archive_fallback.without_archives(request, reason)
+
+
+def _outdated_machines(
+    opened: Fleet, request: DeployRequest, rows: FleetStatus, also: Collection[str] = ()
+) -> list[str]:
+    """Return the hub and the deployment's devices if they run 0.2.0, or are listed in ``also``."""
+    known = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    views = [replace(each, schema=1) if each.name in also else each for each in known]
     placed = device_rows.devices_by_replica(rows.replicas, request.name)
     machines = downgrade.outdated_devices(
         request.workloads,
@@ -363,13 +425,8 @@ def _downgrade_for_old_machines(
         ((workload_of(slot), node) for slot, node in placed.items()),
         is_together=request.together,
     )
-    if opened.hub.info().schema < downgrade.COMPOSE_SCHEMA:
-        machines.insert(0, "the hub")
-    if not machines:
-        return request
-    for line in downgrade.format_warnings(request.name, machines, losses):
-        terminal.print_message(line)
-    return replace(request, workloads=workloads)
+    is_hub_old = opened.hub.info().schema < downgrade.COMPOSE_SCHEMA
+    return ["the hub", *machines] if is_hub_old else machines
 
 
 def _apply_fallback(
@@ -436,14 +493,3 @@ def _changed_secrets(opened: Fleet, request: DeployRequest, *, is_dry: bool) -> 
                 continue
         changed.append(name)
     return tuple(changed)
-
-
-def plan_with_pull_sizes(opened: Fleet, draft: PreparedDeploy) -> DeployPlan:
-    """Add image download sizes to the deploy preview, except on a first deploy."""
-    if draft.before is None:
-        return draft.plan
-    from edge.ctl.deploy import image_pulls  # only `edgectl plan` needs it
-
-    wanted = image_pulls.images_to_measure(draft.plan, draft.impact_input)
-    sizes = images.image_resolver(opened).layer_sizes(wanted, {})
-    return image_pulls.add_pull_sizes(draft.plan, draft.impact_input, sizes)

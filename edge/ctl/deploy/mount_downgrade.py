@@ -20,6 +20,7 @@ def without_mounts(workload: Workload) -> tuple[Workload, str]:
         added |= texts
         sizes = [len(text.encode()) for text in added.values()]
         fits = len(sizes) <= MAX_FILE_COUNT and sum(sizes) <= FILES_MAX
+        fits = fits and not (mount.folder and mount.folder.archive)
         if fits and max(sizes, default=0) <= FILE_MAX and not any(e.data for e in entries.values()):
             texts = added
             losses += [f"{target} is merged with the image's files"] * bool(mount.folder)

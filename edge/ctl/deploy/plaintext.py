@@ -88,17 +88,11 @@ def _without_undeliverable_seeds(
         if (obstacle := _obstacle(hosts[each.name], targets))
     }
     for volume in obstacles:
-        workloads = tuple(_without_seed(each, volume) for each in workloads)
+        workloads = tuple(secret_files.without_seed(each, volume) for each in workloads)
     warnings = [
         f"cannot seed volume {v}, which has secret files: {e}" for v, e in obstacles.items()
     ]
     return replace(content, workloads=workloads, optional_secrets=optional - seeded), warnings
-
-
-def _without_seed(workload: Workload, volume: str) -> Workload:
-    names = secret_files.seed_secrets_by_path(workload, volume).values()
-    seeds = {name: folder for name, folder in workload.seeds.items() if name != volume}
-    return replace(_without_secrets(workload, names), seeds=seeds)
 
 
 def _without_secrets(workload: Workload, names: Collection[str]) -> Workload:

@@ -75,6 +75,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Auto-detected secrets that may fall back to plain text if they cannot be encrypted."""
     local_folders: Mapping[str, LocalFolder] = {}
     """Volume name → the local folder that it is meant to start with."""
+    project_folder: str = ""
+    """The folder of the manifest, to which the sources of mounts are relative."""
+    is_temporary: bool = False
+    """Whether the revision comes from `deploy --watch`."""
     is_compose: bool = False
     """Whether the request comes from a Compose file, which assumes a single machine."""
     swarm: Mapping[str, SwarmPlacement] = {}
@@ -162,6 +166,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
         parent=head.digest if head else "",
         scope=opened.deployment_permission_scope(request.name),
         together=request.together,
+        temporary=request.is_temporary,
         set=request.set or (before.set if before else ""),
     )
     if (size := len(documents.encode(deployment))) > PAYLOAD_MAX:

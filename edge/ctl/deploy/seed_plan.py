@@ -47,7 +47,7 @@ def add_seed_notes(
                 advice = _format_update_advice(after, volume, source, existing)
                 warnings.append(f"edits to {source.path} are not sent: {source.problem}. {advice}")
             continue
-        if not seed.entries:  # it only sets the owner
+        if not (seed.entries or seed.archive):  # it only sets the owner
             continue
         subject = (
             f"a new volume {volume} starts with"
@@ -141,6 +141,9 @@ def _seed_digests_by_device(
 
 
 def _list_files(seed: Folder) -> str:
+    if seed.archive:
+        encrypted = join_truncated(each.path for each in seed.entries)
+        return folders.describe(seed) + (f"; encrypted: {encrypted}" if encrypted else "")
     names = [
         each.path + ("/" if each.is_folder else " (encrypted)" if each.secret else "")
         for each in seed.entries

@@ -50,10 +50,10 @@ def test_only_the_executable_bit_of_a_mode_is_kept(load):
     assert [each.mode for each in web.mounts["/d"].folder.entries] == [0o644, 0o755]
 
 
-def test_largest_folder_becomes_a_volume_if_not_all_fit(load):
+def test_largest_folder_becomes_an_image_if_not_all_fit(load):
     files = {"a/x": "a" * 150_000, "b/x": "b" * 120_000}
     web = load("volumes: ['./a:/a:ro', './b:/b:ro']", files)
-    assert ([*web.mounts], [each.target for each in web.volumes]) == (["/b"], ["/a"])
+    assert {k: bool(e.folder.archive) for k, e in web.mounts.items()} == {"/a": True, "/b": False}
 
 
 @pytest.mark.parametrize("volumes", ["'./d:/d:ro'", "'./d/a:/d/a', './d/b.p12:/d/b.p12'"])

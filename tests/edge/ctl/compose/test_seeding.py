@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from edge import documents, manifest
+from edge import documents, folders, manifest
 from edge.ctl.apply import export
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import downgrade, local_folders, manifests, plaintext
@@ -90,12 +90,14 @@ def test_a_signed_entry_cannot_leave_its_folder_or_be_set_uid(entry):
         msgspec.convert(entry, FolderEntry)
 
 
-def test_the_largest_folders_fall_back_to_empty_volumes(project):
+def test_the_largest_folders_become_images(project):
     sizes = {"huge": 900_000, "large": 150_000, "medium": 100_000, "small": 10}
     files = {f"{name}/f": b"x" * size for name, size in sizes.items()} | {"f.conf": b"y" * 60_000}
     parsed = project(files, web=[*(f"./{e}:/{e}" for e in sizes), "./f.conf:/f.conf:ro", "../x:/x"])
-    assert seeds(parsed).keys() == {"medium", "small"}
-    assert {name for name, e in parsed.local_folders.items() if e.problem} == {"huge", "large", "x"}
+    by_volume = volumes.seeds_by_volume(signed(parsed).workloads)
+    assert {name for name, e in by_volume.items() if e.archive} == {"huge", "large"}
+    assert by_volume.keys() == sizes.keys()
+    assert {name for name, e in parsed.local_folders.items() if e.problem} == {"x"}
     assert len(documents.encode(signed(parsed))) < PAYLOAD_MAX
 
 
@@ -198,7 +200,7 @@ def test_a_manifest_with_a_wrong_seed_is_refused_with_its_line(tmp_path, lines):
 
 
 def test_an_unsent_folder_reports_its_largest_file_and_whether_it_is_written(project):
-    files = {f"{name}/big.bin": b"x" * 400_000 for name in ("site", "data")}
+    files = dict.fromkeys(("site/big.bin", "data/big.bin"), bytes(folders.ARCHIVE_MAX_BYTES + 1))
     local = project(files, web=["./site:/www:ro", "./data:/data"]).local_folders
     assert {name: e.is_read_only for name, e in local.items()} == {"site": True, "data": False}
     assert all("big.bin" in each.problem for each in local.values())

@@ -29,10 +29,10 @@ def test_folder_with_data_seeds_its_volume():
     assert (table["volumes"], table["seeds"]) == (["radio:/app/data"], {"radio": "radio"})
 
 
-def test_large_folder_becomes_a_writable_volume():
+def test_folder_that_cannot_be_sent_becomes_a_writable_volume():
     """It must be writable so that the user can copy the content into it."""
     lines = "volumes: ['./conf:/conf:ro']"
-    assert service(lines, {"conf/b": "a" * 270_000})["volumes"] == ["conf:/conf"]
+    assert service(lines, {"conf/b": "PRIVATE KEY" + "a" * 270_000})["volumes"] == ["conf:/conf"]
 
 
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/docker.sock"])
