@@ -68,6 +68,7 @@ PARTS = {
         integration("compose_privileges swarm_stack"),
     ),
     "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
+    "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(
         15,

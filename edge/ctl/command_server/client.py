@@ -63,6 +63,8 @@ def run(arguments: Sequence[str]) -> None:
     streams = sys.stdin, sys.stdout, sys.stderr
     if not arguments or arguments[0] not in FORWARDED_COMMANDS or None in streams:
         return
+    if "--watch" in arguments:  # it runs for hours, and its children need the terminal
+        return
     peer = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
     peer.settimeout(ACCEPT_TIMEOUT)
     try:

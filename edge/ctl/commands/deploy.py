@@ -3,6 +3,7 @@
 Modules are imported just before they are needed, so that the deployment reaches the hub sooner.
 """
 
+import os
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -31,6 +32,11 @@ if TYPE_CHECKING:
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
+@click.option(
+    "--watch",
+    is_flag=True,
+    help="Deploy again when files change, and print the logs, until Ctrl-C.",
+)
 @options.compose_options
 @global_options
 def deploy(  # noqa: PLR0913 - one parameter for each option
@@ -41,7 +47,8 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
-) -> None:
+    watch: bool,
+) -> int:
     """Deploy FILE, and watch until every replica is healthy.
 
     FILE is a manifest or a Compose file. It defaults to tutti.toml or the Compose file
@@ -54,6 +61,13 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     the meantime.
     """
     file, compose = default_file.choose(file, compose)
+    if watch:
+        if opts.is_json or str(file) == "-" or not hasattr(os, "fork"):
+            raise click.UsageError("--watch needs a FILE, text output, and Linux or macOS")
+        from edge.ctl.autodeploy import session
+
+        flags = {"is_yes": yes, "allow_unplaced": allow_unplaced}
+        return session.watch(opts.context, file, compose, timeout, **flags)
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 
@@ -86,6 +100,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         rows = [tables.replica_to_json(row) for row in status.replicas]
         result = {"name": signed.name, "version": signed.version, "replicas": rows}
         terminal.print_data(opts.format_data(result))
+    return 0
 
 
 @click.command()

@@ -4,6 +4,7 @@ On a terminal, lines that do not fit on the screen are replaced by a count, beca
 be unreadable. Long lines are truncated, because wrapping would break the redraw.
 """
 
+import os
 import sys
 from collections.abc import Callable, Sequence
 from typing import Protocol, TextIO
@@ -71,7 +72,8 @@ class TerminalProgressView:
 
 def create_progress_view() -> RolloutProgressView:
     """Return a `TerminalProgressView` if stderr is a terminal, else a `PlainTextProgressView`."""
-    return TerminalProgressView(sys.stderr) if sys.stderr.isatty() else PlainTextProgressView()
+    can_redraw = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    return TerminalProgressView(sys.stderr) if can_redraw else PlainTextProgressView()
 
 
 def truncate_lines_to_fit(lines: Sequence[str], height: int) -> Sequence[str]:

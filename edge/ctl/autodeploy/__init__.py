@@ -1,0 +1,1 @@
+"""`edgectl deploy --watch`: deploys again whenever a source file changes."""

@@ -1,0 +1,147 @@
+"""The two jobs of `deploy --watch` that run in child processes: one deploy, and the logs."""
+
+import os
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.api.nodes import ReplicaRow
+from edge.ctl.autodeploy import sources
+from edge.ctl.autodeploy.sources import Source
+from edge.ctl.autodeploy.workers import Send
+from edge.ctl.compose.selection import ComposeOptions
+from edge.ctl.deploy import manifests, rotation_watch, submission
+from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.home.keys import OperatorKey
+from edge.ctl.logs import selection
+from edge.ctl.logs.formatting import LogFormatter
+from edge.ctl.logs.lines import LogTarget
+from edge.ctl.logs.log_printer import LogPrinter
+from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
+from edge.errors import EdgeError, TemporaryError
+from edge.manifest import Manifest
+from edge.remote.bodies import DeviceLogsRequest
+from edge.text_utils import join_truncated
+
+DEVICES_MAX = 3
+"""How many devices a saved file may change without ``--on``."""
+LOG_RETRY_DELAY = 0.5
+
+
+class WatchOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The options of `deploy --watch`, and the unlocked key."""
+
+    context: str
+    key: OperatorKey
+    file: Path
+    compose: ComposeOptions
+    timeout: float | None
+    is_yes: bool
+    allow_unplaced: bool
+
+
+class Loaded(msgspec.Struct, frozen=True):
+    """Reports the files that the manifest refers to, or those read before an error."""
+
+    sources: frozenset[Source]
+    is_complete: bool
+
+
+class Accepted(msgspec.Struct, frozen=True):
+    """Reports that the hub has the deployment's newest revision."""
+
+    name: str
+
+
+class Retry(msgspec.Struct, frozen=True):
+    """Reports an error that may go away without an edit."""
+
+    problem: str
+
+
+def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> None:
+    """Build, deploy and wait for the rollout. ``is_confirmed`` skips the question."""
+    parsed = _load(options, send)
+    with _open(options) as fleet:
+        try:
+            draft = manifests.prepare_from_manifest(
+                fleet, parsed, options.compose, is_yes=options.is_yes, is_temporary=True
+            )
+            submission.check_schedulable(draft, allow_unplaced=options.allow_unplaced)
+            if not options.compose.node:
+                check_device_count(draft.plan)
+            advice = "choose a device with --on NODE"
+            submission.confirm_data_location(draft, is_yes=options.is_yes, advice=advice)
+            submission.confirm_deploy(draft, is_yes=options.is_yes or is_confirmed)
+            submission.sign_and_submit_deploy(fleet, draft)
+        except EdgeError as error:
+            if not (
+                isinstance(error, TemporaryError) or exit_code_for(error) == ExitCode.OVERTAKEN
+            ):
+                raise
+            send(Retry(str(error)))
+            return
+        send(Accepted(parsed.name))
+        os.environ["TERM"] = "dumb"  # redrawing the progress would erase log lines
+        rotation_watch.wait_for_deploy(
+            fleet, draft, options.timeout, allow_unplaced=options.allow_unplaced
+        )
+
+
+def check_device_count(plan: DeployPlan) -> None:
+    """Raise if a plan changes more than `DEVICES_MAX` devices."""
+    changes = (each for each in plan.changes if each.kind != "unchanged")
+    nodes = sorted({node for each in changes for node in (each.node, each.before)} - {""})
+    if len(nodes) > DEVICES_MAX:
+        problem = f"cannot watch {plan.name}: it would change {len(nodes)} devices"
+        advice = "choose one with --on NODE, or deploy without --watch"
+        raise CommandExit(ExitCode.USAGE, f"{problem} ({join_truncated(nodes)}); {advice}")
+
+
+def follow_logs(options: WatchOptions, name: str, since: float) -> None:
+    """Print a deployment's logs from the monotonic time ``since``, across all interruptions."""
+    has_colours = sys.stdout.isatty() and not os.environ.get("NO_COLOR")
+    formatter = LogFormatter(has_names=True, has_times=False, has_colours=has_colours)
+
+    def find(rows: tuple[ReplicaRow, ...]) -> tuple[LogTarget, ...]:
+        own = [row for row in rows if row.deployment == name and row.node]
+        return selection.find_log_sources(name, (), own, tuple)
+
+    while True:
+        # The deploy reports a missing replica or an unreachable hub.
+        with suppress(EdgeError), _open(options) as fleet:
+            targets = find(fleet.hub.replicas(name))
+            printer = LogPrinter(
+                fleet=fleet,
+                request=DeviceLogsRequest(lines=None, since=time.monotonic() - since, follow=True),
+                format_line=lambda line: formatter.format_line(line).encode(),
+                find_targets=find,
+            )
+            printer.run(targets)
+            return
+        time.sleep(LOG_RETRY_DELAY)
+
+
+def _load(options: WatchOptions, send: Send) -> Manifest:
+    read: set[Path] = set()
+    parsed = None
+    try:
+        parsed = manifests.load_manifest(options.file, options.compose, read.add)
+        if options.file.with_name("fleet.toml").is_file():
+            from edge.ctl.apply import folder  # rarely needed
+
+            with _open(options) as fleet:
+                folder.check_file_deployable_alone(options.file, fleet.context.fleet)
+    finally:
+        found = {Source(str(each)) for each in (options.file.absolute(), *read)}
+        found.update(sources.build_sources(parsed) if parsed else ())
+        send(Loaded(frozenset(found), is_complete=parsed is not None))
+    return parsed
+
+
+def _open(options: WatchOptions) -> Fleet:
+    return msgspec.structs.replace(open_fleet(options.context), _operator=options.key)

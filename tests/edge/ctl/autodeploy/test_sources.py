@@ -1,0 +1,47 @@
+"""Which edits `deploy --watch` notices."""
+
+import pytest
+
+from edge.ctl.autodeploy import sources
+from edge.ctl.autodeploy.sources import Source
+from edge.ctl.deploy import manifests
+
+MANIFEST = 'name = "a"\n[workload.web]\nbuild = "app"\nmounts = { "/www" = "www" }\n'
+FILES = {
+    "tutti.toml": MANIFEST,
+    "www/index.html": "",
+    "app/.dockerignore": "Dockerfile\nout\n!out/keep\n*.log\n",
+}
+
+
+def write(folder, files):
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+@pytest.mark.parametrize(
+    ("name", "is_noticed"),
+    [
+        *((e, True) for e in ("www/index.html", "www/new", "app/a/b", "app/.dockerignore")),
+        *((e, True) for e in ("app/Dockerfile", "app/out/keep")),
+        *((e, False) for e in ("app/a.log", "app/out/a", "app/.git/HEAD", "www/.git/HEAD", "b")),
+    ],
+)
+def test_only_the_files_of_a_deploy_count(tmp_path, name, is_noticed):
+    write(tmp_path, FILES)
+    read = set()
+    parsed = manifests.load_manifest(tmp_path / "tutti.toml", on_read=read.add)
+    watched = [*(Source(str(each)) for each in read), *sources.build_sources(parsed)]
+    before = sources.take_snapshot(watched)
+    write(tmp_path, {name: "new"})
+    assert bool(sources.changed_paths(before, sources.take_snapshot(watched))) == is_noticed
+
+
+def test_a_deleted_file_is_a_change_and_a_link_loop_is_harmless(tmp_path):
+    write(tmp_path, {"a": ""})
+    (tmp_path / "loop").symlink_to(tmp_path)
+    before = sources.take_snapshot([Source(str(tmp_path))])
+    (tmp_path / "a").unlink()
+    after = sources.take_snapshot([Source(str(tmp_path))])
+    assert sources.changed_paths(before, after) == [str(tmp_path / "a")]
