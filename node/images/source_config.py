@@ -87,3 +87,5 @@ ClaimHook = Callable[[Claim], AbstractAsyncContextManager[Sequence[SourceConfig]
 
 If it yields none, this device holds the claim until the context exits.
 """
+BundleLookup = Callable[[str, str], Sequence[SourceConfig]]
+"""Returns the offline bundles that have an image ID and are addressed to a neighbour."""

@@ -6,15 +6,17 @@ import os
 import socket
 import tarfile
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from edge.blobs import image_index, packs, stored_layers
 from edge.blobs.image_index import ImageIndex, Layer
+from edge.bundles import layout, writer
 from edge.errors import EdgeError, TemporaryError, WireError
 from node.images.sharing import channel, messages
 from node.images.sharing.channel import SealedChannel
@@ -22,9 +24,10 @@ from node.images.sharing.client import NeighbourClient, TransferLimits
 from node.images.sharing.messages import Question
 from node.images.sharing.offers import OfferBook
 from node.images.sharing.process import PackServerProcess
-from node.images.source_config import NeighbourSourceConfig
+from node.images.source_config import BundleSourceConfig, NeighbourSourceConfig
 from node.uplink.hub_proxy import HubProxy
 from tests.node.desired.test_agent import agent, folder
+from tests.support import builders as a
 
 __all__ = ["folder"]
 CONFIG = NeighbourSourceConfig(name="n1", host="127.0.0.1", port=0, token=bytes(16), key=bytes(32))
@@ -66,10 +69,9 @@ def free_port_pair() -> int:
             return port
 
 
-async def test_neighbour_copies_what_was_offered_and_nothing_else(box, images, folder):
-    shared, private = images
-    allowed = {shared.image_id}
-    book = OfferBook(store=lambda: box.folder / "root", shareable_images=lambda *_: allowed)
+@asynccontextmanager
+async def serving(book: OfferBook, folder: Path) -> AsyncIterator[Callable[..., NeighbourClient]]:
+    """Serve the offers; yield a function that returns a client for a new offer."""
     server, port = PackServerProcess(), free_port_pair()
 
     async def accept(reader, descriptor):
@@ -81,7 +83,26 @@ async def test_neighbour_copies_what_was_offered_and_nothing_else(box, images, f
         config = replace(CONFIG, port=port, token=offer.token, key=offer.key)
         return NeighbourClient(replace(config, **changes))
 
-    def copy():
+    proxy = asyncio.create_task(
+        HubProxy(agent=agent(folder), port=port, accept_non_tls=accept).run()
+    )
+    try:
+        await asyncio.to_thread(wait_until_listening, port)
+        yield connect
+    finally:
+        proxy.cancel()
+        control = server.start()
+        control.shutdown(socket.SHUT_WR)  # the server exits with the daemon
+        while control.fileno() >= 0:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+async def test_neighbour_copies_what_was_offered_and_nothing_else(box, images, folder):
+    shared, private = images
+    allowed = {shared.image_id}
+    book = OfferBook(store=lambda: box.folder / "root", shareable_images=lambda *_: allowed)
+
+    def copy(connect):
         client = connect(shared.image_id)
         assert client.fetch_index(shared.image_id).layers == (shared.layer,)
         assert copy_layer(client, shared) == shared.tar
@@ -99,18 +120,31 @@ async def test_neighbour_copies_what_was_offered_and_nothing_else(box, images, f
 
     for digest in (private.image_id, private.layer.digest):
         assert book.find_offer("n2", Question(1, digest, "")) is None
-    proxy = asyncio.create_task(
-        HubProxy(agent=agent(folder), port=port, accept_non_tls=accept).run()
+    async with serving(book, folder) as connect:
+        await asyncio.to_thread(copy, connect)
+
+
+async def test_recipient_of_a_bundle_copies_an_image_that_is_not_stored(box, images, folder):
+    image, recipient = images[0], a.Device("n2")
+    index = stored_layers.read_index(box.folder / "root", image.image_id)
+    with writer.create_bundle(folder / "drive", a.FLEET, "home") as bundle:
+        read = lambda offset, length: image.tar[offset : offset + length]  # noqa: E731
+        bundle.add_layer(image.layer.digest, [*packs.pack_whole(read, image.layer.size, 1)][1:])
+        bundle.add_image(index)
+        bundle.add_device(recipient.id, recipient.seal.public, ())
+    sealed = (bundle.folder / layout.device_file(recipient.id)).read_bytes()
+    pack_key = layout.open_documents(sealed, recipient.seal).pack_key
+    source = BundleSourceConfig(folder=str(bundle.folder), pack_key=pack_key)
+    book = OfferBook(
+        store=lambda: folder,
+        shareable_images=lambda *_: (),
+        bundles=lambda _, device: (source,) if device == "n2" else (),
     )
-    try:
-        await asyncio.to_thread(wait_until_listening, port)
-        await asyncio.to_thread(copy)
-    finally:
-        proxy.cancel()
-        control = server.start()
-        control.shutdown(socket.SHUT_WR)  # the server exits with the daemon
-        while control.fileno() >= 0:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+    assert book.find_offer("n3", Question(1, image.image_id, "")) is None
+    async with serving(book, folder) as connect:
+        client = connect(image.image_id)
+        assert await asyncio.to_thread(client.fetch_index, image.image_id) == index
+        assert await asyncio.to_thread(copy_layer, client, image) == image.tar
 
 
 def wait_until_listening(port: int) -> None:

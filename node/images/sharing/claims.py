@@ -124,8 +124,7 @@ class ClaimTable(Struct, kw_only=True):
 
     def release(self, number: int, now: float) -> list[ClaimEffect]:
         """End a claim, whether its pull succeeded or not, and notify the waiting neighbours."""
-        claim = self._claims.pop(number)
-        return [*self.step(now), *self._notify(claim.want.digest, now)]
+        return self._notify(self._claims.pop(number).want.digest, now)
 
     def receive(self, device: str, message: Question | Answer, now: float) -> list[ClaimEffect]:
         """Handle a neighbour's message."""
@@ -190,10 +189,7 @@ class ClaimTable(Struct, kw_only=True):
         self, claim: _Claim, statuses: dict[str, _PeerStatus], now: float
     ) -> None:
         """Update whom a claim waits for, and skip devices that make no progress."""
-        earlier = [e for e in self._claims.values() if e.number < claim.number]
-        own = self._summarise([e for e in earlier if e.want.digest == claim.want.digest])
         states = {device: (each.state, each.progress) for device, each in statuses.items()}
-        states[self.me] = own  # two images of this device may have a common layer
         ahead = _devices_ahead(self.me, states, claim.stalled)
         if ahead and ahead == claim.ahead and now >= claim.advanced_at + STALL_TIMEOUT:
             claim.stalled.update(ahead)
@@ -262,5 +258,5 @@ def _devices_ahead(
     """Return the devices that fetch the data, or else the first in line before this one."""
     active = sorted(each for each in states.items() if each[0] not in stalled)
     fetching = [(device, each) for device, each in active if each[0] == "fetches"]
-    wanting = [(device, each) for device, each in active if each[0] == "wants" and device <= me]
+    wanting = [(device, each) for device, each in active if each[0] == "wants" and device < me]
     return dict(fetching or wanting[:1])

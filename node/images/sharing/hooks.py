@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from netmesh.mesh import Mesh
 from node.desired.agent import Agent
-from node.images.source_config import SHARING_PREFIX, Claim, SourceConfig
+from node.images.source_config import SHARING_PREFIX, BundleLookup, Claim, SourceConfig
 
 if TYPE_CHECKING:
     from node.images.sharing.service import SharingService
@@ -17,9 +17,11 @@ if TYPE_CHECKING:
 class SharingHooks:
     """Connects the puller, the mesh and the hub proxy's port to a `SharingService`."""
 
-    def __init__(self, agent: Agent, mesh: Mesh, store: Callable[[], Path]) -> None:
+    def __init__(
+        self, agent: Agent, mesh: Mesh, store: Callable[[], Path], bundles: BundleLookup
+    ) -> None:
         """``store`` returns Podman's storage folder."""
-        self._agent, self._mesh, self._store = agent, mesh, store
+        self._agent, self._mesh, self._store, self._bundles = agent, mesh, store, bundles
         self._service: SharingService | None = None
 
     def claim(self, claim: Claim) -> AbstractAsyncContextManager[Sequence[SourceConfig]]:
@@ -47,5 +49,5 @@ class SharingHooks:
         if self._service is None:
             from node.images.sharing.service import SharingService  # noqa: PLC0415 - saves memory
 
-            self._service = SharingService(self._agent, self._mesh, self._store)
+            self._service = SharingService(self._agent, self._mesh, self._store, self._bundles)
         return self._service

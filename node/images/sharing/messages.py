@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from edge.names import Counter, Digest, Short
-from node.images.source_config import SHARING_PREFIX
+from node.images.source_config import SHARING_PREFIX, BundleSourceConfig
 
 TOKEN_BYTES, KEY_BYTES = 16, 32
 ClaimState = Literal["", "wants", "fetches"]
@@ -55,6 +55,8 @@ class Grant(Struct, frozen=True, kw_only=True):
     """Whether ``digest`` is an image ID, which covers the image's index and all its layers."""
     store: str
     """Podman's storage folder."""
+    bundle: BundleSourceConfig | None = None
+    """The offline bundle to read the image from, instead of the store."""
 
 
 def encode(message: Question | Answer) -> bytes:

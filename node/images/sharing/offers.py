@@ -1,4 +1,4 @@
-"""Offers the images and layers in Podman's store to the neighbours that may copy them."""
+"""Offers stored images and layers, and those of an offline bundle, to the neighbours."""
 
 import os
 from collections.abc import Callable, Collection
@@ -10,6 +10,7 @@ from msgspec import Struct, field
 from edge.blobs import image_index, stored_layers
 from edge.errors import WireError
 from node.images.sharing.messages import KEY_BYTES, TOKEN_BYTES, Grant, Offer, Question
+from node.images.source_config import BundleLookup, BundleSourceConfig
 
 OFFERS_MAX = 512
 """The most offers that stay valid; the one that was used least recently is dropped first."""
@@ -21,6 +22,7 @@ class _IssuedOffer(Struct, frozen=True, gc=False):
     image_id: str
     digest: str
     key: bytes
+    is_bundled: bool
 
 
 class OfferBook(Struct, kw_only=True):
@@ -29,6 +31,7 @@ class OfferBook(Struct, kw_only=True):
     store: Callable[[], Path]
     shareable_images: Callable[[str, str], Collection[str]]
     """Returns the IDs of the images that a device may copy for a scope."""
+    bundles: BundleLookup = lambda *_: ()
     pulling: dict[str, set[str]] = field(default_factory=dict)
     """Image ID → the layers claimed so far by its running pull. They are offered at once."""
     _issued: dict[bytes, _IssuedOffer] = field(default_factory=dict)
@@ -36,30 +39,37 @@ class OfferBook(Struct, kw_only=True):
     def find_offer(self, device: str, question: Question) -> Offer | None:
         """Return an offer if the image or layer is stored, and the device may copy it."""
         images, digest = self.shareable_images(device, question.scope), question.digest
-        if digest in images:
-            if stored_layers.read_index(self.store(), digest) is None:
-                return None
-            image_id, size = digest, 0
-        else:
-            image_id = next((e for e in sorted(images) if digest in self._layers(e)), "")
-            layer = stored_layers.open_layers(self.store()).get(digest) if image_id else None
-            if layer is None:
-                return None
-            size = layer.size
+        image_id, size, is_bundled = digest, 0, False
+        if digest not in images or stored_layers.read_index(self.store(), digest) is None:
+            is_bundled = bool(self.bundles(digest, device))
+            if not is_bundled:
+                image_id = next((e for e in sorted(images) if digest in self._layers(e)), "")
+                layer = stored_layers.open_layers(self.store()).get(digest) if image_id else None
+                if layer is None:
+                    return None
+                size = layer.size
         token, key = os.urandom(TOKEN_BYTES), os.urandom(KEY_BYTES)
-        self._issued[token] = _IssuedOffer(device, question.scope, image_id, digest, key)
+        issued = _IssuedOffer(device, question.scope, image_id, digest, key, is_bundled)
+        self._issued[token] = issued
         if len(self._issued) > OFFERS_MAX:
             del self._issued[next(iter(self._issued))]
         return Offer(token, key, size)
 
     def redeem(self, token: bytes) -> Grant | None:
         """Return what a token allows, unless it is unknown or its device has lost the right."""
-        offer = self._issued.pop(token, None)
-        if offer is None or offer.image_id not in self.shareable_images(offer.device, offer.scope):
+        if (offer := self._issued.pop(token, None)) is None:
+            return None
+        bundles = self.bundles(offer.image_id, offer.device) if offer.is_bundled else ()
+        if not bundles and offer.image_id not in self.shareable_images(offer.device, offer.scope):
             return None
         self._issued[token] = offer
-        is_image = offer.digest == offer.image_id
-        return Grant(key=offer.key, digest=offer.digest, is_image=is_image, store=str(self.store()))
+        return Grant(
+            key=offer.key,
+            digest=offer.digest,
+            is_image=offer.digest == offer.image_id,
+            store=str(self.store()),
+            bundle=next((each for each in bundles if isinstance(each, BundleSourceConfig)), None),
+        )
 
     def _layers(self, image_id: str) -> Collection[str]:
         with suppress(WireError):

@@ -1,4 +1,4 @@
-"""The pack server: a subprocess that sends layers from Podman's store to neighbours.
+"""The pack server: a subprocess that sends layers from Podman's store or a bundle to neighbours.
 
 Its standard input is a Unix socket, on which the daemon passes each accepted connection together
 with a `Grant`. It exits when it is idle, or when the daemon does.
@@ -8,12 +8,15 @@ import os
 import select
 import socket
 import threading
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
 from edge.blobs import image_index, packs, stored_layers
+from edge.blobs.image_index import ImageIndex
+from edge.bundles.source import BundleSource
 from edge.errors import EdgeError, StoreError
 from node.images.sharing import channel
 from node.images.sharing.channel import CopyRequest, SealedChannel
@@ -36,36 +39,47 @@ def serve_connection(connection: socket.socket, grant: Grant, turn: threading.Lo
         request = msgspec.msgpack.decode(body, type=CopyRequest)
         try:
             _answer(sealed, request, grant, turn)
-        except StoreError as error:
+        except EdgeError as error:
             sealed.send(channel.REFUSED, str(error).encode(errors="replace"), SEND_TIMEOUT)
 
 
 def _answer(
     sealed: SealedChannel, request: CopyRequest, grant: Grant, turn: threading.Lock
 ) -> None:
-    store = Path(grant.store)
-    index = stored_layers.read_index(store, grant.digest) if grant.is_image else None
+    index = _read_index(grant) if grant.is_image else None
     if index and not request.digest:
         sealed.send(channel.DATA, image_index.encode_index(index), SEND_TIMEOUT)
         return
-    if grant.is_image and not index:
-        raise StoreError(f"image {grant.digest} is missing or damaged")
     if request.digest not in (image_index.diff_ids(index.config) if index else (grant.digest,)):
         raise StoreError("the layer was not offered")
     while not turn.acquire(timeout=QUEUED_INTERVAL):
         sealed.send(channel.QUEUED, b"", SEND_TIMEOUT)
     try:
-        _send_pack(sealed, request, store)
+        for part in _read_pack(grant, request):
+            sealed.send(channel.DATA, part, SEND_TIMEOUT)
     finally:
         turn.release()
 
 
-def _send_pack(sealed: SealedChannel, request: CopyRequest, store: Path) -> None:
-    layer = stored_layers.open_layers(store).get(request.digest)
-    if layer is None:
+def _read_index(grant: Grant) -> ImageIndex:
+    if grant.bundle:
+        return BundleSource(Path(grant.bundle.folder), grant.bundle.pack_key).fetch_index(
+            grant.digest
+        )
+    if index := stored_layers.read_index(Path(grant.store), grant.digest):
+        return index
+    raise StoreError(f"image {grant.digest} is missing or damaged")
+
+
+def _read_pack(grant: Grant, request: CopyRequest) -> Iterator[bytes]:
+    if grant.bundle:
+        bundle = BundleSource(Path(grant.bundle.folder), grant.bundle.pack_key)
+        with bundle.open_pack(grant.digest, request.digest, (), request.first_piece) as pack:
+            yield from iter(lambda: pack.read(packs.RECORD_MAX_BYTES), b"")
+    elif layer := stored_layers.open_layers(Path(grant.store)).get(request.digest):
+        yield from packs.pack_whole(layer.read, layer.size, packs.FAST_LEVEL, request.first_piece)
+    else:
         raise StoreError(f"layer {request.digest} was removed")
-    for record in packs.pack_whole(layer.read, layer.size, packs.FAST_LEVEL, request.first_piece):
-        sealed.send(channel.DATA, record, SEND_TIMEOUT)
 
 
 def main() -> None:

@@ -14,7 +14,7 @@ from node.images.sharing.claims import ClaimEffect, ClaimTable, Proceed, SendMes
 from node.images.sharing.messages import Answer, Offer
 from node.images.sharing.offers import OfferBook
 from node.images.sharing.process import PackServerProcess
-from node.images.source_config import Claim, NeighbourSourceConfig
+from node.images.source_config import BundleLookup, Claim, NeighbourSourceConfig
 
 SOURCES_MAX = 3
 """The most neighbours that one pull tries, which bounds the delay if they are all faulty."""
@@ -25,9 +25,13 @@ NEW_PEER_GRACE = 3.0
 class SharingService:
     """Takes turns with the neighbours on the LAN, and serves images to them."""
 
-    def __init__(self, agent: Agent, mesh: Mesh, store: Callable[[], Path]) -> None:
+    def __init__(
+        self, agent: Agent, mesh: Mesh, store: Callable[[], Path], bundles: BundleLookup
+    ) -> None:
         self._agent, self._mesh = agent, mesh
-        self._offers = OfferBook(store=store, shareable_images=self._shareable_images)
+        self._offers = OfferBook(
+            store=store, shareable_images=self._shareable_images, bundles=bundles
+        )
         self._server = PackServerProcess()
         self._table = ClaimTable(
             me=mesh.device,
@@ -89,7 +93,7 @@ class SharingService:
                             self._server.start()
                 case WaitFor(number, device):
                     peer = self._mesh.view.peers.get(device)
-                    name = peer.name if peer else "another pull"
+                    name = peer.name if peer else device
                     self._waiting[number][0].report(f"waiting for {name} to download it")
                 case Proceed(number, offers):
                     if not (future := self._waiting[number][1]).cancelled():

@@ -215,13 +215,6 @@ def test_common_layer_of_two_images_is_downloaded_once():
     assert site.run().downloads == ["a"]
 
 
-def test_two_pulls_of_one_device_take_turns_for_a_common_layer():
-    site = Site("ab")
-    site.want("a", 0, LAYER, IMAGE)
-    site.want("a", 0, LAYER, OTHER_IMAGE)
-    assert site.run().started_at["a"] >= site.download_seconds
-
-
 def test_pull_that_waits_for_an_advancing_layer_does_not_look_stalled():
     site = Site("abc", download_seconds=500, stalled="b")  # b itself receives nothing
     site.want("a", 0, LAYER, OTHER_IMAGE)
