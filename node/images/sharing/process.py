@@ -27,7 +27,9 @@ class PackServerProcess:
             environment = {**os.environ, "MALLOC_ARENA_MAX": "1"}  # not one heap for each thread
             with theirs:
                 try:
-                    process = subprocess.Popen(SERVER_COMMAND, stdin=theirs, env=environment)
+                    process = subprocess.Popen(
+                        SERVER_COMMAND, stdin=theirs.fileno(), env=environment
+                    )
                 except OSError:
                     ours.close()
                     raise
