@@ -34,6 +34,11 @@ CONTAINERS_CONF, STORAGE_CONF = "containers.conf", "storage.conf"
 REGISTRIES_CONF = "registries.conf"
 PODMAN_ENV_VAR = "EDGE_LAB_PODMAN"
 """For tests and benchmarks: the path of the Podman that a new lab uses instead of the system's."""
+OVERRIDE_SCRIPT = """#!/bin/sh
+# With this variable, conda-forge's build reads the host's file. Without it, the one in $HOME.
+unset CONTAINERS_REGISTRIES_CONF
+exec {program} "$@"
+"""
 
 
 def write_config(lab: LabLayout, machine: LabMachine) -> None:
@@ -51,8 +56,10 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     files.write(policy, json.dumps(ACCEPT_ANY_IMAGE_POLICY).encode())
     files.write(hooks_dir(machine) / oci_hook.HOOK_FILE_NAME, oci_hook.render_hook_json().encode())
     if program := os.environ.get(PODMAN_ENV_VAR):
-        script = f'#!/bin/sh\nexec {shlex.quote(program)} "$@"\n'
+        script = OVERRIDE_SCRIPT.format(program=shlex.quote(program))
         files.write(_override_dir(machine) / "podman", script.encode(), mode=SCRIPT_FILE_MODE)
+        if not (link := policy.with_name(REGISTRIES_CONF)).is_symlink():
+            link.symlink_to(folder / REGISTRIES_CONF)
 
 
 def hooks_dir(machine: LabMachine) -> Path:
