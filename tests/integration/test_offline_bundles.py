@@ -108,7 +108,7 @@ def test_reports_reach_the_hub(site):
     assert import_on_n3(site, drive, 0)["reports"] == 3
     site.edgectl("bundle", "import", str(drive))
     replicas = [each for each in site.rows("ps") if each["deployment"] == "web"]
-    assert [each["version"] for each in replicas] == [2, 2, 2]
+    assert [each["revision"] for each in replicas] == [2, 2, 2]
 
 
 def test_bad_revision_stops_at_the_first_wave(site):
