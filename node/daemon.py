@@ -174,7 +174,7 @@ class _Daemon:
             statuses=self._statuses,
             build_report=self._build_report,
             on_desired_change=self._handle_desired_change,
-            on_new_images=self.wakeup.request_replan,
+            on_new_images=self.reconciler.puller.retry_failed_pulls,
             on_status_change=self.site_changed.set,
         )
         bundles = BundleActivator(context)

@@ -17,7 +17,6 @@ from tests.support.labs import Lab, wait
 pytestmark = pytest.mark.long
 
 NODES = ("n1", "n2", "n3")
-UPLINK = ("hub", "broker", "registry")
 WEB = """
 name = "web"
 
@@ -55,7 +54,10 @@ def site(tmp_path_factory):
 
 
 def cut_uplink(lab: Lab) -> None:
-    lab.lab("partition", ",".join(NODES), ",".join(UPLINK))
+    """Cut the devices off from the hub and the broker, and for good from the registry."""
+    lab.lab("partition", ",".join(NODES), "hub,broker")
+    for node in NODES:
+        lab.run(node, f"ip route replace unreachable {lab.registry.partition(':')[0]}")
 
 
 def export(lab: Lab, tag: str) -> Path:
