@@ -4,12 +4,16 @@ import asyncio
 import io
 import socket
 import sys
+from contextlib import closing
 
 import pytest
 
+from edge import tls
 from edge.blobs import hub_client, packs
 from edge.blobs.image_index import sha256_digest
 from edge.blobs.packs import PIECE_BYTES
+from edge.ctl.hub import http_client
+from edge.ctl.hub.api import HubClient, HubCredentials
 from edge.errors import RequestError, Unreachable
 from hub.api import blob_routes
 from hub.api.connections import forwarding
@@ -203,3 +207,40 @@ def test_a_job_fails_if_the_worker_exits_and_the_next_job_restarts_it(hub, monke
         hub.run(hub.api.blobs.worker.run(job))
     assert caught.value.reason == "not-stored"
     push(hub.operator(), layer(b"restarted"))
+
+
+def test_edgectl_uses_its_session_and_renews_it(hub, tmp_path):
+    credentials = HubCredentials(
+        fleet=builders.FLEET,
+        hubs=frozenset({hub.writer.state.hub}),
+        signer=lambda: builders.OPERATOR,
+        now=hub.clock,
+        session=tmp_path / "session",
+    )
+    address = http_client.parse_address(f"https://127.0.0.1:{hub.port}")
+    context = tls.client_context(hub.writer.identity.ca_pem)
+    with (
+        http_client.HubConnection(address, context) as connection,
+        closing(HubClient(connection, credentials).new_blob_client()) as client,
+    ):
+        image_id = push(client, layer(b"edgectl"))
+        hub.clock.now += 1000
+        assert client.query(images=[image_id]).images == (image_id,)
+
+
+def test_a_hub_without_the_routes_is_reported_as_too_old(hub, monkeypatch):
+    routes = [each for each in hub.api.app.routes if "blobs" not in each.path]
+    monkeypatch.setattr(hub.api.app.router, "routes", routes)
+    with pytest.raises(RequestError) as caught:
+        hub.operator().query()
+    assert caught.value.reason == "hub-too-old"
+
+
+def test_an_upload_survives_a_lost_connection(hub):
+    blob, operator = noise("lost", PIECE_BYTES + SIZE), hub.operator()
+
+    def cut_connection(_count):
+        operator._connection.sock.shutdown(socket.SHUT_RDWR)  # noqa: SLF001
+
+    operator.upload_blob(sha256_digest(blob), io.BytesIO(blob), progress=cut_connection)
+    assert operator.query(blobs=[sha256_digest(blob)]).pack_sizes
