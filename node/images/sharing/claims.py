@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from msgspec import Struct, field
 
 from edge.names import COUNTER_MAX
-from node.images.sharing.messages import Answer, ClaimState, Offer, Question
+from node.images.sharing.messages import Answer, ClaimState, CopyOffer, Question
 
 FIRST_REPLY_TIMEOUT = 0.6
 """Seconds to wait for a neighbour that was never asked. Release 0.2.0 does not answer."""
@@ -45,7 +45,7 @@ class Proceed(Struct, frozen=True):
     """Effect: the wait is over. Without offers, this device uses the uplink."""
 
     claim: int
-    offers: Mapping[str, Offer]
+    offers: Mapping[str, CopyOffer]
     """By device ID."""
 
 
@@ -72,7 +72,7 @@ class _PeerStatus(Struct, frozen=True):
     sequence: int
     state: ClaimState
     progress: int = 0
-    offer: Offer | None = None
+    offer: CopyOffer | None = None
 
 
 class _Claim(Struct, kw_only=True):
@@ -102,7 +102,7 @@ class ClaimTable(Struct, kw_only=True):
     """Returns the devices that are reachable on the LAN."""
     may_copy: Callable[[str, str, str], bool]
     """Returns whether a device, pulling for a scope, may copy an image ID."""
-    find_offer: Callable[[str, Question], Offer | None]
+    find_offer: Callable[[str, Question], CopyOffer | None]
     """Returns an offer if the data is stored here and the device may copy it."""
     sequence: int = 0
     _claims: dict[int, _Claim] = field(default_factory=dict)

@@ -12,7 +12,7 @@ TOKEN_BYTES, KEY_BYTES = 16, 32
 ClaimState = Literal["", "wants", "fetches"]
 
 
-class Offer(Struct, frozen=True, array_like=True):
+class CopyOffer(Struct, frozen=True, array_like=True):
     """Permission to copy one image or layer from the sender, over TCP."""
 
     token: Annotated[bytes, Meta(min_length=TOKEN_BYTES, max_length=TOKEN_BYTES)]
@@ -42,7 +42,7 @@ class Answer(Struct, frozen=True, array_like=True, tag="answer"):
     state: ClaimState = ""
     progress: Counter = 0
     """A number that changes while the sender's download advances."""
-    offer: Offer | None = None
+    offer: CopyOffer | None = None
     """Set if the sender has the data."""
 
 

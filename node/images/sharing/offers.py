@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from edge.blobs import image_index, stored_layers
 from edge.errors import WireError
-from node.images.sharing.messages import KEY_BYTES, TOKEN_BYTES, Grant, Offer, Question
+from node.images.sharing.messages import KEY_BYTES, TOKEN_BYTES, CopyOffer, Grant, Question
 from node.images.source_config import BundleLookup, BundleSourceConfig
 
 OFFERS_MAX = 512
@@ -36,7 +36,7 @@ class OfferBook(Struct, kw_only=True):
     """Image ID → the layers claimed so far by its running pull. They are offered at once."""
     _issued: dict[bytes, _IssuedOffer] = field(default_factory=dict)
 
-    def find_offer(self, device: str, question: Question) -> Offer | None:
+    def find_offer(self, device: str, question: Question) -> CopyOffer | None:
         """Return an offer if the image or layer is stored, and the device may copy it."""
         images, digest = self.shareable_images(device, question.scope), question.digest
         image_id, size, is_bundled = digest, 0, False
@@ -53,7 +53,7 @@ class OfferBook(Struct, kw_only=True):
         self._issued[token] = issued
         if len(self._issued) > OFFERS_MAX:
             del self._issued[next(iter(self._issued))]
-        return Offer(token, key, size)
+        return CopyOffer(token, key, size)
 
     def redeem(self, token: bytes) -> Grant | None:
         """Return what a token allows, unless it is unknown or its device has lost the right."""

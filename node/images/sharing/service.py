@@ -11,7 +11,7 @@ from netmesh.mesh import Mesh, seconds_since_boot
 from node.desired.agent import Agent
 from node.images.sharing import access, claims, messages
 from node.images.sharing.claims import ClaimEffect, ClaimTable, Proceed, SendMessage, WaitFor, Want
-from node.images.sharing.messages import Answer, Offer
+from node.images.sharing.messages import Answer, CopyOffer
 from node.images.sharing.offers import OfferBook
 from node.images.sharing.process import PackServerProcess
 from node.images.source_config import BundleLookup, Claim, NeighbourSourceConfig
@@ -40,7 +40,7 @@ class SharingService:
             find_offer=self._offers.find_offer,
             sequence=max(0, int(agent.device.clock() * 1000)),  # higher than before a restart
         )
-        self._waiting: dict[int, tuple[Claim, asyncio.Future[Mapping[str, Offer]]]] = {}
+        self._waiting: dict[int, tuple[Claim, asyncio.Future[Mapping[str, CopyOffer]]]] = {}
         self._timer: asyncio.TimerHandle | None = None
 
     @asynccontextmanager
@@ -116,7 +116,7 @@ class SharingService:
             or (peer.state not in {"unknown", "dead"} and peer.path == "direct")
         }
 
-    def _sources(self, offers: Mapping[str, Offer]) -> list[NeighbourSourceConfig]:
+    def _sources(self, offers: Mapping[str, CopyOffer]) -> list[NeighbourSourceConfig]:
         peers = self._mesh.view.peers
         sources = [
             NeighbourSourceConfig(

@@ -9,10 +9,10 @@ import pytest
 
 from node.images.sharing import claims, messages
 from node.images.sharing.claims import ClaimTable, Proceed, SendMessage, Want
-from node.images.sharing.messages import Answer, Offer, Question
+from node.images.sharing.messages import Answer, CopyOffer, Question
 
 IMAGE, OTHER_IMAGE, LAYER = (f"sha256:{each * 64}" for each in "abc")
-OFFER = Offer(bytes(16), bytes(32))
+OFFER = CopyOffer(bytes(16), bytes(32))
 COPY_SECONDS = 0.5
 
 
