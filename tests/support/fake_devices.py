@@ -79,8 +79,8 @@ class FakeDevice:
         """Submit the member document and return the certificate."""
         url = self.join.hubs[0]
         for data in HubApi(url, tls.unverified_context()).fetch_trusted_key_lists(0):
-            self._receive(data)
-        self._receive(self.join.voucher)
+            self.receive(data)
+        self.receive(self.join.voucher)
         voucher = joinfile.voucher(self.join)
         mesh = OpeningKey(a.seed(f"mesh {self.name}")).public
         member = Member(
@@ -98,7 +98,7 @@ class FakeDevice:
             ),
         )
         data = documents.sign(member, SigningKey(self.join.seed), self._sign)
-        self._receive(data)
+        self.receive(data)
         return HubApi(url, tls.unverified_context()).submit(data).encode()
 
     async def run(self, certificate: bytes) -> None:
@@ -125,7 +125,7 @@ class FakeDevice:
                     leaf = event.topic.rpartition("/")[2]
                     self.received[leaf] += len(event.payload)
                     for data in envelope.unbundle(event.payload):
-                        self._receive(data)
+                        self.receive(data)
                 if isinstance(event, MqttMessage | Connected):
                     await self.report()
 
@@ -133,7 +133,7 @@ class FakeDevice:
         """Publish a report now."""
         assert self._broker is not None
         topic = topics.report(FleetName(self.join.fleet), NodeName(self.name))
-        await self._broker.publish(topic, self._report(), retain=True)
+        await self._broker.publish(topic, self.signed_report(), retain=True)
 
     async def tell(self, leaf: str, payload: bytes) -> None:
         """Publish metrics under a topic suffix from `edge.telemetry.messages`."""
@@ -147,7 +147,8 @@ class FakeDevice:
         topic = topics.status(FleetName(self.join.fleet), NodeName(self.name))
         await self._broker.publish(topic, b'{"state":"offline"}', retain=True)
 
-    def _receive(self, data: bytes) -> None:
+    def receive(self, data: bytes) -> None:
+        """Accept a signed document if it is valid."""
         verdict = trust.judge(data, self.ledger, time.time())
         if not isinstance(verdict, Accepted | Known):
             return
@@ -159,7 +160,8 @@ class FakeDevice:
             opened = trust.open_secret(document, self._seal, self.ledger)
             self.secrets[document.name] = opened
 
-    def _report(self) -> bytes:
+    def signed_report(self) -> bytes:
+        """Return a new report."""
         self._seq += 1
         known = self.ledger.deployments
         replicas = tuple(

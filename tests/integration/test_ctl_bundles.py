@@ -1,0 +1,120 @@
+"""`edgectl bundle export` and `import` against a real hub and registry, with fake devices.
+
+The tests run in order. test_offline_bundles.py covers real devices.
+"""
+
+from types import SimpleNamespace
+
+import pytest
+
+from edge import envelope
+from edge.blobs import packs
+from edge.bundles import layout, reader, reports
+from edge.bundles.source import BundleSource
+from tests.support import builders, fake_devices, hubs, registries
+
+pytestmark = pytest.mark.long
+
+MANIFEST = """
+name = "web"
+[workload.web]
+image = "{registry}/web:{tag}"
+secrets = ["token"]
+via_hub = {via_hub}
+"""
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory):
+    """A site whose only device went offline before anything was deployed."""
+    folder = tmp_path_factory.mktemp("bundles")
+    (folder / "registry").mkdir()
+    with (
+        hubs.site(folder) as hub,
+        registries.registry(folder / "registry") as registry,
+        fake_devices.device_runner() as runner,
+    ):
+        hub.edgectl("fleet", "init", "shop", "--no-passphrase")
+        fingerprint = hub.init()
+        hub.start()
+        hub.edgectl("hub", "adopt", hub.url, "--fingerprint", fingerprint)
+        device = runner.join("n1", hub.edgectl("token", "create", "--site", "s").stdout)
+        hub.until("n1 is ready", lambda: state(hub) == "ready")
+        runner.lose("n1")
+        hub.until("n1 is offline", lambda: state(hub) == "offline")
+        yield SimpleNamespace(hub=hub, registry=registry, device=device, drive=folder / "drive")
+
+
+def state(hub):
+    return hub.rows("get", "nodes")[0]["state"]
+
+
+def deploy(fleet, tag, via_hub="false"):
+    image = fleet.registry.image("web", tag)
+    path = fleet.hub.folder / "web.toml"
+    path.write_text(MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub))
+    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--allow-unplaced", "--detach")
+    print(done.stdout, done.stderr)
+    return image
+
+
+def export(fleet, code=0):
+    done = fleet.hub.edgectl("bundle", "export", "--site", "s", str(fleet.drive), code=code)
+    print(done.stdout, done.stderr)
+
+
+def apply(fleet, image):
+    """Give the device its documents, and return the image's only layer."""
+    bundle = reader.find_bundle(fleet.drive, "shop", "s")
+    reader.verify_files(bundle)
+    box = reader.read_device_file(bundle, fleet.device.id)
+    documents = layout.open_documents(box, builders.OpeningKey(builders.seed("seal n1")))
+    for batch in documents.batches:
+        for data in envelope.unbundle(batch):
+            fleet.device.receive(data)
+    source = BundleSource(bundle.folder, documents.pack_key)
+    (layer,) = source.fetch_index(image.image_id).layers
+    with source.open_pack(image.image_id, layer.digest, ()) as pack:
+        return b"".join(packs.unpack(pack, {}, layer.size))
+
+
+def test_a_first_deployment_arrives_with_its_secret_and_its_image_from_a_registry(fleet):
+    fleet.hub.edgectl("secret", "set", "web/token", "--from-file", "-", given=b"hunter2")
+    image = deploy(fleet, "1")
+    export(fleet)
+    assert apply(fleet, image) == b"web 1 amd64"
+    assert [each.version for each in fleet.device.workloads] == [1]
+    assert fleet.device.secrets == {"web/token": b"hunter2"}
+
+
+def test_reports_are_imported_although_one_is_damaged(fleet):
+    fleet.hub.edgectl("bundle", "import", str(fleet.drive), code=3)
+    keys = [each.key for each in fleet.device.ledger.trust.hubs]
+    reports.write_report(fleet.drive, fleet.device.id, fleet.device.signed_report(), keys)
+    (fleet.drive / layout.REPORTS_FOLDER / "a.box").write_bytes(b"junk")
+    done = fleet.hub.edgectl("bundle", "import", str(fleet.drive), code=1)
+    print(done.stdout, done.stderr, fleet.hub.edgectl("ps").stdout)
+    (replica,) = fleet.hub.rows("ps")
+    assert (replica["revision"], state(fleet.hub)) == (1, "offline")
+
+
+def test_a_failed_download_keeps_the_earlier_bundle(fleet):
+    before = list(fleet.drive.rglob("*"))
+    deploy(fleet, "2")
+    image = fleet.registry.image("web", "2")
+    blobs = [e for e in fleet.registry.folder.rglob("data") if e.read_bytes() == b"web 2 amd64"]
+    blobs[0].write_bytes(b"web X amd64")
+    export(fleet, code=1)
+    assert list(fleet.drive.rglob("*")) == before
+    blobs[0].write_bytes(b"web 2 amd64")
+    export(fleet)
+    assert apply(fleet, image) == b"web 2 amd64"
+
+
+def test_an_image_on_the_hub_needs_no_registry(fleet):
+    image = deploy(fleet, "3", via_hub="true")
+    for path in fleet.registry.folder.rglob("data"):
+        path.unlink()
+    export(fleet)
+    assert apply(fleet, image) == b"web 3 amd64"
+    assert [each.version for each in fleet.device.workloads] == [3]
