@@ -51,7 +51,7 @@ class BundleError(WireError):
     """A bundle is missing, incomplete, damaged or meant for other devices."""
 
 
-class BundleFile(Struct, frozen=True, kw_only=True):
+class IndexEntry(Struct, frozen=True, kw_only=True):
     """A file in a bundle's folder."""
 
     name: Annotated[str, Meta(pattern=r"\A[a-z0-9-]{1,63}\.(box|bin)\Z")]
@@ -67,7 +67,7 @@ class BundleIndex(Struct, frozen=True, kw_only=True):
     site: _Name
     id: _Name
     """A random ID for each export."""
-    files: Annotated[tuple[BundleFile, ...], Meta(max_length=FILES_MAX)]
+    files: Annotated[tuple[IndexEntry, ...], Meta(max_length=FILES_MAX)]
 
     @property
     def devices(self) -> tuple[str, ...]:

@@ -7,14 +7,14 @@ from pathlib import Path
 from msgspec import Struct
 
 from edge.bundles import layout, media
-from edge.bundles.layout import BundleError, BundleFile, BundleIndex
+from edge.bundles.layout import BundleError, BundleIndex, IndexEntry
 from edge.text_utils import join_truncated
 from edge.units import KIB
 
 CHUNK_BYTES = 256 * KIB
 
 
-class Bundle(Struct, frozen=True, kw_only=True):
+class OfflineBundle(Struct, frozen=True, kw_only=True):
     """A bundle whose export finished."""
 
     folder: Path
@@ -23,7 +23,7 @@ class Bundle(Struct, frozen=True, kw_only=True):
     """The folder name of a later export that was interrupted, which the user should hear of."""
 
 
-def find_bundle(root: Path, fleet: str, site: str) -> Bundle:
+def find_bundle(root: Path, fleet: str, site: str) -> OfflineBundle:
     """Return a site's newest complete bundle; ``root`` is the folder that it was exported to."""
     is_bundle = layout.FOLDER_NAME.fullmatch(root.name) and is_complete(root)
     folders = [root] if is_bundle else [folder for _, folder in bundle_folders(root, site)]
@@ -34,7 +34,7 @@ def find_bundle(root: Path, fleet: str, site: str) -> Bundle:
             continue
         index = read_index(folder)
         if (index.fleet, index.site) == (fleet, site):
-            return Bundle(folder=folder, index=index, unfinished=unfinished)
+            return OfflineBundle(folder=folder, index=index, unfinished=unfinished)
         others.append(f"site {index.site} of fleet {index.fleet}")
     advice = f"run `edgectl bundle export --site {site} DIR`"
     if unfinished:
@@ -60,7 +60,7 @@ def read_index(folder: Path) -> BundleIndex:
     return layout.decode_index(media.read_file(folder, layout.INDEX_FILE, layout.INDEX_MAX_BYTES))
 
 
-def read_chunks(folder: Path, entry: BundleFile) -> Iterator[bytes]:
+def read_chunks(folder: Path, entry: IndexEntry) -> Iterator[bytes]:
     """Yield a file's content, then raise `BundleError` unless it matches the index."""
     checksum, remaining = hashlib.sha256(), entry.size
     with media.open_file(folder, entry.name) as file:
@@ -74,14 +74,14 @@ def read_chunks(folder: Path, entry: BundleFile) -> Iterator[bytes]:
         raise layout.damaged(entry.name, "wrong checksum")
 
 
-def verify_files(bundle: Bundle) -> None:
+def verify_files(bundle: OfflineBundle) -> None:
     """Read every file of a bundle, and compare it with the index."""
     for entry in bundle.index.files:
         for _ in read_chunks(bundle.folder, entry):
             pass
 
 
-def read_device_file(bundle: Bundle, device: str) -> bytes:
+def read_device_file(bundle: OfflineBundle, device: str) -> bytes:
     """Return a device's sealed file, for `layout.open_documents`."""
     name = layout.device_file(device)
     entry = next((each for each in bundle.index.files if each.name == name), None)

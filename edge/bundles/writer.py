@@ -13,8 +13,8 @@ from edge import files, sealing
 from edge.blobs import image_index
 from edge.blobs.image_index import ImageIndex
 from edge.bundles import layout, media, reader
-from edge.bundles.layout import BundleError, BundleFile, BundleIndex, Catalog, DeviceDocuments
-from edge.bundles.reader import Bundle
+from edge.bundles.layout import BundleError, BundleIndex, Catalog, DeviceDocuments, IndexEntry
+from edge.bundles.reader import OfflineBundle
 
 ID_BYTES = 8
 
@@ -29,7 +29,7 @@ class BundleWriter:
         self.catalog = Catalog(images={}, layers={})
         self._key = sealing.new_key()
         self._file_max_bytes = file_max_bytes
-        self._files: list[BundleFile] = []
+        self._files: list[IndexEntry] = []
         self._pack_number, self._pack_size, self._pack_checksum = 0, 0, hashlib.sha256()
 
     def add_layer(self, digest: str, pieces: Iterable[bytes]) -> None:
@@ -46,7 +46,7 @@ class BundleWriter:
         box = layout.seal_documents(documents, seal_key)
         self._add_file(layout.device_file(device), box, layout.DEVICE_FILE_MAX_BYTES)
 
-    def finish(self, fleet: str, site: str) -> Bundle:
+    def finish(self, fleet: str, site: str) -> OfflineBundle:
         """Flush all files to the drive, and then write the index."""
         self._finish_pack_file()
         catalog = sealing.lock(self._key, msgspec.msgpack.encode(self.catalog))
@@ -59,14 +59,14 @@ class BundleWriter:
             files=tuple(self._files),
         )
         media.replace_file(self.folder, layout.INDEX_FILE, msgspec.json.encode(index))
-        return Bundle(folder=self.folder, index=index)
+        return OfflineBundle(folder=self.folder, index=index)
 
     def _add_file(self, name: str, content: bytes, size_max: int) -> None:
         if len(content) > size_max:
             raise BundleError(f"cannot write {name}: devices read at most {size_max} bytes of it")
         media.replace_file(self.folder, name, content)
         checksum = hashlib.sha256(content).hexdigest()
-        self._files.append(BundleFile(name=name, size=len(content), sha256=checksum))
+        self._files.append(IndexEntry(name=name, size=len(content), sha256=checksum))
 
     def _append_piece(self, record: bytes) -> layout.PiecePosition:
         box = sealing.lock(self._key, record)
@@ -86,7 +86,7 @@ class BundleWriter:
         with media.writing(path), path.open("r+b") as file:
             os.fsync(file.fileno())
         checksum = self._pack_checksum.hexdigest()
-        self._files.append(BundleFile(name=path.name, size=self._pack_size, sha256=checksum))
+        self._files.append(IndexEntry(name=path.name, size=self._pack_size, sha256=checksum))
         self._pack_number += 1
         self._pack_size, self._pack_checksum = 0, hashlib.sha256()
 

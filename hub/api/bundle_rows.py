@@ -13,7 +13,7 @@ from hub.fleet import document_cache
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.document_cache import CachedDocument
 from hub.intake.decision import SchedulingDecision
-from hub.placement import offline_sites
+from hub.placement import moves, offline_sites
 from hub.rollouts import health_reports
 from hub.rollouts.manager import RolloutState
 from hub.store.state import HubState
@@ -67,6 +67,7 @@ def site_export(
     )
     warnings = [f"{name} is left out: {why}" for name, why in excluded.items()]
     warnings += _device_warnings(members)
+    warnings += _unplaced_warnings(state, members)
     for rollout in state.rollout_states.values():
         warnings += _rollout_warnings(state, rollout, {each.name for each in members})
     return SiteExport(
@@ -161,6 +162,17 @@ def _device_warnings(members: Sequence[DeviceStatus]) -> Iterator[str]:
     unable = [e.node for e in reports if PACKS_FEATURE not in schemas.reported_features(e.schemas)]
     if unable:
         yield f"{join_truncated(unable)} cannot read the bundle's images: zstd is not installed"
+
+
+def _unplaced_warnings(state: HubState, members: Sequence[DeviceStatus]) -> Iterator[str]:
+    """Yield a warning for each replica that may run at the site, but has no device."""
+    for each in (*state.placement.unplaced, *state.placement.waiting):
+        spec = moves.find_replica_spec(state.placed, each.slot)
+        eligible = (e.name for e in members if spec and moves.workload_matches_device(spec, e))
+        if reasons := [
+            f"{name}: {each.reasons[name]}" for name in eligible if name in each.reasons
+        ]:
+            yield f"{each.slot} is not in the bundle: {join_truncated(reasons, separator='; ')}"
 
 
 def _rollout_warnings(

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from edge.bundles import layout, media, reader
 from edge.bundles.layout import BundleError
-from edge.bundles.reader import Bundle
+from edge.bundles.reader import OfflineBundle
 from edge.documents import Assignment
 from edge.errors import StoreError
 from edge.trust import Ledger, Refused
@@ -18,7 +18,7 @@ from node.device.device import Device
 EXPORT_ADVICE = "run `edgectl bundle export` again"
 
 
-def describe_import(bundle: Bundle, device: Device, *, has_room: bool) -> ImportRecord:
+def describe_import(bundle: OfflineBundle, device: Device, *, has_room: bool) -> ImportRecord:
     """Return the record of a new import; raise `BundleError` if the device refuses the bundle."""
     box = reader.read_device_file(bundle, device.identity.device)
     content = open_device_file(box, bundle.index.id, device)

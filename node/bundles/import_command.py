@@ -15,7 +15,7 @@ from msgspec import Struct
 from edge import envelope, files, text_utils
 from edge.bundles import layout, reader, reports
 from edge.bundles.layout import BundleError
-from edge.bundles.reader import Bundle
+from edge.bundles.reader import OfflineBundle
 from edge.documents import Report
 from edge.errors import ConfigError, EdgeError, StoreError
 from edge.trust import Accepted, judge
@@ -90,7 +90,7 @@ def exit_code(states: Mapping[str, str]) -> int:
     return 0 if set(states.values()) == {"updated"} else TIMED_OUT
 
 
-def _stage(bundle: Bundle, device: Device, settings: Settings) -> ImportRecord:
+def _stage(bundle: OfflineBundle, device: Device, settings: Settings) -> ImportRecord:
     """Verify a bundle and pass it to the daemon, unless the daemon already has it."""
     area, known = Staging(settings.state), status.read(settings.run)["bundle"]
     record = documents.describe_import(bundle, device, has_room=area.has_room_for(bundle))
@@ -165,7 +165,7 @@ def _describe(device_id: str, state: str, device: Device, settings: Settings) ->
     return DESCRIPTIONS[state] + (f" ({'; '.join(details)})" if details else "")
 
 
-def _write_reports(bundle: Bundle, record: ImportRecord, settings: Settings) -> int:
+def _write_reports(bundle: OfflineBundle, record: ImportRecord, settings: Settings) -> int:
     """Write the collected reports to the drive, and return their number."""
     try:
         reader.read_index(bundle.folder)

@@ -17,8 +17,8 @@ from msgspec import Struct
 
 from edge import files
 from edge.bundles import layout, reader
-from edge.bundles.layout import BundleFile
-from edge.bundles.reader import Bundle
+from edge.bundles.layout import IndexEntry
+from edge.bundles.reader import OfflineBundle
 from edge.errors import StoreError
 from edge.units import MIB
 from node.bundles.context import STAGING_FOLDER
@@ -65,12 +65,12 @@ class Staging(Struct, frozen=True):
         """Return whether an import's files are still kept."""
         return (self.folder / record.attempt).is_dir()
 
-    def has_room_for(self, bundle: Bundle) -> bool:
+    def has_room_for(self, bundle: OfflineBundle) -> bool:
         """Return whether a copy would leave room to unpack the bundle's images."""
         needed = bundle.index.size * (1 + IMAGE_UNPACK_SIZE_FACTOR) + DISK_RESERVE
         return shutil.disk_usage(self.state).free >= needed
 
-    def stage(self, bundle: Bundle, record: ImportRecord) -> None:
+    def stage(self, bundle: OfflineBundle, record: ImportRecord) -> None:
         """Verify and copy a bundle. The earlier import is replaced only when that has succeeded."""
         try:
             files.make_folder(self.folder)
@@ -123,7 +123,7 @@ class Staging(Struct, frozen=True):
         """Record that this device has accepted a bundle's documents."""
         files.write(self.folder / APPLIED_FILE, bundle.encode())
 
-    def _copy(self, bundle: Bundle, record: ImportRecord) -> None:
+    def _copy(self, bundle: OfflineBundle, record: ImportRecord) -> None:
         target = self.folder / record.attempt
         files.make_folder(target)
         for entry in bundle.index.files:
@@ -147,7 +147,7 @@ class Staging(Struct, frozen=True):
             os.close(descriptor)
 
 
-def _copy_file(bundle: Bundle, entry: BundleFile, target: Path | None) -> None:
+def _copy_file(bundle: OfflineBundle, entry: IndexEntry, target: Path | None) -> None:
     """Verify a file of a bundle while copying it; without a ``target``, only verify it."""
     with (target or Path(os.devnull)).open("wb") as file:
         for chunk in reader.read_chunks(bundle.folder, entry):

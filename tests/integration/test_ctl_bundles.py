@@ -19,7 +19,7 @@ MANIFEST = """
 name = "web"
 [workload.web]
 image = "{registry}/web:{tag}"
-secrets = ["token"]
+secrets = {{ token = "/run/secrets/token" }}
 via_hub = {via_hub}
 """
 
@@ -53,7 +53,7 @@ def deploy(fleet, tag, via_hub="false"):
     image = fleet.registry.image("web", tag)
     path = fleet.hub.folder / "web.toml"
     path.write_text(MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub))
-    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--allow-unplaced", "--detach")
+    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--timeout", "1s", code=None)
     print(done.stdout, done.stderr)
     return image
 

@@ -270,6 +270,12 @@ async def test_a_first_deployment_is_placed_with_its_secret_and_stays_there(flee
     assert fleet.published(owner).replicas == ledgers[owner].assignment.replicas
 
 
+async def test_a_replica_that_fits_nowhere_is_named(fleet: Fleet) -> None:
+    await fleet.submit(builders.deployment("db", workloads=(builders.workload(memory=1 << 40),)))
+    (warning,) = (await fleet.export()).warnings
+    assert "db/web" in warning
+
+
 async def test_a_removal_reaches_a_device_that_missed_a_bundle_in_between(fleet: Fleet) -> None:
     await fleet.submit(builders.deployment("db", workloads=(builders.workload("db", every="*"),)))
     first = await fleet.export()
