@@ -54,7 +54,9 @@ PARTS = {
         "canary and blue-green rollouts under faults",
         integration("staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout"),
     ),
-    "bundles": Part(5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")),
+    "bundles": Part(
+        5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
+    ),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "workloads": Part(
         15,

@@ -53,7 +53,7 @@ def deploy(fleet, tag, via_hub="false"):
     image = fleet.registry.image("web", tag)
     path = fleet.hub.folder / "web.toml"
     path.write_text(MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub))
-    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--timeout", "1s", code=None)
+    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--allow-unplaced")
     print(done.stdout, done.stderr)
     return image
 

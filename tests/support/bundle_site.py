@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from edge import envelope
 from edge.bundles import reader, writer
-from edge.bundles.reader import Bundle
+from edge.bundles.reader import OfflineBundle
 from edge.documents import Deployment, Report
 from edge.model import ReplicaStatus
 from edge.sim.device.disk import SimJournal
@@ -48,7 +48,7 @@ def assignment(name: str, version: int, *, ahead: bool = True, seq: int = 0) -> 
     return a.signed(a.assignment(DEVICES[name], seq or version, replicas=places, ahead=ahead))
 
 
-def export(root: Path, newest: Deployment, fleet: str = a.FLEET) -> Bundle:
+def export(root: Path, newest: Deployment, fleet: str = a.FLEET) -> OfflineBundle:
     """Write a bundle without images."""
     with writer.create_bundle(root, fleet, "home") as bundle:
         for name, device in DEVICES.items():
@@ -82,7 +82,7 @@ class Node:
         self.bundles = BundleActivator(context)
         self.tasks = [asyncio.create_task(e) for e in (self.bundles.run(), self._reconcile())]
 
-    def import_bundle(self, bundle: Bundle, *, has_room: bool = True) -> None:
+    def import_bundle(self, bundle: OfflineBundle, *, has_room: bool = True) -> None:
         record = documents.describe_import(bundle, self.agent.device, has_room=has_room)
         self.staging.stage(bundle, record)
         self.bundles.handle_import()

@@ -271,7 +271,11 @@ async def test_a_first_deployment_is_placed_with_its_secret_and_stays_there(flee
 
 
 async def test_a_replica_that_fits_nowhere_is_named(fleet: Fleet) -> None:
-    await fleet.submit(builders.deployment("db", workloads=(builders.workload(memory=1 << 40),)))
+    await fleet.submit(
+        builders.deployment(
+            "db", workloads=(builders.workload(secrets={"key": "/run/secrets/key"}),)
+        )
+    )
     (warning,) = (await fleet.export()).warnings
     assert "db/web" in warning
 
