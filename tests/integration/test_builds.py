@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.output.exits import ExitCode
 from tests.bench import dockerd
 from tests.support import image_builders, labs, podman_box, programs
 from tests.support.image_builders import BASE_IMAGE
@@ -76,6 +77,11 @@ def wait_for_page(lab, port, text):
 
 def revision(lab, name):
     return next((e["version"] for e in lab.rows("get", "deployments") if e["name"] == name), 0)
+
+
+def add_rule(lab, machine, hook, rule):
+    table = f"table ip test {{ chain test {{ type filter hook {hook} priority 0; {rule}; }}; }}"
+    lab.run(machine, f"echo '{table}' | nft -f -")
 
 
 def uploaded(result):
@@ -174,7 +180,18 @@ def test_via_hub_needs_no_registry_on_the_devices(lab, edgectl):
     folder = project(lab, "copied", 8086, f'image = "{lab.registry}/web:1"\nvia_hub = true')
     rule = f"ip daddr {lab.prefix}.1 tcp dport 5000 reject"
     for node in NODES:
-        table = f"table ip test {{ chain out {{ type filter hook output priority 0; {rule}; }}; }}"
-        lab.run(node, f"echo '{table}' | nft -f -")
+        add_rule(lab, node, "output", rule)
     edgectl(folder, "deploy")
     wait_for_page(lab, 8086, "web 1")
+
+
+def test_an_interrupted_upload_signs_nothing_and_resumes(lab, edgectl):
+    folder = project(lab, "resumed", 8087)
+    (folder / "www/data").write_bytes(random.Random(1).randbytes(9 << 20))
+    rule = f"ip saddr {lab.prefix}.1 tcp dport 8443 quota over 7 mbytes reject with tcp reset"
+    add_rule(lab, "hub", "input", rule)
+    edgectl(folder, "deploy", code=ExitCode.UNREACHABLE)
+    lab.run("hub", "nft delete table ip test")
+    assert revision(lab, "resumed") == 0
+    (size,) = uploaded(edgectl(folder, "push"))
+    assert float(size.split()[0]) < 6
