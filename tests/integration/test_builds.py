@@ -13,7 +13,7 @@ import pytest
 
 from edge.ctl.output.exits import ExitCode
 from tests.bench import dockerd
-from tests.support import image_builders, labs, podman_box, programs
+from tests.support import image_builders, labs, manual_node, podman_box, programs
 from tests.support.image_builders import BASE_IMAGE
 
 pytestmark = pytest.mark.long
@@ -32,7 +32,7 @@ services:
   web:
     build: {{context: ., args: [TOKEN=hunter2]}}
     ports: ["{port}:80"]
-    x-edge: {{every: node}}
+    deploy: {{mode: global}}
 """
 
 
@@ -106,6 +106,18 @@ def test_a_failed_build_signs_nothing(lab, edgectl):
     (folder / "Dockerfile").write_text("FROM scratch\nCOPY missing /\n")
     assert "tutti.toml:3" in edgectl(folder, "deploy", code=1).stderr
     assert revision(lab, "broken") == 0
+
+
+def test_an_image_for_another_architecture_is_refused(lab, edgectl, podman):
+    folder = project(lab, "foreign", 8088)
+    builder = folder / "foreign-podman"
+    builder.write_text(
+        f'#!/bin/bash\nexec {podman["EDGE_BUILDER"]} "${{@/linux?amd64/linux/s390x}}"\n'
+    )
+    builder.chmod(0o755)
+    result = edgectl(folder, "deploy", code=1, EDGE_BUILDER=str(builder))
+    assert "s390x" in result.stderr.splitlines()[-1]
+    assert revision(lab, "foreign") == 0
 
 
 def test_a_small_change_is_uploaded_as_a_delta(lab, edgectl):
@@ -195,3 +207,15 @@ def test_an_interrupted_upload_signs_nothing_and_resumes(lab, edgectl):
     assert revision(lab, "resumed") == 0
     (size,) = uploaded(edgectl(folder, "push"))
     assert float(size.split()[0]) < 6
+
+
+def test_a_full_hub_keeps_the_old_revision_running(lab, edgectl):
+    settings = lab.layout.hub.state / "hub.toml"
+    settings.write_text(f'blobs_max = "1MiB"\n{settings.read_text()}')
+    manual_node.end_daemon(lab, "hub", "edge-hub")
+    lab.lab("start", "hub")
+    labs.wait(lambda: lab.rows_or_none("get", "nodes"), "the hub to answer")
+    (lab.folder / "composed/www/index.html").write_text("changed")
+    assert "blobs_max" in edgectl(lab.folder / "composed", "deploy", code=1).stderr
+    assert revision(lab, "composed") == 1
+    wait_for_page(lab, 8081, "composed")

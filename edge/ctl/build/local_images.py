@@ -2,7 +2,6 @@
 
 import gzip
 import hashlib
-import io
 import shutil
 import tarfile
 import tempfile
@@ -15,13 +14,13 @@ from typing import IO, BinaryIO, cast
 
 import msgspec
 
-from edge.blobs import image_index, stored_layers
+from edge.blobs import deltas, image_index, stored_layers
 from edge.blobs.image_index import ImageIndex
+from edge.blobs.packs import ReadRange, zstd  # type: ignore[attr-defined]
 from edge.errors import ImageError, StoreError
 
 GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 COPY_BYTES = 1 << 20
-ReadRange = Callable[[int, int], bytes]
 
 
 class _ArchiveEntry(msgspec.Struct, frozen=True, rename="pascal"):
@@ -58,7 +57,7 @@ class LocalImage:
         return self._open(digest)
 
     def _open(self, digest: str) -> BinaryIO:
-        return io.BufferedReader(_RangeFile(self._readers[digest], self._sizes[digest]))
+        return deltas.open_ranges(self._readers[digest], self._sizes[digest])
 
     def _is_intact(self, digest: str) -> bool:
         with suppress(StoreError, KeyError):
@@ -67,29 +66,6 @@ class LocalImage:
                 checksum.update(part)
             return f"sha256:{checksum.hexdigest()}" == digest
         return False
-
-
-class _RangeFile(io.RawIOBase):
-    """A read-only file over a function that returns byte ranges."""
-
-    def __init__(self, read: ReadRange, size: int) -> None:
-        self._read, self._size, self._offset = read, size, 0
-
-    def readable(self) -> bool:
-        return True
-
-    def seekable(self) -> bool:
-        return True
-
-    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        self._offset = offset + (0, self._offset, self._size)[whence]
-        return self._offset
-
-    def readinto(self, buffer: memoryview) -> int:  # type: ignore[override]
-        part = self._read(self._offset, max(0, min(len(buffer), self._size - self._offset)))
-        buffer[: len(part)] = part
-        self._offset += len(part)
-        return len(part)
 
 
 class ScratchFile:
@@ -150,8 +126,6 @@ def from_memory(config: bytes, tar: bytes) -> LocalImage:
 
 def decompress_layer(blob: IO[bytes]) -> tuple[ReadRange, int]:
     """Copy a plain, gzip or zstd layer to a temporary tar; return its reader and size."""
-    from edge.blobs.packs import zstd  # type: ignore[attr-defined]
-
     magic, scratch = blob.read(len(ZSTD_MAGIC)), ScratchFile()
     blob.seek(0)
     if magic.startswith(GZIP_MAGIC):

@@ -3,8 +3,9 @@
 import hashlib
 import tempfile
 
+from edge.blobs.packs import ReadRange
 from edge.ctl.build import local_images
-from edge.ctl.build.local_images import LocalImage, ReadRange
+from edge.ctl.build.local_images import LocalImage
 from edge.ctl.output import progress_bar
 from edge.ctl.registry.indexes import OciDescriptor
 from edge.ctl.registry.lookup import ImageLookup

@@ -96,10 +96,13 @@ def push_to_registry(
 ) -> str:
     """Like `push_image`, for the plain HTTP registry at ``HOST:PORT``."""
     repository, tag = _parse_name(name)
+    # Podman cannot build on an image without a history entry for each layer.
+    history = [{"created": "1970-01-01T00:00:00Z"}] * len(layers)
+    config = {**_oci_config(settings), "history": history}
     try:
         # An empty environment, so that no HTTP proxy is used.
         with RegistryClient(registry, RegistryAccess(is_plain=True), {}) as client:
-            manifest = oci.push_blobs(client, repository, layers, _oci_config(settings))
+            manifest = oci.push_blobs(client, repository, layers, config)
             client.put_manifest(repository, tag, manifest)
     except (OSError, EdgeError) as error:
         raise LabError(f"cannot push {name} to {registry}: {error}; is the lab up?") from error
