@@ -43,8 +43,8 @@ REPLY_TIMEOUT = 60.0
 MAX_ERROR_LENGTH = 500
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
-UNUSED_CHARSET_MODULES = ("chardet", "charset_normalizer")
-"""Optional dependencies of the `requests` library. Not importing them saves 3 MiB of memory."""
+UNUSED_HTTP_MODULES = ("chardet", "charset_normalizer", "backports.zstd", "compression.zstd")
+"""Optional dependencies of `requests` and `urllib3`. Not importing them saves over 3 MiB."""
 HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
 
@@ -236,7 +236,7 @@ def _client_class() -> "type[APIClient]":
         package.__path__ = list((spec and spec.submodule_search_locations) or [])
         package.__spec__ = spec  # keeps find_spec("podman") working
         sys.modules["podman"] = package
-    with _hidden(*UNUSED_CHARSET_MODULES):
+    with _hidden(*UNUSED_HTTP_MODULES):
         from podman.api.client import APIClient
 
     return APIClient

@@ -5,9 +5,12 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
 import pytest
 
+from tests.integration.test_upgrade import Mixed, release  # noqa: F401 - fixture
 from tests.support import labs, manual_node, registry_front, sites
 from tests.support.labs import Lab, wait
 
@@ -34,26 +37,25 @@ table inet uplink {{
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory) -> Iterator[Lab]:
-    """Three devices, and a front of the registry that logs each request."""
-    with labs.lab(tmp_path_factory.mktemp("sharing"), "--nodes", "3") as lab:
-        log, host = lab.folder / "front.log", f"{lab.prefix}.1"
-        log.touch()
-        front = subprocess.Popen([sys.executable, registry_front.__file__, str(log), host])
-        try:
-            wait(lambda: is_listening(host), "the front to listen")
-            lab.edgectl(
-                "registry",
-                "login",
-                f"{host}:{registry_front.PORT}",
-                "--plain-http",
-                *LOGIN,
-                given="till",
-            )
-            wait(lambda: sites.see_each_other(lab, NODES), "the mesh")
-            yield lab
-        finally:
-            front.terminate()
-            front.wait()
+    with labs.lab(tmp_path_factory.mktemp("sharing"), "--nodes", "3") as lab, logging_front(lab):
+        yield lab
+
+
+@contextmanager
+def logging_front(lab: Lab) -> Iterator[None]:
+    """Run a front of the registry that logs each request, and wait for the site's mesh."""
+    log, host = lab.folder / "front.log", f"{lab.prefix}.1"
+    log.touch()
+    front = subprocess.Popen([sys.executable, registry_front.__file__, str(log), host])
+    try:
+        wait(lambda: is_listening(host), "the front to listen")
+        registry = f"{host}:{registry_front.PORT}"
+        lab.edgectl("registry", "login", registry, "--plain-http", *LOGIN, given="till")
+        wait(lambda: sites.see_each_other(lab, NODES), "the mesh")
+        yield
+    finally:
+        front.terminate()
+        front.wait()
 
 
 def is_listening(host: str) -> bool:
@@ -80,10 +82,32 @@ def layer_downloads(lab: Lab, node: str) -> Counter[str]:
     return Counter(path for _, path, _ in requests if "/blobs/" in path and config not in path)
 
 
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("release", ["ce474095"], indirect=True)
+def test_old_device_pulls_alone_while_the_others_share(release: Path, tmp_path: Path) -> None:  # noqa: F811
+    with labs.subnet() as octet:
+        lab = Lab(name=f"t{octet}", prefix=f"10.{octet}.0", folder=tmp_path)
+        fleet = Mixed(lab=lab, old=release)
+        try:
+            fleet.before("lab", "up", "--name", lab.name, "--subnet", f"{lab.prefix}.0/24")
+            for machine in ("hub", "n1", "n2"):
+                fleet.upgrade(machine)
+            old_daemon = manual_node.daemon(lab, "n3")
+            wait(lambda: lab.rows_or_none("get", "nodes"), "the hub")
+            with logging_front(lab):
+                deploy(lab, "plain")
+            assert set(layer_downloads(lab, "n1").values()) == {2}
+            assert manual_node.daemon(lab, "n3") == old_daemon
+        finally:
+            lab.edgectl("lab", "down", "--name", lab.name)
+
+
 def test_three_devices_download_each_layer_once(lab: Lab) -> None:
     deploy(lab, "plain")
     assert all(lab.fetch(each).startswith("web 1") for each in NODES)
     assert set(layer_downloads(lab, "n1").values()) == {1}
+    daemons = (manual_node.daemon(lab, each) for each in NODES)
+    assert not any("/backports/zstd/" in Path(f"/proc/{e}/maps").read_text() for e in daemons)
 
 
 def test_neighbour_supplies_the_image_while_the_uplink_is_cut(lab: Lab) -> None:
