@@ -82,7 +82,7 @@ def pushed(box, log) -> Image:
     box.podman("rm", container)
     digest = box.folder / "own.digest"
     target = f"127.0.0.1:{registry_front.BEHIND}/own:1"
-    box.podman("push", "-q", f"--digestfile={digest}", image_id, target)
+    box.podman("push", "-q", "--tls-verify=false", f"--digestfile={digest}", image_id, target)
     box.podman("rmi", "--force", name)  # of the base, what it shares is here
     manifest_digest = digest.read_text().strip()
     platform = PlatformImage(

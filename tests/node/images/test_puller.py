@@ -178,3 +178,12 @@ def test_missing_or_invalid_policy_accepts_unsigned_images(tmp_path: Path) -> No
     assert load_signature_policy([tmp_path / "none.json"]).accepts_unsigned("r.example/web")
     (tmp_path / "bad.json").write_bytes(b"{")
     assert load_signature_policy([tmp_path / "bad.json"]).accepts_unsigned("r.example/web")
+
+
+def test_new_source_makes_a_failed_pull_retryable_once() -> None:
+    puller = new_puller(FakeProxy(PullError(id="", problem="no source")))
+    with pytest.raises(TemporaryError):
+        asyncio.run(puller.pull_image(PULL))
+    puller.retry_failed_pulls()
+    assert puller.pop_retryable_images() == {PULL.platform.image_id}
+    assert puller.pop_retryable_images() == frozenset()

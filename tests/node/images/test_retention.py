@@ -212,3 +212,17 @@ def test_long_tag_is_truncated() -> None:
     assert retention.local_image_name(bare, result.platforms[0]).endswith(
         tag[-13:].replace("-", ":")
     )
+
+
+def test_delta_bases_and_interim_images_stay_while_their_image_is_missing() -> None:
+    wanted = replace(image(3), on_hub=True)
+    pulled = {FIRST: (wanted.reference,), SECOND: (retention.interim_image_name(THIRD, SECOND),)}
+
+    def removed(missing: Mapping[str, Any], now: float) -> str:
+        retained = retention.with_pull_inputs(NOTHING, pulled, missing)
+        return retention.choose_removal(
+            pulled, retained, dict.fromkeys(pulled, 0), AMPLE, now
+        ).image
+
+    assert not removed({THIRD: wanted}, 2 * UNUSED_IMAGE_TTL)
+    assert removed({}, LOW_DISK_IMAGE_TTL) == SECOND
