@@ -58,6 +58,7 @@ def write_config(lab: LabLayout, machine: LabMachine) -> None:
     if program := os.environ.get(PODMAN_ENV_VAR):
         script = OVERRIDE_SCRIPT.format(program=shlex.quote(program))
         files.write(_override_dir(machine) / "podman", script.encode(), mode=SCRIPT_FILE_MODE)
+        (machine.podman_storage_dir / "tmp").mkdir(parents=True, exist_ok=True)  # 5.8 does not
         if not (link := policy.with_name(REGISTRIES_CONF)).is_symlink():
             link.symlink_to(folder / REGISTRIES_CONF)
 
