@@ -75,6 +75,15 @@ def deploy(lab: Lab, fault: str, *words: str, code: int | None = 0) -> None:
     lab.edgectl("deploy", lab.manifest("web", text), "--yes", *words, code=code)
 
 
+def pull_again(lab: Lab, node: str) -> None:
+    """Remove a device's image, and wait until the device runs it again."""
+    manual_node.end_daemon(lab, node)
+    lab.run(node, "podman rm --all --force --time 0 && podman rmi --all --force")
+    assert not lab.fetch(node)
+    lab.lab("start", node)
+    wait(lambda: lab.fetch(node), "the image to run again", within=TIMEOUT)
+
+
 def layer_downloads(lab: Lab, node: str) -> Counter[str]:
     """Count the requests for each layer of the image that ``node`` runs."""
     config = lab.run(node, "podman ps --format '{{.ImageID}}'")
@@ -115,15 +124,21 @@ def test_neighbour_supplies_the_image_while_the_uplink_is_cut(lab: Lab) -> None:
     lab.cut_hub_and_broker()
     lab.run("n3", f"nft -f - <<'X'\n{BLOCK_REGISTRY.format(address=f'{lab.prefix}.1')}\nX")
     try:
-        manual_node.end_daemon(lab, "n3")
-        lab.run("n3", "podman rm --all --force --time 0 && podman rmi --all --force")
-        assert not lab.fetch("n3")
-        lab.lab("start", "n3")
-        wait(lambda: lab.fetch("n3"), "n3 to run the image again", within=TIMEOUT)
+        pull_again(lab, "n3")
     finally:
         lab.run("n3", "nft delete table inet uplink")
         lab.lab("heal")
     wait(lambda: {e["state"] for e in lab.rows("get", "nodes")} == {"ready"}, "the hub")
+
+
+def test_layer_that_is_damaged_on_the_neighbours_comes_from_the_registry(lab: Lab) -> None:
+    deploy(lab, "plain")
+    for node in ("n1", "n2"):
+        store = Path(lab.run(node, "podman info --format '{{.Store.GraphRoot}}'"))
+        (passwd,) = store.glob("overlay/*/diff/etc/passwd")
+        passwd.write_bytes(passwd.read_bytes().replace(b":web:", b":bew:"))
+    pull_again(lab, "n3")
+    assert max(layer_downloads(lab, "n3").values()) == 2
 
 
 def test_next_device_downloads_when_the_fetcher_loses_power(lab: Lab) -> None:
