@@ -7,6 +7,7 @@ import random
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -23,13 +24,13 @@ COMPOSE = """\
 name: large
 services:
   app:
-    image: alpine:3.20
+    image: busybox:1.37
     user: "1234"
     command: [sleep, "1000"]
     stop_signal: SIGKILL
     volumes: ["./site:/site:ro", "./data:/data"]
   a-writer:
-    image: alpine:3.20
+    image: busybox:1.37
     command: [sleep, "1000"]
     stop_signal: SIGKILL
     volumes: ["./data:/data"]
@@ -49,7 +50,7 @@ class Watcher:
         self.lab, self.folder, self._output = lab, folder, folder / "watch.log"
         with self._output.open("w") as output:
             self.process = subprocess.Popen(
-                [programs.EDGECTL, "deploy", "--watch"],
+                [sys.executable, "-m", programs.EDGECTL, "deploy", "--watch"],
                 cwd=folder,
                 env={**lab.environment, "EDGE_BUILDER": str(builder)},
                 stdin=subprocess.DEVNULL,
