@@ -135,17 +135,26 @@ def _split(documents: Iterable[CachedDocument]) -> Iterator[Batch]:
 
 
 def _needed_workloads(state: HubState, status: DeviceStatus) -> Iterator[WorkloadRevision]:
-    """Yield the assigned and rollback revisions that a device has not reported as healthy."""
+    """Yield the assigned and rollback revisions whose images a device may lack.
+
+    A revision in the last report counts as present only if no bundle can have replaced it since.
+    """
     replicas = status.latest.report.replicas if status.latest else ()
     healthy = {(each.slot, each.version) for each in replicas if each.healthy}
     for place in state.assignments[status.device].replicas:
-        if (place.slot, place.version) in healthy:
+        name, newest = place.deployment, state.ledger.deployments.get(place.deployment)
+        is_newest = newest is not None and newest.version == place.version
+        present = {
+            e
+            for e in (place.version, place.version - 1)
+            if is_newest and (place.slot, e) in healthy
+        }
+        if place.version in present:
             continue
-        name = place.deployment
         signed = state.cache.history.deployment(name, place.version)
         for revision in (place.version, signed.fallback if signed else 0):
             is_stored = state.cache.history.deployment(name, revision) is not None
-            if is_stored and (place.slot, revision) not in healthy:
+            if is_stored and revision not in present:
                 yield WorkloadRevision(
                     deployment=name,
                     revision=revision,

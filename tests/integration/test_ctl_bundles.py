@@ -53,14 +53,13 @@ def deploy(fleet, tag, via_hub="false"):
     image = fleet.registry.image("web", tag)
     path = fleet.hub.folder / "web.toml"
     path.write_text(MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub))
-    done = fleet.hub.edgectl("deploy", str(path), "--yes", "--allow-unplaced")
-    print(done.stdout, done.stderr)
+    words = ("deploy", str(path), "--yes", "--allow-unplaced", "--timeout", "1s")
+    assert fleet.hub.edgectl(*words, code=None).returncode in {0, 7}
     return image
 
 
 def export(fleet, code=0):
-    done = fleet.hub.edgectl("bundle", "export", "--site", "s", str(fleet.drive), code=code)
-    print(done.stdout, done.stderr)
+    fleet.hub.edgectl("bundle", "export", "--site", "s", str(fleet.drive), code=code)
 
 
 def apply(fleet, image):
@@ -92,16 +91,14 @@ def test_reports_are_imported_although_one_is_damaged(fleet):
     keys = [each.key for each in fleet.device.ledger.trust.hubs]
     reports.write_report(fleet.drive, fleet.device.id, fleet.device.signed_report(), keys)
     (fleet.drive / layout.REPORTS_FOLDER / "a.box").write_bytes(b"junk")
-    done = fleet.hub.edgectl("bundle", "import", str(fleet.drive), code=1)
-    print(done.stdout, done.stderr, fleet.hub.edgectl("ps").stdout)
+    fleet.hub.edgectl("bundle", "import", str(fleet.drive), code=1)
     (replica,) = fleet.hub.rows("ps")
     assert (replica["revision"], state(fleet.hub)) == (1, "offline")
 
 
 def test_a_failed_download_keeps_the_earlier_bundle(fleet):
     before = list(fleet.drive.rglob("*"))
-    deploy(fleet, "2")
-    image = fleet.registry.image("web", "2")
+    image = deploy(fleet, "2")
     blobs = [e for e in fleet.registry.folder.rglob("data") if e.read_bytes() == b"web 2 amd64"]
     blobs[0].write_bytes(b"web X amd64")
     export(fleet, code=1)

@@ -8,6 +8,8 @@ placement) only chooses among devices that are already allowed.
 A per-device workload goes to every matching device. A workload with ``replicas`` goes to the
 devices that placement chooses, plus ``takers`` standbys in placement order, preferring devices that
 already hold the secret. A per-site workload is the same, with that many standbys at each site.
+Offline devices are chosen only if replicas fit nowhere else, so that an offline bundle can start
+them.
 """
 
 from collections.abc import Iterable, Mapping
@@ -107,6 +109,9 @@ def _workload_recipients(
     secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
     with_secrets = tuple(_with_secrets(node, secrets) for node in candidates.nodes)
     places = set(_places(deployment, workload, with_secrets, candidates.current))
+    if _needs_offline_devices(deployment, workload, with_secrets, candidates.current):
+        with_secrets = _as_online(with_secrets)
+        places.update(_places(deployment, workload, with_secrets, candidates.current))
     rest = [node for node in with_secrets if node.name not in places]
     site_names = {node.site if workload.every else "" for node in rest}
     chosen = set(places)
@@ -114,6 +119,25 @@ def _workload_recipients(
         at_site = [node for node in rest if site in {"", node.site}]
         chosen |= _standbys(deployment, workload, at_site, holders)
     return chosen
+
+
+def _needs_offline_devices(
+    deployment: Deployment,
+    workload: Workload,
+    nodes: tuple[NodeView, ...],
+    current: Mapping[Slot, Held],
+) -> bool:
+    """Return whether some replicas of a workload fit only on devices that are offline."""
+    if all(each.reporting for each in nodes):
+        return False
+    online, everywhere = (
+        _places(deployment, workload, e, current) for e in (nodes, _as_online(nodes))
+    )
+    return len(everywhere) > len(online)
+
+
+def _as_online(nodes: Iterable[NodeView]) -> tuple[NodeView, ...]:
+    return tuple(replace(each, reporting=True) for each in nodes)
 
 
 def _standbys(
@@ -130,7 +154,7 @@ def _places(
     workload: Workload,
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
-) -> Iterable[NodeName]:
+) -> list[NodeName]:
     """Return the devices that a workload is scheduled on, or waits for because of its data."""
     placed = placement.assign([deployment], nodes, current)
     awaited = {each.slot: each.waits_for for each in placed.unplaced if each.waits_for}

@@ -15,6 +15,7 @@ from edge.documents import Assignment, Control, Document, Scope, Session, schema
 from edge.model import Failure
 from edge.mqtt.events import MqttMessage
 from edge.names import FleetName, NodeName
+from edge.rollout.shapes import Limit, Rollout, Wave
 from edge.trust import Ledger, judge
 from edge.units import HOUR
 from hub.api import rows
@@ -239,8 +240,20 @@ async def test_an_imported_failure_rolls_back_and_the_next_bundle_carries_that(
     assert fleet.phase == "failed"
     second = await fleet.export()
     assert revisions(apply(second, N2).assignment) == [1]
+    assert [each.revision for each in second.workloads] == [1]
     kinds = {type(builders.decode_unverified(each)[0]) for each in second.documents}
     assert documents.Report in kinds  # the proof, in case n2 has updated meanwhile
+
+
+async def test_an_export_uses_none_of_the_budget_of_online_devices(fleet: Fleet) -> None:
+    rollout = Rollout(
+        strategy="rolling", waves=(Wave(share=10_000),), max_unavailable=Limit(count=1)
+    )
+    await fleet.submit(version(2, fallback=1, rollout=rollout))
+    await fleet.export()
+    fleet.connect(N2, 1)
+    await fleet.settle()
+    assert fleet.published_revisions() == [None, [2], None]
 
 
 async def test_a_paused_rollout_is_not_advanced(fleet: Fleet) -> None:

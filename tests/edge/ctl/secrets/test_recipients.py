@@ -45,6 +45,12 @@ def test_replicas_seal_for_their_devices_and_two_standbys():
     assert chosen(deployment(replicas=1, takers=0), *FOUR) == ("n1",)
 
 
+def test_offline_devices_are_chosen_only_for_replicas_that_fit_nowhere_else():
+    offline = [view(name, reporting=False) for name in ("n1", "n2")]
+    assert chosen(deployment(replicas=1), *offline) == ("n1", "n2")
+    assert chosen(deployment(replicas=1), *offline, view("n3")) == ("n3",)
+
+
 def test_follows_the_current_placement():
     current = {Slot("web/web.1"): Held(node=NodeName("n4"), workload=a.workload("web"))}
     assert chosen(deployment(replicas=1, takers=0), *FOUR, current=current) == ("n4",)
