@@ -35,7 +35,7 @@ TOOL = """
 name = "tool"
 
 [workload.tool]
-image = "REGISTRY/web:user"
+image = "REGISTRY/TAG"
 command = ["sleep", "100000"]
 stop_after = "1s"
 failover = "none"
@@ -60,17 +60,21 @@ def cut_uplink(lab: Lab) -> None:
         lab.run(node, f"ip route replace unreachable {lab.registry.partition(':')[0]}")
 
 
-def export(lab: Lab, tag: str) -> Path:
-    """Deploy a revision of ``web``, which the site cannot receive, and export a bundle."""
-    manifest = lab.manifest("web", WEB.replace("TAG", tag))
-    lab.edgectl("deploy", manifest, "--yes", "--timeout", "1s", code=None)
+def deploy(lab: Lab, manifest: str, tag: str, *options: str) -> None:
+    """Sign a revision that the site cannot receive."""
+    path = lab.manifest("next", manifest.replace("TAG", tag))
+    done = lab.edgectl("deploy", path, *options, "--yes", "--timeout", "1s", code=None)
+    assert done.returncode in {0, 6, 7}, done.stderr
+
+
+def export(lab: Lab) -> Path:
     drive = lab.folder / "drive"
     lab.edgectl("bundle", "export", "--site", sites.status(lab, "n1")["site"], str(drive))
     return drive
 
 
-def import_on_n3(lab: Lab, drive: Path, code: int) -> dict[str, Any]:
-    command = ("edge-node", "import", str(drive), "--within", "150", "-o", "json")
+def import_on_n3(lab: Lab, drive: Path, code: int, within: int = 150) -> dict[str, Any]:
+    command = ("edge-node", "import", str(drive), "--within", str(within), "-o", "json")
     done = lab.edgectl("lab", "exec", "--name", lab.name, "n3", "--", *command, code=code)
     print(done.stderr)
     return json.loads(done.stdout or "{}")
@@ -82,7 +86,7 @@ def running(lab: Lab) -> list[list[str]]:
 
 def healthy_revisions(lab: Lab, deployment: str = "web") -> list[int]:
     """Return what the devices themselves show."""
-    replicas = (each for node in NODES for each in sites.status(lab, node)["replicas"])
+    replicas = (each for node in NODES for each in sites.status(lab, node).get("replicas", ()))
     return [e["version"] for e in replicas if e["deployment"] == deployment and e.get("healthy")]
 
 
@@ -92,9 +96,9 @@ def event_time(lab: Lab, node: str, kind: str, version: int) -> float:
 
 
 def test_site_is_updated_in_waves(site):
-    tool = site.manifest("tool", TOOL)
-    site.edgectl("deploy", tool, "--on", "n2", "--yes", "--timeout", "1s", code=None)
-    drive = export(site, "2")
+    deploy(site, TOOL, "web:user", "--on", "n2")
+    deploy(site, WEB, "2")
+    drive = export(site)
     result = import_on_n3(site, drive, 0)
     assert (result["devices"], result["reports"]) == (dict.fromkeys(NODES, "updated"), 3)
     assert (healthy_revisions(site), healthy_revisions(site, "tool")) == ([2, 2, 2], [1])
@@ -114,12 +118,11 @@ def test_reports_reach_the_hub(site):
 
 
 def test_bad_revision_stops_at_the_first_wave(site):
-    before, drive = running(site), export(site, "bad")
+    deploy(site, WEB, "bad")
+    before, drive = running(site), export(site)
     assert import_on_n3(site, drive, 6)["devices"] == dict.fromkeys(NODES, "failed")
     assert rollouts.tried(site, NODES, 3) == ["n1"]
     assert (healthy_revisions(site), running(site)[1:]) == ([2, 2, 2], before[1:])
-    site.edgectl("bundle", "import", str(drive))
-    wait(lambda: rollouts.is_in(site, "web", 3, "failed"), "the hub to learn of the failure")
 
 
 def test_old_bundle_is_refused(site):
@@ -128,18 +131,35 @@ def test_old_bundle_is_refused(site):
 
 
 def test_power_cut_changes_nothing(site):
+    site.lab("kill", "n3")
+    site.lab("boot", "n3")
+    cut_uplink(site)
+    wait(lambda: healthy_revisions(site) == [2, 2, 2], "n3 to run revision 2 again")
+    drive = site.folder / "drive"
+    assert import_on_n3(site, drive, 6)["reports"] == 3
+    assert rollouts.tried(site, NODES, 3) == ["n1"]
+    site.edgectl("bundle", "import", str(drive))
+    wait(lambda: rollouts.is_in(site, "web", 3, "failed"), "the hub to learn of the failure")
+
+
+def test_device_that_was_off_is_updated_after_the_drive_is_gone(site):
     site.lab("kill", "n2")
+    deploy(site, TOOL, "docker.io/library/busybox:1.37", "--on", "n2")
+    drive = export(site)
+    assert import_on_n3(site, drive, 7, within=10)["devices"]["n2"] == "offline"
+    shutil.rmtree(drive)
     site.lab("boot", "n2")
     cut_uplink(site)
-    wait(lambda: healthy_revisions(site) == [2, 2, 2], "n2 to run revision 2 again")
-    assert rollouts.tried(site, NODES, 3) == ["n1"]
+    wait(lambda: healthy_revisions(site, "tool") == [2], "n2 to run the new image")
+    wait(lambda: healthy_revisions(site) == [2, 2, 2], "n2 to run web again")
 
 
 def test_reconnecting_changes_nothing(site):
-    before = running(site)
+    before = running(site), site.containers("n2", "tool")
     site.lab("heal")
     folders = [site.machine(node) / "state" / "bundle" for node in NODES]
     wait(lambda: not any(map(Path.exists, folders)), "the hub to take over", within=180)
-    wait(lambda: rollouts.versions(site, "web", NODES) == [2, 2, 2], "the hub to show revision 2")
-    assert running(site) == before
+    wait(lambda: [e["state"] for e in site.rows("ps")] == ["running"] * 4, "the hub to see all")
+    assert (running(site), site.containers("n2", "tool")) == before
+    assert healthy_revisions(site) == [2, 2, 2]
     assert rollouts.tried(site, NODES, 3) == ["n1"]
