@@ -53,6 +53,8 @@ def test_tutorial_commands_work_verbatim(tmp_path: Path) -> None:
     output = run_isolated(script, tmp_path)
     for expected in ("Hello from n1", "response:200", "swordfish", "exit code 6", "Hello from n3"):
         assert expected in output
+    program_output = re.findall(r"version (one|two)$", output, re.MULTILINE)
+    assert program_output == ["one", "two"]
     after_rollback = output.partition("exit code 6")[2].splitlines()
     revisions = {line.split()[1] for line in after_rollback if line.startswith("hello/web.")}
     assert revisions == {"2"}
