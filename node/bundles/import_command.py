@@ -177,7 +177,9 @@ def _write_reports(bundle: OfflineBundle, record: ImportRecord, settings: Settin
     collected = {e: data for e in record.devices if (data := _read_report(e, settings))}
     for device, data in collected.items():
         reports.write_report(bundle.folder.parent, device, data, hub_keys)
-    _log(f"wrote {text_utils.pluralise(len(collected), 'report')}; the drive may be removed")
+    is_in_use = record.drive and Staging(settings.state).has_copy(record)
+    advice = "the drive is still needed" if is_in_use else "the drive may be removed"
+    _log(f"wrote {text_utils.pluralise(len(collected), 'report')}; {advice}")
     return len(collected)
 
 

@@ -42,6 +42,8 @@ class Progress(Struct, frozen=True, array_like=True):
     """The digest of the device's signed report, which the holder of the bundle collects."""
     results: _Digest
     """The digest of the passed and failed revisions in that report, which every device needs."""
+    lacks_images: bool = False
+    """Whether the device still lacks an image that it pulls in advance, as for a failover."""
 
 
 class FileRequest(Struct, frozen=True, array_like=True, tag="bundle-read"):

@@ -9,6 +9,7 @@ from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from node.bundles import messages
 from node.bundles.messages import DeviceState
+from node.containers import container_spec
 from node.desired.agent import Agent
 
 FINAL_STATES = frozenset({"updated", "failed", "refused"})
@@ -48,6 +49,13 @@ def _is_working(status: ReplicaStatus, agent: Agent) -> bool:
     if status.state in {"ready", "done"}:  # a job
         return True
     return status.healthy and not agent.rollouts.bake.baking_revision(status.slot)
+
+
+def lacks_standby_images(agent: Agent) -> bool:
+    """Return whether an image is missing that only a failover or a later update would need."""
+    architecture = agent.facts.architecture
+    wanted = (container_spec.image_ids(each, architecture) for each in agent.standby_replicas())
+    return not all(map(agent.observed.images.issuperset, wanted))
 
 
 def without_crash_loops(report: Report) -> Report:

@@ -50,6 +50,7 @@ class BundleService:
         self._refused, self._problem = "", ""
         """The ID of the last bundle that could not be applied, and the reason."""
         self._is_disk_full = False
+        self._timer: asyncio.TimerHandle | None = None
         self._fetching: set[str] = set()
         self._one_download = asyncio.Lock()
         self._announced: dict[str, bytes] = {}
@@ -89,6 +90,8 @@ class BundleService:
             await self._reports.refresh_own()
         own = self._own_progress() if is_active else None
         self._announce(PROGRESS_KEY, own)
+        if own and own.lacks_images and (offers or self._own_offer()):
+            self._wake_later()  # a finished pull changes no replica's status
         if self._record is not None and own is not None:
             self._serve(self._record, own)
         elif not is_active:
@@ -110,7 +113,12 @@ class BundleService:
             return
         box = self._staging.read_device_file(record, me, 0, layout.DEVICE_FILE_MAX_BYTES)
         if not self._apply(me, offer, box):
-            asyncio.get_running_loop().call_later(RETRY_DELAY, self.wakeup.set)
+            self._wake_later()
+
+    def _wake_later(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(RETRY_DELAY, self.wakeup.set)
 
     def _apply(self, holder: str, offer: Offer, box: bytes) -> bool:
         """Apply this device's documents; return False if that should be tried again."""
@@ -177,7 +185,9 @@ class BundleService:
         states = {each: self._state_of(each, record, own) for each in recipients}
         is_handled = self._handled.get(ledger.me) == Offer(record.bundle, record.attempt)
         is_current = self._applied == record.bundle and self._agent.rollouts.is_ahead
-        is_finished = progress.FINAL_STATES.issuperset(states.values())
+        announced = (own, *filter(None, map(self._progress_of, self._neighbours())))
+        is_needed = any(each.lacks_images for each in announced)
+        is_finished = progress.FINAL_STATES.issuperset(states.values()) and not is_needed
         has_copy = self._staging.has_copy(record)
         if has_copy and is_handled and (is_finished or not is_current):
             self._staging.remove_copy(record)
@@ -221,7 +231,8 @@ class BundleService:
                 self._refused, "disk-full" if self._is_disk_full else "refused", *digests
             )
         state = progress.device_state(self._agent, self._context.statuses())
-        return Progress(self._applied, state, *digests)
+        lacks_images = progress.lacks_standby_images(self._agent)
+        return Progress(self._applied, state, *digests, lacks_images=lacks_images)
 
     def _own_offer(self) -> Offer | None:
         record = self._record

@@ -23,7 +23,6 @@ from node.bundles.activation import BundleActivator
 from node.bundles.context import BundleContext
 from node.bundles.staging import Staging
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision
 from node.desired.report import build_report
 from node.device.device import Device
 from node.device.identity import Identity
@@ -133,7 +132,7 @@ class Node:
         while True:
             permits = frozenset((slot, e.version) for slot, e in agent.disruptive_updates.items())
             if permits != agent.site_decision.permits and self.site.has_budget:
-                agent.site_decision = FailoverDecision(permits=permits)
+                agent.site_decision = replace(agent.site_decision, permits=permits)
                 agent.recompute_desired_state()
             self._run_replicas(asyncio.get_running_loop().time())
             await asyncio.sleep(1.0)

@@ -11,6 +11,8 @@ from edge.bundles import layout, reader
 from edge.bundles.layout import BundleError
 from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
+from node.desired.decide import FailoverDecision
+from node.desired.observed import ObservedState
 from tests.support import builders as a
 from tests.support import bundle_site, virtual_time
 from tests.support.bundle_site import DEVICES, Site, export, revision
@@ -101,6 +103,20 @@ async def test_returning_first_wave_device_does_not_begin_a_failed_revision(tmp_
     site.boot("n2")
     await site.run(60)
     assert histories(site) == [ROLLED_BACK, UNTOUCHED, UNTOUCHED]
+
+
+@in_virtual_time
+async def test_copy_is_kept_until_standby_devices_have_their_images(tmp_path):
+    site = await imported(tmp_path)
+    await site.run(1)
+    standby = site.nodes["n2"].agent
+    standby.receive(envelope.bundle([a.signed(a.deployment("db", workloads=(a.workload(),)))]))
+    standby.site_decision = FailoverDecision(standby={"db/web.1": 2})
+    await site.run(60)
+    assert (site.nodes["n3"].states, site.nodes["n3"].has_copy) == (["updated"] * 3, True)
+    standby.observed = ObservedState(images=frozenset(e.image_id for e in a.image().platforms))
+    await site.run(10)
+    assert not site.nodes["n3"].has_copy
 
 
 @in_virtual_time
