@@ -7,7 +7,7 @@ from edge.documents import Report, schemas
 from edge.model import Neighbour, ReplicaStatus
 from node.desired import inventory
 from node.desired.agent import Agent
-from node.images import source_config
+from node.device import zstd_support
 
 
 def build_report(  # noqa: PLR0913 - each is a field of the report
@@ -22,7 +22,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
 ) -> Report:
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device, features = agent.device, (secret_files.SECRET_FILES_FEATURE, secret_rotation.FEATURE)
-    packs = (source_config.PACKS_FEATURE,) if source_config.can_read_packs() else ()
+    packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()
     return Report(
         fleet=device.ledger.fleet,
         node=device.name,

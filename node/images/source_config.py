@@ -3,11 +3,8 @@
 `node.images.registry_proxy.pack_sources` opens them. The daemon itself never reads a pack.
 """
 
-import importlib.util
-import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager
-from functools import cache
 
 from msgspec import Struct
 
@@ -16,18 +13,6 @@ SHARING_PREFIX = b"\xc1"
 
 It is not valid in MessagePack or TLS, so older devices ignore such a message.
 """
-PACKS_FEATURE = "packs"
-"""The feature that a device reports if it can read packs."""
-
-
-@cache
-def can_read_packs() -> bool:
-    """Return whether the zstd library is installed, without importing it."""
-    try:
-        name = "_zstd" if sys.version_info >= (3, 14) else "backports.zstd"
-        return importlib.util.find_spec(name) is not None
-    except ImportError:
-        return False
 
 
 class BaseSourceConfig(Struct, frozen=True, kw_only=True):

@@ -14,9 +14,9 @@ from node.containers.processes import ExitWatcher
 from node.containers.vault import Vault
 from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
-from node.device import facts
+from node.device import facts, zstd_support
 from node.device.disk_space import FreeSpace
-from node.images import source_config
+from node.images import hub_source
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import RegistryProxyProcess
@@ -28,7 +28,6 @@ from node.reconcile.secret_rotator import SecretRotator
 from node.reconcile.storage_limits import StorageLimiter
 from node.runs.scheduler import JobScheduler
 from node.settings import Settings
-from node.uplink import hub_source
 
 
 class ReconcilerDependencies(Struct, frozen=True, kw_only=True):
@@ -72,7 +71,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         pulled=PulledImages(settings.state),
         emit_event=agent.emit_event,
         on_progress=deps.wakeup.request_replan,
-        can_read_packs=source_config.can_read_packs(),
+        can_read_packs=zstd_support.can_read_packs(),
         hubs=lambda: hub_source.hub_sources(agent.device, deps.hub_proxy_url() or settings.hub),
     )
     collector = _image_collector(deps, puller)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from netmesh.mesh import Mesh
 from node.desired.agent import Agent
-from node.images import source_config
+from node.device import zstd_support
 from node.images.source_config import SHARING_PREFIX, BundleLookup, Claim, SourceConfig
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ class SharingHooks:
         """Handle a neighbour's message; return False if it is not about image sharing."""
         if not body.startswith(SHARING_PREFIX):
             return False
-        if source_config.can_read_packs():  # otherwise it cannot make them either
+        if zstd_support.can_read_packs():  # otherwise it cannot make them either
             self._load().handle_message(device, body)
         return True
 

@@ -3,7 +3,7 @@
 from pathlib import Path
 from types import SimpleNamespace
 
-from node.uplink import hub_source
+from node.images import hub_source
 from tests.node.desired.test_agent import agent, folder
 from tests.support import builders
 

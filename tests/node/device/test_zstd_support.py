@@ -10,8 +10,8 @@ import sys
 if {is_missing}:
     sys.modules["backports"] = sys.modules["_zstd"] = None
 import node.images.registry_proxy.server
-from node.images import source_config
-assert source_config.can_read_packs() is not {is_missing}
+from node.device import zstd_support
+assert zstd_support.can_read_packs() is not {is_missing}
 assert "edge.blobs.packs" not in sys.modules
 """
 
