@@ -26,7 +26,6 @@ from edge.placement import platforms
 from edge.units import DAY, HOUR, MINUTE
 from node.containers import container_spec
 from node.containers.replica import Replica
-from node.containers.runtime import PROXY_HOST, PROXY_NAMESPACE
 from node.device import disk_space
 from node.device.disk_space import FreeSpace
 
@@ -45,7 +44,7 @@ LOW_DISK_BYTES = (
     + disk_space.IMAGE_UNPACK_SIZE_FACTOR * disk_space.ASSUMED_IMAGE_SIZE_BYTES
 )
 """Free bytes below which a typical image could not be pulled safely."""
-INTERIM_NAME_PREFIX = f"{PROXY_HOST}/{PROXY_NAMESPACE}/interim-"
+INTERIM_NAME_PREFIX = "127.0.0.1/tutti/interim-"  # `runtime.has_proxy_name` accepts it
 MAX_TAG_CHARS = 128  # characters, by the distribution specification
 SHORT_DIGEST_LENGTH = 12  # characters of a digest, as in all of Podman's lists
 

@@ -6,13 +6,14 @@ registry's signed manifest. Each pull adds one layer, because Podman keeps all t
 disk until its end.
 """
 
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING
 
 from edge.blobs import image_index, podman_store, stored_layers
-from edge.blobs.image_index import ImageIndex, Layer
+from edge.blobs.image_index import LAYERS_MAX, ImageIndex, Layer
+from edge.blobs.podman_store import StorageEntry
 from edge.blobs.stored_layers import StoredLayer
 from edge.errors import EdgeError, RuntimeFailure, StoreError, TemporaryError, WireError
 from node.images.registry_proxy import manifest, pack_sources
@@ -21,13 +22,16 @@ from node.images.registry_proxy.messages import (
     PullWarning,
     ServeImageRequest,
 )
-from node.images.registry_proxy.progress import PullProgressTracker
-from node.images.registry_proxy.source import MIB, READ_CHUNK_BYTES, ImageSource
+from node.images.registry_proxy.progress import MIB, PullProgressTracker
+from node.images.registry_proxy.source import READ_CHUNK_BYTES, ImageSource
 from node.images.source_config import HubSourceConfig, SourceConfig
 
 if TYPE_CHECKING:
     from edge.blobs.source import PackSource
     from node.images.registry_proxy.pack_download import PackDownload
+
+BASE_IMAGES_MAX = 3
+"""How many stored images are offered as delta bases. Each layer costs 70 bytes of uplink."""
 
 
 class SourceFailedError(TemporaryError):
@@ -239,7 +243,7 @@ class ImagePull:
     def _delta_bases(self) -> dict[str, StoredLayer]:
         """Return the layers that earlier versions of the image have and this one lacks."""
         reference = f"{self.request.registry}/{self.request.repository}"
-        digests = manifest.delta_base_digests(
+        digests = _delta_base_digests(
             podman_store.stored_images(self._store),
             podman_store.stored_layers(self._store),
             reference,
@@ -300,3 +304,23 @@ class ImagePull:
             problem = f"cannot finish the pull: it needs {needed // MIB} MiB of disk, "
             space = f"{free // MIB:.0f} MiB are free and {reserve // MIB} MiB reserved"
             raise RuntimeFailure(problem + space)
+
+
+def _delta_base_digests(
+    images: Mapping[str, StorageEntry],
+    layers: Mapping[str, StorageEntry],
+    reference: str,
+    own: Container[str],
+) -> list[str]:
+    """Return the diff IDs of the last images pulled from a repository, except the ``own`` ones.
+
+    ``images`` are in Podman's order, oldest first.
+    """
+    versions = [
+        image
+        for image in images.values()
+        if any(name.rpartition(":")[0] == reference for name in image.names or ())
+    ]
+    chains = (podman_store.layer_chain(each, layers) for each in versions[::-1][:BASE_IMAGES_MAX])
+    digests = (layers[each].diff_digest for chain in chains for each in chain if each in layers)
+    return [each for each in dict.fromkeys(digests) if each not in own][:LAYERS_MAX]

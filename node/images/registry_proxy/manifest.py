@@ -5,13 +5,12 @@ size is in its gzip footer (RFC 1952, ISIZE); without that, a typical ratio is u
 """
 
 import hashlib
-from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
-from edge.blobs import image_index, podman_store
-from edge.blobs.image_index import LAYERS_MAX, TAR_MEDIA_TYPE, ImageIndex, Layer
-from edge.blobs.podman_store import StorageEntry
+from edge.blobs import image_index
+from edge.blobs.image_index import TAR_MEDIA_TYPE, ImageIndex, Layer
 from edge.errors import WireError
 
 MAX_UNPACK_RATIO = 8
@@ -23,8 +22,6 @@ The estimate in `node.device.disk_space` also adds the size of the download.
 """
 GZIP_SIZE_FIELD_BYTES = 4  # the unpacked size modulo 2**32
 MIN_UNPACK_RATIO = 0.99  # incompressible data grows slightly when compressed
-BASE_IMAGES_MAX = 3
-"""How many stored images are offered as delta bases. Each layer costs 70 bytes of uplink."""
 
 
 class ImageLayer(msgspec.Struct, frozen=True):
@@ -79,26 +76,6 @@ def interim_config(config: bytes, diff_ids: Sequence[str]) -> bytes:
     interim["rootfs"] = {"type": "layers", "diff_ids": diff_ids}
     interim["history"] = [{"created": "1970-01-01T00:00:00Z", "comment": comment}] * len(diff_ids)
     return msgspec.json.encode(interim)
-
-
-def delta_base_digests(
-    images: Mapping[str, StorageEntry],
-    layers: Mapping[str, StorageEntry],
-    reference: str,
-    own: Container[str],
-) -> list[str]:
-    """Return the diff IDs of the last images pulled from a repository, except the ``own`` ones.
-
-    ``images`` are in Podman's order, oldest first.
-    """
-    versions = [
-        image
-        for image in images.values()
-        if any(name.rpartition(":")[0] == reference for name in image.names or ())
-    ]
-    chains = (podman_store.layer_chain(each, layers) for each in versions[::-1][:BASE_IMAGES_MAX])
-    digests = (layers[each].diff_digest for chain in chains for each in chain if each in layers)
-    return [each for each in dict.fromkeys(digests) if each not in own][:LAYERS_MAX]
 
 
 def peak_tar_bytes(sizes: Collection[int]) -> int:

@@ -2,13 +2,42 @@
 
 from collections.abc import Callable
 
-from node.images.registry_proxy.messages import ProxyMessage, PullProgress
-from node.images.registry_proxy.source import ProgressReporter
+from msgspec import Struct
 
+from node.images.registry_proxy.messages import ProxyMessage, PullProgress
+
+MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
+PROGRESS_INTERVAL = 15.0
+"""Seconds between progress messages, which each cost a report to the hub."""
+MIN_PROGRESS_FRACTION = 0.1
+"""The fraction of the image that must arrive between progress messages."""
 SOURCE_REPORT_DELAY = 2.0
 """Seconds before a pull names its source. A quick pull is not worth a report to the hub."""
 HEARTBEAT_INTERVAL = 5.0
 """Seconds between messages that only show the daemon that data is still arriving."""
+
+
+class ProgressReporter(Struct):
+    """Rate-limits the progress messages of a pull; times are monotonic."""
+
+    total: int
+    reported_at: float
+    _received: int = 0
+    _reported: int = 0
+
+    def skip_rate_limit_once(self) -> None:
+        """Skip the rate limit once, so that progress replaces a "waiting" message."""
+        self._reported = -self.total
+        self.reported_at -= PROGRESS_INTERVAL
+
+    def count_received_bytes(self, size: int, now: float) -> str:
+        """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
+        self._received += size
+        is_time = now >= self.reported_at + PROGRESS_INTERVAL
+        if not is_time or self._received < self._reported + MIN_PROGRESS_FRACTION * self.total:
+            return ""
+        self._reported, self.reported_at = self._received, now
+        return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
 
 
 class PullProgressTracker:

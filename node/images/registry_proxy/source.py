@@ -21,6 +21,7 @@ from node.images.registry_proxy import manifest
 from node.images.registry_proxy.manifest import GZIP_SIZE_FIELD_BYTES, ImageLayer
 from node.images.registry_proxy.messages import ServeImageRequest
 from node.images.registry_proxy.partial import CHUNK_BYTES, PartialDownload
+from node.images.registry_proxy.progress import MIB, ProgressReporter
 
 READ_CHUNK_BYTES = 64 * 1024
 CONFIG_MAX_BYTES = 4 * 1024 * 1024  # Podman's limit
@@ -28,11 +29,6 @@ MIN_REPORTED_RETRY_DELAY = 15.0
 """Retry pauses of at least this many seconds are shown to users."""
 SAVE_PARTIAL_AFTER_SECONDS = 15.0
 """Seconds after which a layer's download is saved to disk; this limits flash wear."""
-MIB = 1024 * 1024  # importing it from `edge.model` would make this process 10 % larger
-PROGRESS_INTERVAL = 15.0
-"""Seconds between progress messages, which each cost a report to the hub."""
-MIN_PROGRESS_FRACTION = 0.1
-"""The fraction of the image that must arrive between progress messages."""
 STALL_TIMEOUT = 900.0
 """Seconds without data before a download is given up.
 
@@ -68,29 +64,6 @@ class DownloadBackoff(Struct):
         pause = max(retry_after, min(MAX_RETRY_DELAY, 2.0**self._tries - 1))
         self._tries, self._received = min(self._tries + 1, 10), 0
         return pause if now + pause - self.received_at <= self.silence_max else None
-
-
-class ProgressReporter(Struct):
-    """Rate-limits the progress messages of a pull; times are monotonic."""
-
-    total: int
-    reported_at: float
-    _received: int = 0
-    _reported: int = 0
-
-    def skip_rate_limit_once(self) -> None:
-        """Skip the rate limit once, so that progress replaces a "waiting" message."""
-        self._reported = -self.total
-        self.reported_at -= PROGRESS_INTERVAL
-
-    def count_received_bytes(self, size: int, now: float) -> str:
-        """Count received bytes; return "12 of 50 MiB" if a message is due, or ""."""
-        self._received += size
-        is_time = now >= self.reported_at + PROGRESS_INTERVAL
-        if not is_time or self._received < self._reported + MIN_PROGRESS_FRACTION * self.total:
-            return ""
-        self._reported, self.reported_at = self._received, now
-        return f"{self._received / MIB:.0f} of {self.total / MIB:.0f} MiB"
 
 
 class ImageSource:

@@ -3,9 +3,9 @@
 from node.images.registry_proxy.progress import (
     HEARTBEAT_INTERVAL,
     SOURCE_REPORT_DELAY,
+    ProgressReporter,
     PullProgressTracker,
 )
-from node.images.registry_proxy.source import ProgressReporter
 
 
 def test_slow_pull_names_its_source_once_and_then_only_shows_activity() -> None:

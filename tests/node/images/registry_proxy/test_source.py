@@ -16,17 +16,16 @@ from edge.registry.access import RegistryAccess
 from edge.registry.client import RegistryClient
 from edge.registry.mirrors import PullSource
 from node.images.registry_proxy.messages import ServeImageRequest
+from node.images.registry_proxy.progress import PROGRESS_INTERVAL, ProgressReporter
 from node.images.registry_proxy.server import RegistryProxyServer
 from node.images.registry_proxy.source import (
     BACKOFF_RESET_BYTES,
     MAX_RETRY_DELAY,
     MIRROR_STALL_TIMEOUT,
-    PROGRESS_INTERVAL,
     SAVE_PARTIAL_AFTER_SECONDS,
     STALL_TIMEOUT,
     DownloadBackoff,
     ImageSource,
-    ProgressReporter,
 )
 from tests.support.scripted_registry import (
     RecordedRequest,
