@@ -133,6 +133,7 @@ class ImagePuller(Struct, kw_only=True):
         self._failed.pop(image, None)
         login = self.access(pull.image.reference)
         try:
+            await self.proxy.start(request.id)  # it loads while this device waits for its turn
             async with self._claim(request, image) as neighbours:
                 sources = (*neighbours, *request.sources)
                 await self._pull_via_proxy(pull, replace(request, sources=sources))

@@ -39,7 +39,13 @@ class RegistryProxyProcess:
 
     async def serve(self, request: ServeImageRequest) -> ProxyReply:
         """Ask the proxy to serve an image until `close`, and return its reply."""
-        self._open.add(request.id)
+        await self.start(request.id)
+        assert self._process is not None  # noqa: S101 - an open request keeps it
+        return await self._process.ask(request)
+
+    async def start(self, request_id: str) -> None:
+        """Start the proxy unless it is running, and keep it until `close`."""
+        self._open.add(request_id)
         async with self._starting:
             if self._process is None or self._process.exited.is_set():
                 _, self._process = await asyncio.get_running_loop().subprocess_exec(
@@ -48,7 +54,6 @@ class RegistryProxyProcess:
                     stderr=None,
                     env=os.environ | PROXY_ENVIRONMENT,
                 )
-        return await self._process.ask(request)
 
     async def serve_layer(self, request: ServeLayerRequest) -> ProxyReply:
         """Ask for the manifest that adds one layer of an image that is being served."""

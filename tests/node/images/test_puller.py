@@ -41,6 +41,9 @@ class FakeProxy:
         self.open: set[str] = set()
         self.partial = ""
 
+    async def start(self, ident: str) -> None:
+        self.open.add(ident)
+
     async def serve(self, request: ServeImageRequest) -> ProxyReply:
         self.open.add(request.id)
         self.partial = request.partial
