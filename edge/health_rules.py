@@ -6,11 +6,13 @@ only after a delay.
 
 from typing import NamedTuple
 
+from edge.api.blobs import ImageStore
 from edge.api.hub import HubStorage
-from edge.units import DAY, MIB
+from edge.units import DAY, MIB, format_size
 
 KEY_EXPIRY_WARNING_SECONDS = 30 * DAY
 """How long before an operator's key expires the warning starts."""
+IMAGE_STORE_LOW_FRACTION = 0.1
 CLOCK_SKEW_MAX = 60.0
 """Seconds by which a device's clock may be wrong before a warning.
 
@@ -78,6 +80,30 @@ def check_hub_disk(storage: HubStorage, margin: float = 1.0) -> Diagnosis | None
     return Diagnosis(
         f"the hub's disk has {free // MIB} of {total // MIB} MiB left", HUB_DISK_ADVICE
     )
+
+
+def check_image_store(store: ImageStore, margin: float = 1.0) -> Diagnosis | None:
+    """Return a diagnosis if the hub stores images and has little room for more."""
+    total = store.used + store.free
+    if not store.images or store.free > total * IMAGE_STORE_LOW_FRACTION * margin:
+        return None
+    remedy = "raise blobs_max in hub.toml" if total >= store.limit else "free disk space on the hub"
+    return Diagnosis(
+        f"the hub's image store has room for only {format_size(store.free)} more",
+        f"edgectl get images; delete unused deployments, or {remedy}",
+    )
+
+
+def check_missing_images(store: ImageStore) -> dict[str, Diagnosis]:
+    """Return a diagnosis for each image of a current revision that the hub lacks, by image ID."""
+    return {
+        row.image_id: Diagnosis(
+            f"the hub lacks image {row.image} ({row.architecture}) of {row.used_by[-1].deployment}",
+            "edgectl push FILE, or edgectl push --from NODE with a device that runs it",
+        )
+        for row in store.images
+        if row.current and row.used_by and not row.stored
+    }
 
 
 def format_expiry(seconds_left: float) -> str:

@@ -228,16 +228,27 @@ def _test_alert(options: argparse.Namespace, config: Settings) -> int:
 @_needs_hub
 def _backup(options: argparse.Namespace, config: Settings) -> int:
     """Back up the database, keys and settings; works while the hub is running."""
+    from hub.blobs import backup as blob_backup
+    from hub.blobs.store import FOLDER
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
     backup.write_backup(config.state / SQLITE_FILE, options.file, config.database)
     print(f"wrote {options.file}; keep it secret: it has the hub's private keys", file=sys.stderr)
+    if options.blobs:
+        target = blob_backup.blobs_folder(options.file)
+        blob_backup.copy_store(config.state / FOLDER, target, is_mirror=True)
+        print(f"copied the images to {target}; keep it beside the backup", file=sys.stderr)
+    elif any((config.state / FOLDER).glob("images/*")):
+        print("the hub's images are not included; add --blobs to copy them", file=sys.stderr)
     return 0
 
 
 def _restore(options: argparse.Namespace, config: Settings) -> int:
     """Restore a hub from a backup; flags override the backed-up settings."""
+    from hub.blobs import backup as blob_backup
+    from hub.blobs.store import FOLDER
+    from hub.keys import identity
     from hub.store import backup
     from hub.store.connect import SQLITE_FILE
 
@@ -248,6 +259,9 @@ def _restore(options: argparse.Namespace, config: Settings) -> int:
     if any(flags.values()):
         contents[SETTINGS_FILE] = settings.render_toml(config).encode()
     sqlite, revoke_at = config.state / SQLITE_FILE, None if options.keep_access else time.time()
+    images = blob_backup.blobs_folder(options.file)
+    if images.is_dir() and not identity.hub_identity_exists(config.state):
+        blob_backup.copy_store(images, config.state / FOLDER, is_mirror=False)
     revoked = backup.restore_backup(
         options.file, sqlite, contents, config.database, revoke_at=revoke_at
     )

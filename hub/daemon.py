@@ -223,6 +223,7 @@ async def _serve(
                 alerts.run_alert_evaluation(writer, settings.state, log),
                 storage.save_periodically(writer.history, settings.state, time.time, log),
                 api.blobs.prepare_deltas(),
+                api.blobs.maintenance.run(log),
                 link.run(),
                 dashboard.serve_shared_dashboard(settings, log),
                 relay.run(writer, log),

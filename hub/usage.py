@@ -39,6 +39,9 @@ def parser() -> argparse.ArgumentParser:
     test_alert = add("test-alert", help="send a test alert to every receiver in alerts.toml")
     backup = add("backup", help="back up the whole hub to one file")
     backup.add_argument("file", type=Path, help="backup file to write; it contains private keys")
+    backup.add_argument(
+        "--blobs", action="store_true", help="also copy the stored images, to the folder FILE.blobs"
+    )
     restore = add("restore", help="restore a hub from a backup")
     restore.add_argument("file", type=Path, help="file from `edge-hub backup`")
     restore.add_argument(

@@ -20,7 +20,7 @@ import msgspec
 
 from edge import text_utils
 from edge.api import blobs as api
-from edge.api.blobs import BlobQuery, BlobQueryResult, UploadStatus
+from edge.api.blobs import BlobQuery, BlobQueryResult, FollowerReport, LeaderImages, UploadStatus
 from edge.blobs import image_index, packs
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import Stream
@@ -28,10 +28,11 @@ from edge.errors import RequestError, TemporaryError, TrustError, Unreachable, W
 from edge.web import addresses, client
 
 DEFAULT_PORT = 8443
+QUERY_PATH = "/v1/blobs/query"
 CONNECT_TIMEOUT = 10.0
 READ_TIMEOUT = 60.0
 UPLOAD_TIMEOUT = 600.0
-"""Seconds for one upload request. The hub verifies the whole blob before its last response."""
+"""Seconds for an upload request or a query. The hub may verify whole blobs before it responds."""
 DELTA_WAITS_MAX = 30
 """How often to ask again while the hub makes a delta. The hub holds each request for 20 s."""
 UPLOAD_RETRY_DELAYS = (0.5, 2.0, 5.0, 10.0)
@@ -116,12 +117,24 @@ class BlobClient:
                 self.close()
 
     def query(
-        self, images: Iterable[str] = (), blobs: Iterable[str] = (), bases: Iterable[str] = ()
+        self,
+        images: Iterable[str] = (),
+        blobs: Iterable[str] = (),
+        bases: Iterable[str] = (),
+        *,
+        verify: bool = False,
     ) -> BlobQueryResult:
         """Return which of the images and blobs the hub has, with the pack sizes for ``bases``."""
-        query = BlobQuery(images=tuple(images), blobs=tuple(blobs), bases=tuple(bases))
-        response = self._request("POST", "/v1/blobs/query", msgspec.json.encode(query))
+        query = BlobQuery(
+            images=tuple(images), blobs=tuple(blobs), bases=tuple(bases), verify=verify
+        )
+        response = self._request("POST", QUERY_PATH, msgspec.json.encode(query))
         return self._decode(response, BlobQueryResult)
+
+    def report_follower(self, report: FollowerReport) -> dict[str, frozenset[str]]:
+        """Return the leader's images with their scopes. It waits a while if none is new."""
+        response = self._request("POST", "/v1/blobs/followers", msgspec.json.encode(report))
+        return self._decode(response, LeaderImages).images
 
     def upload_index(self, index: ImageIndex) -> None:
         """Store an image whose layers have all been uploaded."""
@@ -202,7 +215,7 @@ class BlobClient:
             with network_errors, client.translate_certificate_errors(self.name):
                 if self._connection is None or not is_reused:
                     self._connection = self._connect()
-                timeout = UPLOAD_TIMEOUT if method == "PUT" else READ_TIMEOUT
+                timeout = UPLOAD_TIMEOUT if method == "PUT" or path == QUERY_PATH else READ_TIMEOUT
                 self._connection.sock.settimeout(timeout)
                 return client.send_request(self._connection, method, path, body, headers)
         except Unreachable:

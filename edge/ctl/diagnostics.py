@@ -13,6 +13,7 @@ from msgspec import Struct, field
 
 from edge import health_rules, workload_health
 from edge.api.alerts import AlertRow
+from edge.api.blobs import ImageStore
 from edge.api.broker import BrokerCheck
 from edge.api.deployments import RolloutRow
 from edge.api.hub import Event, HubRow, HubStorage
@@ -48,6 +49,7 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     hubs: tuple[HubRow, ...] = ()
     """The hub's instances: the leader and any standbys."""
     hub_storage: HubStorage = HubStorage()
+    image_store: ImageStore = ImageStore()
     hub_clock: float | None = None
     hub_asks_for: str = ""
     """The data that a restored hub is still recovering from the devices; "" if none."""
@@ -126,6 +128,17 @@ def _hub_storage(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("hub", *diagnosis)
     elif diagnosis := health_rules.check_hub_disk(fleet.hub_storage):
         yield warning_finding("hub", *diagnosis)
+
+
+def _images(fleet: DoctorInput) -> Iterator[Finding]:
+    for missing in health_rules.check_missing_images(fleet.image_store).values():
+        yield problem_finding("images", *missing)
+    if diagnosis := health_rules.check_image_store(fleet.image_store):
+        yield warning_finding("images", *diagnosis)
+    single = [e.image for e in fleet.image_store.images if e.current and e.stored and e.copies == 1]
+    if single and len(fleet.hubs) > 1:
+        text = f"only the leader hub has {join_truncated(sorted(set(single)))}"
+        yield warning_finding("images", text, "on a follower hub: journalctl -u edge-hub")
 
 
 def _recovery(fleet: DoctorInput) -> Iterator[Finding]:
@@ -252,6 +265,8 @@ DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
         "job-missed",
         "hub-write-failed",
         "hub-disk-filling",
+        "image-missing",
+        "image-store-filling",
     }
 )
 
@@ -480,6 +495,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _key,
     _hubs,
     _hub_storage,
+    _images,
     _recovery,
     _clock,
     _certificate,

@@ -29,7 +29,7 @@ COMMANDS = {
     "hub": ("hub:hub", "Add a hub to the fleet, or restore one."),
     "token": ("token:token", "Manage join tokens for new devices."),
     "status": ("status:status", "Show the state of the fleet on one screen."),
-    "get": ("show:get", "List devices or deployments."),
+    "get": ("show:get", "List devices, deployments or images."),
     "describe": ("describe:describe", "Show a device or deployment in detail."),
     "ps": ("show:ps", "List replicas."),
     "init": ("init:init", "Create a manifest in the current folder."),

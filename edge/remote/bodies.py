@@ -99,6 +99,13 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Whether the archive has an entry for `.`, with the top folder's owner and mode."""
 
 
+class ImageRequest(Value, frozen=True):
+    """Send an image's index, or the pack of one of its layers."""
+
+    image_id: Annotated[str, Meta(pattern=r"\Asha256:[0-9a-f]{64}\Z")]
+    layer: Annotated[str, Meta(pattern=r"\A(sha256:[0-9a-f]{64})?\Z")] = ""
+
+
 class ListVolumesRequest(Value, frozen=True):
     """List a device's volumes; the response is a `VolumeListing`."""
 

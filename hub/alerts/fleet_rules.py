@@ -41,6 +41,23 @@ def check_hub_storage(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         )
 
 
+def check_image_store(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield the images that the hub has lost, and a problem if its image store is nearly full."""
+    store = snapshot.image_store
+    for image_id, (text, advice) in health_rules.check_missing_images(store).items():
+        yield DetectedProblem(
+            kind="image-missing", subject=image_id[7:19], text=text, advice=advice
+        )
+    if low := health_rules.check_image_store(store, DISK_ALERT_HYSTERESIS):
+        yield DetectedProblem(
+            kind="image-store-filling",
+            subject="hub",
+            text=low.summary,
+            advice=low.advice,
+            only_sustains=not health_rules.check_image_store(store),
+        )
+
+
 def check_notification_config(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield a problem if ``alerts.toml`` is unusable, as notifications may then reach nobody."""
     if snapshot.config_problem:

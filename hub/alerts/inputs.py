@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
+from edge.api.blobs import ImageStore
 from edge.api.hub import HubStorage
 from edge.names import NodeName
 from hub.fleet.devices import DeviceStatus
@@ -31,6 +32,7 @@ class AlertInput(Struct, frozen=True, kw_only=True):
     just_restarted: frozenset[str] = frozenset()
     """The keys of `restarts` whose count has risen since the previous evaluation."""
     storage: HubStorage = HubStorage()
+    image_store: ImageStore = ImageStore()
     config_problem: str = ""
     """Why the hub cannot use ``alerts.toml``."""
     failing_receivers: Mapping[str, str] = field(default_factory=dict)

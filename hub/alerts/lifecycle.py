@@ -55,6 +55,8 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
     "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
+    "image-missing": ("images are missing on the hub", "edgectl get images"),
+    "image-store-filling": ("the hub's image store is nearly full", "edgectl get images"),
     "alert-config-invalid": ("the hub cannot use alerts.toml", "edge-hub test-alert"),
     "notifications-failing": ("receivers do not get notifications", "edgectl events"),
     "dashboard-down": ("the hub cannot open the dashboard's port", "edgectl doctor"),

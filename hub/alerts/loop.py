@@ -140,6 +140,7 @@ class AlertEvaluator(Struct, kw_only=True):
             storage=read_storage_status(
                 self.writer.identity.folder, self.writer.database.write_error
             ),
+            image_store=self.writer.image_store,
             config_problem=self.config_problem(),
             failing_receivers=self.failing_receivers(),
             dashboard_problem=self.writer.dashboard_problem,

@@ -25,6 +25,8 @@ AlertKind = Literal[
     "job-missed",
     "hub-write-failed",
     "hub-disk-filling",
+    "image-missing",
+    "image-store-filling",
     "alert-config-invalid",
     "notifications-failing",
     "dashboard-down",

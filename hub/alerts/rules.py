@@ -12,6 +12,7 @@ Rule = Callable[[AlertInput], Iterator[DetectedProblem]]
 
 HUB_RULES: tuple[Rule, ...] = (
     fleet_rules.check_hub_storage,
+    fleet_rules.check_image_store,
     fleet_rules.check_notification_config,
     fleet_rules.check_receivers,
     fleet_rules.check_dashboard,
@@ -28,6 +29,8 @@ HUB_KINDS = frozenset(
     {
         "hub-write-failed",
         "hub-disk-filling",
+        "image-missing",
+        "image-store-filling",
         "alert-config-invalid",
         "notifications-failing",
         "dashboard-down",

@@ -5,18 +5,21 @@ An image that the caller may not read gets the same response as one that does no
 
 import asyncio
 from collections.abc import Callable
+from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Message, Receive, Scope, Send
 
 from edge.api import blobs as api
-from edge.api.blobs import BlobQuery
+from edge.api.blobs import BlobQuery, FollowerReport, LeaderImages
 from edge.blobs import image_index
 from edge.errors import RequestError
 from edge.units import GIB, MIB
 from hub.api import requests
+from hub.api.blob_maintenance import StoreMaintenance
 from hub.blobs import access, downloads
 from hub.blobs.downloads import PackBody
 from hub.blobs.jobs import StoreIndex, StorePieces
@@ -36,6 +39,7 @@ DELTA_WAIT = 20.0
 """Seconds that a download request waits for a delta, before the client is told to ask again."""
 DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
 """Concurrent downloads, in total and per device or operator. Other requests must still fit."""
+BodyT = TypeVar("BodyT")
 
 
 class BlobRoutes:
@@ -45,20 +49,35 @@ class BlobRoutes:
         """Set up the routes; call ``worker.aclose()`` at shutdown."""
         self._writer, self._store = writer, writer.blobs
         self.worker = BlobWorker(self._store)
+        self.maintenance = StoreMaintenance(writer, self.worker)
         self._bodies = ResourceQuota(total_max=64 * MIB, sender_max=32 * MIB)
         self._downloads = ResourceQuota(total_max=DOWNLOADS_MAX, sender_max=CALLER_DOWNLOADS_MAX)
 
     async def query(self, request: Request) -> Response:
         """Return which of the given images and blobs the hub has."""
-        with self._bodies.reserve(request.state.operator) as hold:
-            body = await requests.read_body(request, QUERY_MAX_BYTES, hold)
-        try:
-            query = msgspec.json.decode(body, type=BlobQuery)
-        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
-            raise requests.malformed_request_error(str(error)) from error
-        scope = self._scope(request)
+        query = await self._read_json(request, BlobQuery, QUERY_MAX_BYTES)
+        scope, maintenance = self._scope(request), self.maintenance
+        if query.verify:
+            digests = await asyncio.to_thread(maintenance.list_files, query, scope)
+            await maintenance.verify(digests)
         result = await asyncio.to_thread(downloads.answer_query, self._store, query, scope)
+        followers = maintenance.followers
+        if self._writer.hubs:
+            single = (e for e in result.images if not any(e in each.images for each in followers))
+            is_replicating = not all(each.failing for each in followers)
+            result = replace(result, single_copy=tuple(single), replicating=is_replicating)
         return requests.as_json(result)
+
+    async def list_images(self, request: Request) -> Response:
+        """Return the stored and the missing images of the operator's scope."""
+        return requests.as_json(await self.maintenance.describe(self._scope(request)))
+
+    async def report_follower(self, request: Request) -> Response:
+        """Record which images a follower hub has, and return those of this hub."""
+        if request.state.device != api.FOLLOWER_LOGIN:
+            raise RequestError(requests.HTTP_FORBIDDEN, "not-authorised", "only a hub may do this")
+        report = await self._read_json(request, FollowerReport, api.UPLOAD_BODY_MAX_BYTES)
+        return requests.as_json(LeaderImages(images=await self.maintenance.answer_follower(report)))
 
     async def put_blob(self, request: Request) -> Response:
         """Add pieces to an upload; the last ones store the blob if its digest is correct."""
@@ -77,14 +96,18 @@ class BlobRoutes:
     async def put_index(self, request: Request) -> Response:
         """Store an image whose layers are all there."""
         image_id, scope = _digest(request.path_params["digest"]), self._scope(request)
-        return await self._upload(
+        response = await self._upload(
             request, lambda body: StoreIndex(image_id=image_id, scope=scope, index=body)
         )
+        self.maintenance.uploads.notify()
+        self.maintenance.is_due.set()
+        return response
 
     async def get_index(self, request: Request) -> Response:
         """Return an image's compressed index."""
         image_id = _digest(request.path_params["digest"])
         self._readable_images(request, image_id)
+        self.maintenance.scrubs.downloaded.add(image_id)
         try:
             index = await asyncio.to_thread(self._store.index_path(image_id).read_bytes)
         except OSError as error:
@@ -101,6 +124,7 @@ class BlobRoutes:
         images = self._readable_images(request, image_id)
         if digest not in downloads.layer_digests(store, image_id) or not store.find_blob(digest):
             raise requests.not_found(f"there is no layer {digest} of image {image_id} on the hub")
+        self.maintenance.scrubs.downloaded.add(digest)
         bases, job = await asyncio.to_thread(
             downloads.plan_download, store, digest, images, offered, scope
         )
@@ -126,10 +150,20 @@ class BlobRoutes:
             current = state.ledger.deployments
             revised = [each for name, each in current.items() if seen.get(name) != each.version]
             seen |= {each.name: each.version for each in revised}
+            if any(next(access.image_uses(each), None) for each in revised):
+                self.maintenance.is_due.set()
             for pair in [pair for each in revised for pair in access.upgrade_paths(state, each)]:
                 for job in await asyncio.to_thread(downloads.plan_deltas, self._store, *pair):
                     self.worker.start_delta(job)
             await changed.wait()
+
+    async def _read_json(self, request: Request, kind: type[BodyT], limit: int) -> BodyT:
+        with self._bodies.reserve(request.state.device or request.state.operator) as hold:
+            body = await requests.read_body(request, limit, hold)
+        try:
+            return msgspec.json.decode(body, type=kind)
+        except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+            raise requests.malformed_request_error(str(error)) from error
 
     async def _upload(
         self, request: Request, make_job: Callable[[bytes], StorePieces | StoreIndex]
@@ -149,7 +183,7 @@ class BlobRoutes:
         """Return an image and its other versions that the caller may read, or raise 404."""
         state, device = self._writer.state, request.state.device
         uses = access.related_image_uses(state, image_id)
-        if device:
+        if device and device != api.FOLLOWER_LOGIN:
             images = access.images_for_device(state, device, uses)
         else:  # the store hides the images of other scopes
             images = [image_id, *(each.image_id for each in uses)]

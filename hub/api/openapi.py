@@ -15,7 +15,16 @@ from edge import envelope
 from edge.api import schemas
 from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
-from edge.api.blobs import DEVICE_AUTH_SCHEME, BlobQuery, BlobQueryResult, Digest, UploadStatus
+from edge.api.blobs import (
+    DEVICE_AUTH_SCHEME,
+    BlobQuery,
+    BlobQueryResult,
+    Digest,
+    FollowerReport,
+    ImageStore,
+    LeaderImages,
+    UploadStatus,
+)
 from edge.api.broker import BrokerChecks
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.api.calls import Inbound, Outbound, Passed
@@ -314,6 +323,15 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         **_posted("Find stored images and blobs", BlobQuery, BlobQueryResult, 400, 401, 413),
         "security": SESSION_AUTH,
     },
+    ("post", "/v1/blobs/followers", "blobs.report_follower"): {
+        **_posted(
+            "For follower hubs: wait for images", FollowerReport, LeaderImages, 400, 401, 403
+        ),
+        "security": DEVICE_OR_SESSION_AUTH,
+    },
+    ("get", "/v1/images", "blobs.list_images"): _private(
+        "The stored and the missing images, and how full the store is", ImageStore
+    ),
     ("get", "/v1/blobs/{digest}", "blobs.get_blob"): _download(
         "Download a layer as the smallest pack for the offered bases",
         DIGEST_PARAM,

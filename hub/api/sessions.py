@@ -89,17 +89,22 @@ class Sessions:
         return session if is_operator(session.key, ledger) else None
 
     def find_device(self, authorization: str, ledger: Ledger, now: float) -> str:
-        """Return the ID of the enrolled device that signed an Authorization header, or ""."""
+        """Return the ID of the enrolled device that signed an Authorization header, or "".
+
+        For a header that another hub of this fleet signed, the ID is `FOLLOWER_LOGIN`.
+        """
         try:
             scheme, device, nonce, signature = authorization.split(" ")
             signature = sealing.to_text(bytes.fromhex(signature))
         except ValueError:
             return ""
         enrolled = ledger.members.get(device)
-        if scheme != blobs.DEVICE_AUTH_SCHEME or not enrolled or not self._expiry(nonce, now):
+        key = enrolled.member.keys.sign if enrolled else ""
+        key = self.hub if device == blobs.FOLLOWER_LOGIN else key
+        if scheme != blobs.DEVICE_AUTH_SCHEME or not key or not self._expiry(nonce, now):
             return ""
         message = blobs.device_login_message(self.hub, nonce)
-        return device if sealing.is_signed(enrolled.member.keys.sign, message, signature) else ""
+        return device if sealing.is_signed(key, message, signature) else ""
 
     def _refusal(self, document: documents.Document, ledger: Ledger, now: float) -> Refused | None:
         if not isinstance(document, Session):

@@ -22,6 +22,7 @@ class ImageUse(Struct, frozen=True, kw_only=True):
     """A workload's use of an image that the hub stores, in one revision of a deployment."""
 
     image_id: str
+    name: str
     deployment: Deployment
     workload: Workload
     role: tuple[str, str, int, str]
@@ -43,6 +44,7 @@ def image_uses(deployment: Deployment) -> Iterator[ImageUse]:
                     continue
                 yield ImageUse(
                     image_id=platform.image_id,
+                    name=image.reference,
                     deployment=deployment,
                     workload=workload,
                     role=(deployment.name, workload.name, position, platform.architecture),

@@ -72,18 +72,18 @@ def open_smallest(
 
 
 def answer_query(store: BlobStore, query: BlobQuery, scope: str) -> BlobQueryResult:
-    """Return the queried images and blobs that a scope may use."""
+    """Return the queried images and blobs that a scope may use, and keep them for a day."""
     sizes, offered = {}, frozenset(query.bases)
 
     def has_base(digest: str) -> bool:
         return digest in offered and store.find_blob(digest, scope) is not None
 
-    for digest in (each for each in query.blobs if store.find_blob(each, scope)):
+    for digest in (each for each in query.blobs if store.renew_blob(each, scope)):
         from hub.blobs import pack_files  # noqa: PLC0415 - it imports zstd
 
         with suppress(FileNotFoundError):
             sizes[digest], _ = pack_files.find_smallest(store, digest, has_base)
-    images = tuple(each for each in query.images if store.has_image(each, scope))
+    images = tuple(each for each in query.images if store.renew_image(each, scope))
     return BlobQueryResult(images=images, pack_sizes=sizes)
 
 

@@ -36,7 +36,13 @@ class MakeDelta(Struct, frozen=True, kw_only=True, tag=True):
     bases: tuple[str, ...]
 
 
-Job = StorePieces | StoreIndex | MakeDelta
+class VerifyFile(Struct, frozen=True, kw_only=True, tag=True):
+    """Verify a layer or an image index. The result is not ``stored`` if it was damaged."""
+
+    digest: str
+
+
+Job = StorePieces | StoreIndex | MakeDelta | VerifyFile
 
 
 class JobRequest(Struct, frozen=True):

@@ -7,29 +7,31 @@
     deltas/HEX/KEY.pack          a cached delta; KEY identifies the bases that were available
     uploads/                     unfinished uploads, as whole packs
     tmp/                         deltas that are being made
+    usage.json                   the garbage collector's record
 
 A blob or image counts only when both of its files exist; the JSON file is written last. Nothing is
 cached in memory. This module does not import zstd, so a hub can run without it.
 """
 
+import fcntl
 import hashlib
 import os
 import shutil
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from edge import files
-from edge.blobs.image_index import Layer
+from edge.blobs.image_index import Layer, is_digest
 from edge.errors import RequestError
 from edge.units import GIB, format_size
 from hub.settings import DEFAULT_BLOBS_MAX
 
-FOLDER = "blobs"
+FOLDER, USAGE_FILE = "blobs", "usage.json"
 DISK_RESERVE_BYTES = GIB
 """The disk space that the store leaves free for the database and the broker."""
 HTTP_INSUFFICIENT_STORAGE = 507
@@ -110,24 +112,78 @@ class BlobStore(Struct, frozen=True):
 
         A fleet-wide operator's pack replaces an existing one, which repairs a damaged file.
         """
-        path, before = self.pack_path(digest), self.find_blob(digest)
-        if before and scope:
-            pack.unlink()
-        else:
-            files.make_folder(path.parent)
-            pack.replace(path)
-            files.sync_folder(path.parent)
-        _write_record(path, StoredBlob(size=size, scopes=_with_scope(before, scope)))
+        with self.lock():
+            path, before = self.pack_path(digest), self.find_blob(digest)
+            if before and scope:
+                pack.unlink()
+            else:
+                files.make_folder(path.parent)
+                pack.replace(path)
+                files.sync_folder(path.parent)
+            _write_record(path, StoredBlob(size=size, scopes=_with_scope(before, scope)))
 
     def add_image(self, image_id: str, layers: tuple[Layer, ...], scope: str, index: bytes) -> None:
         """Store a verified, compressed image index."""
-        path, before = self.index_path(image_id), self.find_image(image_id)
-        files.write(path, index)
-        _write_record(path, StoredImage(layers=layers, scopes=_with_scope(before, scope)))
+        with self.lock():
+            path, before = self.index_path(image_id), self.read_image_record(image_id)
+            files.write(path, index)
+            _write_record(path, StoredImage(layers=layers, scopes=_with_scope(before, scope)))
 
-    def used_bytes(self) -> int:
-        """Return the total size of the store's files."""
-        return sum(each.st_size for _, each in _stat_files(Path(self.folder)))
+    def read_image_record(self, image_id: str) -> StoredImage | None:
+        """Return an image's record, even if its index is missing."""
+        return _read_record(self.index_path(image_id).with_suffix(".json"), StoredImage, "")
+
+    def share_blobs(self, digests: Iterable[str], scopes: frozenset[str]) -> None:
+        """Let more scopes use stored blobs."""
+        for digest in digests:
+            _add_scopes(self.pack_path(digest), self.find_blob(digest), scopes)
+
+    def share_image(self, image_id: str, scopes: frozenset[str]) -> None:
+        """Let more scopes use a stored image."""
+        if image := self.find_image(image_id):
+            self.share_blobs((each.digest for each in image.layers), scopes)
+            _add_scopes(self.index_path(image_id), image, scopes)
+
+    def renew_blob(self, digest: str, scope: str = "") -> bool:
+        """Return whether a blob is stored. If so, it is kept for at least another day."""
+        with self.lock():
+            if is_stored := self.find_blob(digest, scope) is not None:
+                _touch_record(self.pack_path(digest))
+        return is_stored
+
+    def renew_image(self, image_id: str, scope: str = "") -> bool:
+        """Like `renew_blob`, for an image with all of its layers."""
+        with self.lock():
+            if image := self.find_image(image_id, scope):
+                _touch_record(self.index_path(image_id))
+                for layer in image.layers:
+                    _touch_record(self.pack_path(layer.digest))
+            return self.has_image(image_id, scope)
+
+    def list_digests(self, part: str) -> list[str]:
+        """Return the digests that have a record in ``images`` or ``layers``."""
+        digests = (f"sha256:{each.stem}" for each in Path(self.folder, part).glob("*.json"))
+        return sorted(filter(is_digest, digests))
+
+    def remove_blob(self, digest: str) -> None:
+        """Delete a blob with its deltas. The caller holds the `lock`."""
+        self.pack_path(digest).with_suffix(".json").unlink(missing_ok=True)
+        self.pack_path(digest).unlink(missing_ok=True)
+        shutil.rmtree(Path(self.folder, "deltas", _hex(digest)), ignore_errors=True)
+
+    @contextmanager
+    def lock(self) -> Iterator[None]:
+        """Keep other threads and processes from adding, renewing or deleting files."""
+        descriptor = os.open(Path(self.folder).parent, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            yield
+        finally:
+            os.close(descriptor)
+
+    def used_bytes(self, part: str = "") -> int:
+        """Return the total size of the store's files, or of those in one subfolder."""
+        return sum(each.st_size for _, each in _stat_files(Path(self.folder, part)))
 
     def spare_disk_bytes(self) -> int:
         """Return the free disk space beyond the reserve; it may be negative."""
@@ -151,7 +207,7 @@ class BlobStore(Struct, frozen=True):
         else:
             problem = f"the hub's disk would have less than {format_size(DISK_RESERVE_BYTES)} free"
             advice = "free some space there"
-        raise hub_full_error(f"{problem}; {advice}")
+        raise hub_full_error(f"{problem}; {advice} (see `edgectl get images`)")
 
 
 def hub_full_error(problem: str) -> RequestError:
@@ -182,6 +238,16 @@ def _read_record(path: Path, kind: type[RecordT], scope: str) -> RecordT | None:
 
 def _write_record(path: Path, record: _Owned) -> None:
     files.write(path.with_suffix(".json"), msgspec.json.encode(record))
+
+
+def _add_scopes(path: Path, record: _Owned | None, scopes: frozenset[str]) -> None:
+    if record is not None and not scopes <= record.scopes:
+        _write_record(path, structs.replace(record, scopes=record.scopes | scopes))
+
+
+def _touch_record(path: Path) -> None:
+    with suppress(OSError):  # it is missing, or the disk is read-only and nothing can be deleted
+        os.utime(path.with_suffix(".json"))
 
 
 def _stat_files(folder: Path) -> Iterable[tuple[Path, os.stat_result]]:

@@ -26,8 +26,16 @@ from edge.api.blobs import UploadStatus
 from edge.blobs import deltas
 from edge.errors import RequestError, StoreError, WireError
 from edge.units import MIB
-from hub.blobs import jobs, pack_files, uploads
-from hub.blobs.jobs import Job, JobRequest, JobResult, MakeDelta, StoreIndex, StorePieces
+from hub.blobs import jobs, pack_files, scrub, uploads
+from hub.blobs.jobs import (
+    Job,
+    JobRequest,
+    JobResult,
+    MakeDelta,
+    StoreIndex,
+    StorePieces,
+    VerifyFile,
+)
 from hub.blobs.store import BlobStore, hub_full_error
 
 SMALL_JOB_BYTES = 32 * MIB
@@ -68,6 +76,8 @@ def run_job(store: BlobStore, job: Job) -> UploadStatus:
                 return uploads.store_index(store, job)
             case MakeDelta():
                 return make_delta(store, job)
+            case VerifyFile():
+                return UploadStatus(stored=not scrub.remove_if_damaged(store, job.digest))
             case _:
                 assert_never(job)
     except WireError as error:
@@ -78,8 +88,10 @@ def run_job(store: BlobStore, job: Job) -> UploadStatus:
         raise RequestError(503, "not-stored", f"cannot use {store.folder}: {error}") from error
 
 
-def choose_queue(store: BlobStore, job: Job) -> tuple[bool, bool]:
-    """Return whether a job is a delta, and whether it is large."""
+def choose_queue(store: BlobStore, job: Job) -> tuple[bool, bool] | None:
+    """Return whether a job is a delta, and whether it is large. Verifying has its own queue."""
+    if isinstance(job, VerifyFile):
+        return None
     if isinstance(job, MakeDelta):
         blobs = filter(None, map(store.find_blob, (job.digest, *job.bases)))
         return True, sum(each.size for each in blobs) > SMALL_JOB_BYTES

@@ -19,6 +19,7 @@ from msgspec import Struct, structs
 
 from edge import envelope
 from edge.api.alerts import Alerts
+from edge.api.blobs import ImageStore
 from edge.api.hub import HubRow, Result
 from edge.documents import Assignment, Document, Plan
 from edge.errors import ConfigError, StoreError, TrustError, WireError
@@ -80,6 +81,8 @@ class StateWriter:
         self.hubs: tuple[HubRow, ...] = ()
         """The hubs that share the database, as last seen by `hub.leader_election`."""
         self.blobs = blob_store.BlobStore(str(hub_keys.folder / blob_store.FOLDER))
+        self.image_store = ImageStore()
+        """A recent description of `blobs`, for the alerts."""
         self.calls = ReplyBuffers()
         self.adopted = asyncio.Event()
         self.replaced = asyncio.Event()

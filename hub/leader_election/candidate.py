@@ -10,7 +10,7 @@ import asyncio
 import socket
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, closing
+from contextlib import AbstractContextManager, asynccontextmanager, closing, nullcontext
 from dataclasses import dataclass
 from ipaddress import ip_address
 
@@ -20,6 +20,9 @@ from hub import settings
 from hub.api import server
 from hub.api.connections import proxy_protocol
 from hub.api.connections.listener import accept
+from hub.blobs.collector import COLLECTION_INTERVAL, GarbageCollector
+from hub.blobs.store import FOLDER as BLOBS_FOLDER
+from hub.blobs.store import BlobStore
 from hub.intake import adoption
 from hub.intake.writer import StateWriter
 from hub.keys import identity
@@ -116,8 +119,9 @@ class LeaderCandidate:
                     tasks.create_task(heartbeat.run())
                     tasks.create_task(proxy.watch_leader())
                     accepting = tasks.create_task(accept(listener, tasks, proxy.forward))
-                    if not await self._follow(follower, heartbeat):
-                        return False
+                    with self._copying_images(address, heartbeat):
+                        if not await self._follow(follower, heartbeat):
+                            return False
                     state = await asyncio.to_thread(self._begin_term, store, follower)
                     accepting.cancel()
                     await asyncio.wait({accepting})
@@ -129,17 +133,41 @@ class LeaderCandidate:
 
     async def _follow(self, follower: FollowerStateLoader, heartbeat: HubHeartbeat) -> bool:
         """Keep the state in sync until this hub gets the leader lock; return False if stopped."""
-        read_at = -FOLLOWER_SYNC_INTERVAL
+        read_at, collector = -FOLLOWER_SYNC_INTERVAL, GarbageCollector(self._blobs)
         while not heartbeat.has_lock and not self.stop.is_set():
             if time.monotonic() - read_at >= FOLLOWER_SYNC_INTERVAL:
-                self.check(await asyncio.to_thread(follower.sync), time.time())
+                state = await asyncio.to_thread(follower.sync)
+                self.check(state, time.time())
                 read_at, heartbeat.is_eligible = time.monotonic(), True
+                if read_at - collector.collected_at >= COLLECTION_INTERVAL:
+                    await collector.collect(state, self.log)
                 continue
             await heartbeat.wait_for_next_heartbeat()
             leader = roles.find_leader(heartbeat.hubs)
             if not heartbeat.has_lock:
                 self._log_once(f"following {leader.address}" if leader else NO_LEADER_MESSAGE)
         return not self.stop.is_set()
+
+    @property
+    def _blobs(self) -> BlobStore:
+        return BlobStore(str(self.config.state / BLOBS_FOLDER), self.config.blobs_max)
+
+    def _copying_images(
+        self, address: str, heartbeat: HubHeartbeat
+    ) -> AbstractContextManager[None]:
+        """Return a context in which this hub copies the leader's images."""
+        try:
+            from hub.blobs.replication import ImageReplicator  # noqa: PLC0415 - it imports zstd
+        except ImportError as error:
+            self.log(f"cannot copy images from the leader: {error}")
+            return nullcontext()
+
+        def find_leader() -> str:
+            leader = roles.find_leader(heartbeat.hubs)
+            return leader.address if leader else ""
+
+        replicator = ImageReplicator(self._blobs, address, self.log)
+        return replicator.running(identity.load(self.config.state), self.config.url, find_leader)
 
     def _begin_term(self, store: Database, follower: FollowerStateLoader) -> HubState:
         """Start leading: load the rest of the state, and store a new, higher election term."""

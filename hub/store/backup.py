@@ -114,13 +114,13 @@ def restore_backup(
             sqlite.remove_database(database)  # left over from a half-removed hub
             copy.replace(database)
             files.sync_folder(folder)
-    chown_to_folder_owner(folder)
+    chown_to_folder_owner(folder, with_blobs=(folder / "blobs").is_dir())
     files.write(folder / identity.HUB_KEY_FILE, contents[identity.HUB_KEY_FILE])
     chown_to_folder_owner(folder)
     return revoked
 
 
-def chown_to_folder_owner(folder: Path) -> None:
+def chown_to_folder_owner(folder: Path, *, with_blobs: bool = False) -> None:
     """When running as root, change the owner of a folder's files to the owner of the folder.
 
     systemd does not do this if the service user already owns the state folder.
@@ -130,6 +130,9 @@ def chown_to_folder_owner(folder: Path) -> None:
     owner = folder.stat()
     for path in folder.iterdir():
         os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+    for _, folders, names, parent in os.fwalk(folder / "blobs") if with_blobs else ():
+        for name in (*folders, *names):
+            os.chown(name, owner.st_uid, owner.st_gid, dir_fd=parent, follow_symlinks=False)
 
 
 def _revoke_credentials(store: Database, key: str, now: float) -> tuple[str, ...]:

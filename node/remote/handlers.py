@@ -13,6 +13,7 @@ from node.remote import (
     copy_handler,
     describe_handler,
     exec_handler,
+    image_handler,
     job_handler,
     logs_handler,
     ping_handler,
@@ -46,6 +47,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=describe_handler.serve_device_status, targets_container=False
         ),
         "exec": HandlerSpec(serve=exec_handler.serve),
+        "image-out": HandlerSpec(
+            serve=image_handler.send_image, targets_container=False, filters_by_scope=True
+        ),
         "log": HandlerSpec(serve=logs_handler.serve_replica_log),
         "logs": HandlerSpec(serve=logs_handler.serve_device_logs, targets_container=False),
         "port-forward": HandlerSpec(serve=port_forward_handler.serve),

@@ -1,5 +1,6 @@
 """Uploads the images and layers that the hub lacks. It runs before anything is signed."""
 
+import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import BinaryIO
@@ -19,6 +20,7 @@ from edge.text_utils import pluralise
 
 DELTA_MIN_BYTES = 256 << 10
 """Less than this is uploaded whole, because reading the previous image would take longer."""
+SECOND_COPY_TIMEOUT = 60.0
 PUSH_ADVICE = "run `edgectl push` on the machine that built it"
 
 
@@ -53,13 +55,18 @@ class ImageUploader:
                     if image_id in needed:
                         cache.put(image_id, self._load(*needed[image_id]).index.config)
 
-    def upload(self, workloads: Sequence[Workload], deployed: Sequence[Workload]) -> None:
-        """Upload what the hub lacks of the workloads' images; ``deployed`` has the old ones."""
+    def upload(
+        self, workloads: Sequence[Workload], deployed: Sequence[Workload], *, verify: bool = False
+    ) -> None:
+        """Upload what the hub lacks of the workloads' images; ``deployed`` has the old ones.
+
+        With ``verify`` the hub first reads its copies, so that damaged ones are replaced.
+        """
         wanted, old = map(hub_images.stored_platforms, (workloads, deployed))
         if not wanted:
             return
         with closing(self._opened.hub.new_blob_client()) as hub:
-            stored = hub.query(images=wanted).images
+            stored = hub.query(images=wanted, verify=verify).images
             for image, platform in (pair for key, pair in wanted.items() if key not in stored):
                 place = (image.reference, platform.architecture)
                 previous = [
@@ -75,6 +82,7 @@ class ImageUploader:
                 except RequestError as error:
                     message = f"{problem}: {error}; nothing was signed"
                     raise RequestError(error.status, error.reason, message) from error
+            wait_for_second_copy(hub, list(wanted))
 
     def _load(self, image: Image, platform: PlatformImage) -> LocalImage:
         if platform.image_id in self.local_images:
@@ -132,6 +140,22 @@ class ImageUploader:
         with suppress(ImageError):
             return {each: old.open_layer(each) for each in replaced if each in stored}
         return {}
+
+
+def wait_for_second_copy(hub: BlobClient, images: Sequence[str]) -> None:
+    """Wait until a follower hub has the images, or warn that only the leader has them."""
+    result, started = hub.query(images=images), time.monotonic()
+    with progress_bar.show_progress("images") as report:
+        while result.single_copy and result.replicating:
+            if (waited := time.monotonic() - started) > SECOND_COPY_TIMEOUT:
+                break
+            report("copying to a second hub", 1 - len(result.single_copy) / len(images))
+            time.sleep(min(0.05 + waited / 10, 1.0))
+            result = hub.query(images=images)
+    if result.single_copy:
+        count = pluralise(len(result.single_copy), "image")
+        problem = f"only the leader hub has {count} so far: no follower has made a second copy"
+        terminal.print_message(f"warning: {problem}; see `edgectl doctor`")
 
 
 def warn_about_missing_images(opened: Fleet, workloads: Sequence[Workload]) -> None:

@@ -95,6 +95,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         certificate_ends_at=_certificate_expiry(fleet),
         hubs=status.hubs,
         hub_storage=status.storage,
+        image_store=hub.get_image_store(),
         hub_clock=hub.get_hub_time(),
         hub_asks_for=info.asks_for,
         are_hub_keys_backed_up=not info.box,

@@ -17,15 +17,25 @@ from edge.model import Workload
 
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path), required=False)
+@click.option(
+    "--from", "node", metavar="NODE", help="Copy the images that the hub has lost from a device."
+)
 @compose_options
 @global_options
-def push(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> None:
+def push(
+    opts: GlobalOptions, *, file: Path | None, node: str | None, compose: ComposeOptions
+) -> None:
     """Build the images of FILE and upload them to the hub, without deploying them.
 
     This covers `build`, images named localhost/NAME, and `via_hub`. FILE defaults to
     tutti.toml or the Compose file in the current folder. If FILE is a folder, its
     builds are pinned in images.lock for `edgectl apply`.
     """
+    if node is not None:
+        if file is not None:
+            raise click.UsageError("--from copies every missing image; leave out FILE")
+        _push_from_device(opts, node)
+        return
     file, compose = default_file.choose(file, compose)
     with open_fleet(opts.context) as fleet:
         if file.is_dir():
@@ -46,6 +56,19 @@ def push(opts: GlobalOptions, *, file: Path | None, compose: ComposeOptions) -> 
         opts.print_table(rows, ("IMAGE", "ARCH", "IMAGE ID"), [tuple(e.values()) for e in rows])
 
 
+def _push_from_device(opts: GlobalOptions, node: str) -> None:
+    from edge.ctl.build import device_copy  # it imports zstd
+
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        restored = device_copy.restore_images(fleet, node)
+    if opts.is_json:
+        fields = ("image", "architecture", "image_id")
+        opts.print_result([{key: getattr(e, key) for key in fields} for e in restored], "")
+    elif not restored:
+        terminal.print_message("nothing to push: the hub has the images of all current revisions")
+
+
 def _push(
     fleet: Fleet, parsed: tuple[Manifest, ...], labels: hub_images.ExtraLabels
 ) -> list[Workload]:
@@ -56,6 +79,6 @@ def _push(
         workloads = lookup.resolve_workloads(nodes, labels)
         if lookup.uploader is not None:
             before = fleet.ledger.deployments.get(each.name)
-            lookup.uploader.upload(workloads, before.workloads if before else ())
+            lookup.uploader.upload(workloads, before.workloads if before else (), verify=True)
         pushed += workloads
     return pushed

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from edge.api.blobs import ImageRow
 from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl import listing
@@ -18,6 +19,8 @@ from edge.ctl.options import COMPLETE_DEPLOYMENTS, SELECTOR_PARAM, GlobalOptions
 from edge.ctl.output import tables, terminal
 from edge.documents import Deployment
 from edge.errors import RequestError
+from edge.text_utils import join_truncated
+from edge.units import format_size
 
 LABEL_OPTION = click.option(
     "-l",
@@ -32,7 +35,7 @@ LabelSelectors = tuple[Mapping[str, str], ...]
 
 @click.group()
 def get() -> None:
-    """List devices or deployments."""
+    """List devices, deployments or images."""
 
 
 @get.command()
@@ -64,6 +67,26 @@ def nodes(opts: GlobalOptions, *, labels: LabelSelectors, is_watched: bool) -> N
             key=("name",),
         )
         listing.show(opts, view, is_watched=is_watched)
+
+
+@get.command()
+@global_options
+def images(opts: GlobalOptions) -> None:
+    """List the images that the hub stores, what uses them, and how full the store is."""
+    with open_fleet(opts.context) as fleet:
+        store = fleet.hub.get_image_store()
+    head = ("IMAGE", "ARCH", "IMAGE ID", "SIZE", "STATUS", "COPIES", "USED BY")
+    opts.print_table(store, head, map(_image_cells, store.images))
+    if store.limit and not opts.is_json:
+        used, free, limit = map(format_size, (store.used, store.free, store.limit))
+        terminal.print_message(f"{used} used, room for {free} more (blobs_max is {limit})")
+
+
+def _image_cells(row: ImageRow) -> tuple[str, ...]:
+    status = "missing" if not row.stored else "stored" if row.used_by else "unused"
+    users = join_truncated([f"{e.deployment} (revision {e.revision})" for e in row.used_by[::-1]])
+    cells = (row.image, row.architecture, row.image_id[7:19], format_size(row.size), status)
+    return tuple(each or "-" for each in (*cells, str(row.copies), users))
 
 
 @get.command()

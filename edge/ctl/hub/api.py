@@ -18,6 +18,7 @@ from edge import documents, envelope, files
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
+from edge.api.blobs import ImageStore
 from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
 from edge.api.calls import Inbound, Outbound
@@ -125,6 +126,11 @@ class HubClient:
         """Return the hub's instances and storage status; empty if the hub is too old to say."""
         reply = self._get_raw("/v1/hubs")
         return hub_api.Hubs() if reply.status == HTTP_NOT_FOUND else _decode(reply, hub_api.Hubs)
+
+    def get_image_store(self) -> ImageStore:
+        """Return the hub's images and its room for more; empty if the hub is too old for images."""
+        reply = self._get_raw("/v1/images")
+        return ImageStore() if reply.status == HTTP_NOT_FOUND else _decode(reply, ImageStore)
 
     def list_device_packages(self) -> tuple[str, ...]:
         """Return the edge-node packages that the hub offers for download, if any."""

@@ -45,6 +45,8 @@ HUB_ALERT_KINDS = frozenset(
     {
         "hub-write-failed",
         "hub-disk-filling",
+        "image-missing",
+        "image-store-filling",
         "alert-config-invalid",
         "notifications-failing",
         "dashboard-down",

@@ -1,0 +1,84 @@
+"""Copies the images that the hub has lost from a device. Everything is verified on the way."""
+
+import io
+import tempfile
+from contextlib import closing
+
+from edge.api.blobs import ImageRow
+from edge.blobs import image_index, packs
+from edge.blobs.hub_client import BlobClient
+from edge.ctl.build import upload
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import progress_bar, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.remote import call_client
+from edge.ctl.remote.stream import DeviceStream
+from edge.errors import ImageError, Unreachable, WireError
+from edge.remote.bodies import ImageRequest
+from edge.text_utils import join_truncated
+
+IDLE_TIMEOUT = 120.0
+INDEX_MAX_BYTES = 2 * image_index.CONFIG_MAX_BYTES
+
+
+class _StreamReader:
+    """Reads a remote call like a file."""
+
+    def __init__(self, stream: DeviceStream) -> None:
+        self._stream, self._chunk = stream, io.BytesIO()
+
+    def read(self, size: int, /) -> bytes:
+        if not (part := self._chunk.read(size)):
+            self._chunk = io.BytesIO(self._stream.take(IDLE_TIMEOUT) or b"")
+            part = self._chunk.read(size)
+        return part
+
+
+def restore_images(fleet: Fleet, node: str) -> list[ImageRow]:
+    """Copy the missing images that a device has; raise if a current one is still missing."""
+    call_client.verify_enrolment(fleet, node)
+    restored, lost = [], []
+    with closing(fleet.hub.new_blob_client()) as hub:
+        for row in fleet.hub.get_image_store().images:
+            if row.stored and (not row.current or hub.query([row.image_id], verify=True).images):
+                continue
+            name = f"{row.image} ({row.architecture}, {row.image_id[7:19]})"
+            try:
+                _copy_image(fleet, hub, node, row)
+            except TimeoutError as error:
+                raise Unreachable(f"{node} stopped sending {name}; try again") from error
+            except (CommandExit, WireError) as error:
+                if getattr(error, "code", None) in {ExitCode.UNREACHABLE, ExitCode.TIMED_OUT}:
+                    raise
+                terminal.print_message(f"warning: cannot copy {name}: {error}")
+                lost += [name] if row.current else []
+            else:
+                terminal.print_message(f"{name}: copied from {node}")
+                restored.append(row)
+        upload.wait_for_second_copy(hub, [each.image_id for each in restored])
+    if lost:
+        advice = f"try another device, or {upload.PUSH_ADVICE}"
+        raise ImageError(f"the hub still lacks {join_truncated(lost)}; {advice}")
+    return restored
+
+
+def _copy_image(fleet: Fleet, hub: BlobClient, node: str, row: ImageRow) -> None:
+    def call(layer: str = "") -> DeviceStream:
+        request = ImageRequest(image_id=row.image_id, layer=layer)
+        return call_client.open_call(fleet, node, "image-out", request)
+
+    with call() as stream:
+        data = stream.read_all(INDEX_MAX_BYTES, IDLE_TIMEOUT)
+    index = image_index.decode_index(data, row.image_id)
+    sizes = {each.digest: each.size for each in index.layers}
+    stored = hub.query(blobs=sizes, verify=True).pack_sizes
+    with progress_bar.show_progress(row.image) as report:
+        for digest, size in ((key, size) for key, size in sizes.items() if key not in stored):
+            with tempfile.TemporaryFile() as file:
+                with call(digest) as stream:
+                    pieces = packs.unpack(_StreamReader(stream), {}, size)
+                    for part in packs.verify(pieces, digest, size):
+                        file.write(part)
+                        report(f"copying layer {digest[7:19]} from {node}", file.tell() / size)
+                hub.upload_blob(digest, file)
+    hub.upload_index(index)

@@ -1,0 +1,58 @@
+"""Copies the blob store to and from a folder beside a backup file."""
+
+import os
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+from edge import files
+from edge.errors import StoreError
+from hub.blobs.store import USAGE_FILE
+
+_HEX = "[0-9a-f]" * 64
+_PATTERNS = (f"layers/{_HEX}.pack", f"images/{_HEX}.index", f"layers/{_HEX}.json")
+_PATTERNS += (f"images/{_HEX}.json", USAGE_FILE)  # a record counts only after its data
+
+
+def blobs_folder(backup_file: Path) -> Path:
+    """Return the folder that has a backup's images."""
+    return backup_file.with_name(f"{backup_file.name}.blobs")
+
+
+def copy_store(source: Path, target: Path, *, is_mirror: bool) -> None:
+    """Copy the files that ``target`` lacks. A mirror also follows changes and deletions."""
+    try:
+        files.make_folder(target)
+        names = _list_files(source)
+        for name in names:
+            old, new = target / name, source / name
+            with suppress(FileNotFoundError):  # the running hub has deleted it
+                if not old.exists() or (is_mirror and _version(old) != _version(new)):
+                    _copy_file(new, old)
+        for name in set(_list_files(target)).difference(names) if is_mirror else ():
+            (target / name).unlink()
+    except OSError as error:
+        advice = "check the folder and its free space, and run the command again"
+        raise StoreError(f"cannot copy the images to {target}: {error}; {advice}") from error
+
+
+def _list_files(folder: Path) -> list[Path]:
+    return [each.relative_to(folder) for pattern in _PATTERNS for each in folder.glob(pattern)]
+
+
+def _version(path: Path) -> tuple[int, int]:
+    return path.stat().st_size, path.stat().st_mtime_ns
+
+
+def _copy_file(source: Path, target: Path) -> None:
+    files.make_folder(target.parent)
+    temporary = target.with_name(".copying")
+    try:
+        temporary.unlink(missing_ok=True)
+        shutil.copy2(source, temporary)
+        with temporary.open("rb") as file:
+            os.fsync(file.fileno())
+        temporary.replace(target)
+    finally:
+        temporary.unlink(missing_ok=True)
+    files.sync_folder(target.parent)
