@@ -70,6 +70,7 @@ PARTS = {
         integration("compose_privileges swarm_stack"),
     ),
     "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
+    "image-store": Part(3, "the hub's images: followers, backups", integration("image_store")),
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(

@@ -10,8 +10,8 @@ from edge.errors import StoreError
 from hub.blobs.store import USAGE_FILE
 
 _HEX = "[0-9a-f]" * 64
-_PATTERNS = (f"layers/{_HEX}.pack", f"images/{_HEX}.index", f"layers/{_HEX}.json")
-_PATTERNS += (f"images/{_HEX}.json", USAGE_FILE)  # a record counts only after its data
+_PATTERNS = (f"layers/{_HEX}.pack", f"images/{_HEX}.index", f"*/{_HEX}.json", USAGE_FILE)
+"""The files to copy; the records come after their data."""
 
 
 def blobs_folder(backup_file: Path) -> Path:

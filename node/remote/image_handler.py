@@ -8,7 +8,7 @@ from contextlib import suppress
 from edge.errors import StoreError, TrustError
 from edge.remote.bodies import ImageRequest
 from edge.remote.permission import RemoteCallTarget
-from node.remote.call import RemoteCall, assigned_replicas
+from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 
 EXPORT_COMMAND = (sys.executable, "-Pm", "node.images.export")
@@ -46,11 +46,10 @@ async def send_image(call: RemoteCall, stream: CallStream) -> None:
 
 
 def _workloads_using(call: RemoteCall, image_id: str) -> list[RemoteCallTarget]:
-    workloads = [(each.deployment, each.workload) for each in assigned_replicas(call.context)]
-    workloads += [(e.name, w) for e in call.context.agent.revisions.values() for w in e.workloads]
     return [
-        RemoteCallTarget(deployment=deployment, workload=workload)
-        for deployment, workload in workloads
+        RemoteCallTarget(deployment=revision.name, workload=workload)
+        for revision in call.context.agent.revisions.values()
+        for workload in revision.workloads
         for image in workload.images
         if image.on_hub and any(each.image_id == image_id for each in image.platforms)
     ]

@@ -96,6 +96,25 @@ def test_a_dockerfile_runs_on_every_device(lab, edgectl):
     wait_for_page(lab, 8080, "app")
 
 
+def test_a_lost_image_comes_back_from_a_device_or_the_builder(lab, edgectl):
+    folder, blobs = lab.folder / "app", lab.layout.hub.state / "blobs"
+
+    def is_stored():
+        (row,) = json.loads(edgectl(folder, "get", "images", "-o", "json").stdout)["images"]
+        return row["stored"]
+
+    for part in ("images", "layers"):
+        shutil.rmtree(blobs / part)
+    assert not is_stored()
+    assert "push --from" in edgectl(folder, "doctor", code=1).stdout
+    edgectl(folder, "push", "--from", "n9", code=ExitCode.NOT_FOUND)
+    edgectl(folder, "push", "--from", "n2", EDGE_BUILDER="none")
+    assert is_stored()
+    next(blobs.glob("layers/*.pack")).write_bytes(b"damaged")
+    assert uploaded(edgectl(folder, "push"))
+    assert "localhost/" in edgectl(folder, "get", "images").stdout
+
+
 def test_an_unchanged_build_is_no_new_revision(lab, edgectl):
     assert not uploaded(edgectl(lab.folder / "app", "deploy"))
     assert revision(lab, "app") == 1

@@ -33,7 +33,7 @@ def client(hub):
 def deploy(hub, *layers):
     with client(hub) as blobs:
         image_id = push(blobs, *layers)
-    hub.accept(deployment("web", 1, image_id))
+    hub.accept(real_hub.deployment(workloads=deployment("web", 1, image_id).workloads))
     return image_id
 
 

@@ -83,7 +83,7 @@ def test_a_dropped_revision_stays_while_a_device_reports_it(hub):
     old, new = (push(hub.operator(), layer(each)) for each in (b"old", b"new"))
     assert not hub.submit(deployment("web", 1, old))
     collect(hub)
-    offline_hub.report(hub.writer, N1, replicas=(builders.status("web/web.0"),))
+    offline_hub.report(hub.writer, N1, replicas=(builders.status("web/web.1"),))
     for revision in range(2, HISTORY_LIMIT + 2):
         assert not hub.submit(deployment("web", revision, new))
     collect(hub, DAY, collector=GarbageCollector(hub.writer.blobs))  # as after a restart
