@@ -18,12 +18,12 @@ from edge.model import Workload
 @click.command()
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @click.option(
-    "--from", "node", metavar="NODE", help="Copy the images that the hub has lost from a device."
+    "--from", "source", metavar="NODE", help="Copy the images that the hub has lost from a device."
 )
 @compose_options
 @global_options
 def push(
-    opts: GlobalOptions, *, file: Path | None, node: str | None, compose: ComposeOptions
+    opts: GlobalOptions, *, file: Path | None, source: str | None, compose: ComposeOptions
 ) -> None:
     """Build the images of FILE and upload them to the hub, without deploying them.
 
@@ -31,10 +31,10 @@ def push(
     tutti.toml or the Compose file in the current folder. If FILE is a folder, its
     builds are pinned in images.lock for `edgectl apply`.
     """
-    if node is not None:
+    if source is not None:
         if file is not None:
             raise click.UsageError("--from copies every missing image; leave out FILE")
-        _push_from_device(opts, node)
+        _push_from_device(opts, source)
         return
     file, compose = default_file.choose(file, compose)
     with open_fleet(opts.context) as fleet:
