@@ -75,6 +75,8 @@ class ImageUploader:
                 local = self._load(image, platform)
                 problem = f"cannot upload {image.reference}"
                 try:
+                    if verify:
+                        hub.query(blobs=(each.digest for each in local.index.layers), verify=True)
                     self._upload_image(hub, local, place, previous)
                 except TemporaryError as error:
                     advice = "nothing was signed; run the command again to resume"
