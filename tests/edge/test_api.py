@@ -74,6 +74,8 @@ def scalar_example(kind: inspect.Type) -> Any:
             return kind.values[0]
         case inspect.IntType() | inspect.FloatType():
             return kind.ge or 1
+        case inspect.StrType(pattern=str(pattern)) if "sha256:" in pattern:
+            return "sha256:" + "a" * 64
         case inspect.StrType():
             return "a" * 42 + "0"  # a name, and a key
     return {inspect.BoolType: True, inspect.BytesType: "AAAA"}[type(kind)]
