@@ -19,7 +19,7 @@ from tests.support.labs import wait
 pytestmark = pytest.mark.long
 MANIFEST = 'name = "app"\n[workload.web]\nbuild = "."\nports = ["8080:80"]\n'
 DOCKERFILE = f'FROM {BASE_IMAGE}\nSTOPSIGNAL SIGKILL\nCOPY run.sh /\nCMD ["sh", "/run.sh"]\n'
-SCRIPT = "echo started {0}; mkdir /www; echo {0} >/www/index.html; exec httpd -f -p 80 -h /www\n"
+SCRIPT = "echo started {0}; echo {0} >/www/index.html; exec httpd -f -p 80 -h /www\n"
 COMPOSE = """\
 name: large
 services:
@@ -125,7 +125,7 @@ def test_a_crashing_program_shows_its_log_and_can_be_fixed(watcher):
 
 
 def test_a_newer_change_cancels_the_build(watcher):
-    slow = DOCKERFILE + "RUN --network=none echo slow$((1+1)); sleep 987\n"
+    slow = DOCKERFILE + "RUN echo slow$((1+1)); sleep 987\n"
     watcher.save("Dockerfile", slow, "slow2")
     (watcher.folder / "Dockerfile").write_text(DOCKERFILE)
     watcher.publish("overtaken")

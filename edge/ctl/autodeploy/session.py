@@ -12,6 +12,7 @@ from edge.ctl.autodeploy import sources, steps
 from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.steps import Accepted, Loaded, Retry, WatchOptions
 from edge.ctl.autodeploy.workers import Worker
+from edge.ctl.build import engine
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.output import terminal
@@ -124,6 +125,9 @@ class WatchSession:
                     if self._logs is not None and message.name != self._name:
                         self._logs.stop()
                     self._name, self._problem = message.name, ""
+                    if any(each.ignore_files for each in self._sources):
+                        with suppress(ConfigError):  # later children inherit the cached result
+                            engine.find_engine(os.environ)
                 case Retry():
                     if message.problem != self._problem:
                         terminal.print_message(f"{message.problem}; retrying")

@@ -7,6 +7,7 @@ import tempfile
 from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 
 import msgspec
@@ -122,14 +123,18 @@ class Engine(msgspec.Struct, frozen=True):
 
 def find_engine(environment: Mapping[str, str]) -> Engine:
     """Return the builder in `BUILDER_VARIABLE`, or else the first one that works."""
-    chosen = environment.get(BUILDER_VARIABLE, "")
+    return _find_engine(environment.get(BUILDER_VARIABLE, ""), environment.get("PATH"))
+
+
+@cache  # `podman info` takes half a second, which `deploy --watch` should not pay for each save
+def _find_engine(chosen: str, search_path: str | None) -> Engine:
     problems = []
     for name in (chosen,) if chosen else INFO_ARGUMENTS:
         kind = next((each for each in INFO_ARGUMENTS if each in Path(name).name), "")
         if not kind:
             advice = "set it to podman, docker or buildah, or to the path of one"
             raise ConfigError(f"cannot use {BUILDER_VARIABLE}={name}: {advice}")
-        program = shutil.which(name, path=environment.get("PATH"))
+        program = shutil.which(name, path=search_path)
         if program is None:
             problems.append(f"{name} is not installed")
             continue
