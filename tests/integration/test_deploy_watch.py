@@ -20,6 +20,7 @@ pytestmark = pytest.mark.long
 MANIFEST = 'name = "app"\n[workload.web]\nbuild = "."\nports = ["8080:80"]\n'
 DOCKERFILE = f'FROM {BASE_IMAGE}\nSTOPSIGNAL SIGKILL\nCOPY run.sh /\nCMD ["sh", "/run.sh"]\n'
 SCRIPT = "echo started {0}; echo {0} >/www/index.html; exec httpd -f -p 80 -h /www\n"
+SLEEP = f"987.{os.getpid()}"
 COMPOSE = """\
 name: large
 services:
@@ -125,10 +126,11 @@ def test_a_crashing_program_shows_its_log_and_can_be_fixed(watcher):
 
 
 def test_a_newer_change_cancels_the_build(watcher):
-    slow = DOCKERFILE + "RUN echo slow$((1+1)); sleep 987\n"
+    slow = DOCKERFILE + f"RUN echo slow$((1+1)); sleep {SLEEP}\n"
     watcher.save("Dockerfile", slow, "slow2")
     (watcher.folder / "Dockerfile").write_text(DOCKERFILE)
     watcher.publish("overtaken")
+    assert SLEEP not in podman_box.run("ps", "-eo", "args")
 
 
 def test_a_change_during_a_hub_outage_is_deployed_afterwards(lab, watcher):

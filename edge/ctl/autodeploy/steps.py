@@ -138,7 +138,7 @@ def _load(options: WatchOptions, send: Send) -> Manifest:
                 folder.check_file_deployable_alone(options.file, fleet.context.fleet)
     finally:
         found = {Source(str(each)) for each in (options.file.absolute(), *read)}
-        found.update(sources.build_sources(parsed) if parsed else ())
+        found.update(() if parsed is None else sources.build_sources(parsed))
         send(Loaded(frozenset(found), is_complete=parsed is not None))
     return parsed
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from edge.ctl.build import lab_registries, local_images
+from edge.ctl.build import cancellation, lab_registries, local_images
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
@@ -93,7 +93,7 @@ class Engine(msgspec.Struct, frozen=True):
                     output.append(line.decode(errors="replace").rstrip())
                     terminal.print_message(f"  {output[-1]}")
             except BaseException:
-                process.terminate()
+                cancellation.cancel_build(process)
                 raise
         if process.returncode:
             advice = "see its output above"

@@ -19,6 +19,14 @@ def test_the_copy_is_the_same_revision_in_an_old_schema():
     assert is_revision_unchanged(revision, compatible.without_copy(revision))
 
 
+def test_a_temporary_revision_has_a_copy_and_gives_way_to_a_regular_one():
+    revision, warning = add_copy(a.deployment(temporary=True), a.signed)
+    assert compatible.embedded_copy(revision)
+    assert not warning
+    assert is_revision_unchanged(a.deployment(), revision)
+    assert not is_revision_unchanged(revision, a.deployment())
+
+
 def test_a_revision_that_old_devices_can_read_gets_no_copy():
     assert add_copy(a.deployment(), a.signed) == (a.deployment(), "")
 
