@@ -105,12 +105,23 @@ def build_deb(
     return deb
 
 
+def python_dependencies(package: DebianPackage, wheel: Path) -> frozenset[str]:
+    """Return the names of the distributions that a package needs.
+
+    Tutti's own requirements come from its wheel, because the installed metadata may be older.
+    """
+    (tutti,) = metadata.distributions(path=[str(wheel)])
+
+    def requirements(name: str) -> list[str]:
+        return (tutti.requires if name == tutti.name else metadata.requires(name)) or []
+
+    return locks.transitive_dependencies(tutti.name, package.extra, requirements)
+
+
 def _create_venv(package: DebianPackage, arch: Architecture, wheel: Path, home: Path) -> None:
     site = home / SITE_PACKAGES
     site.mkdir(parents=True)
-    names = locks.transitive_dependencies(
-        "tutti-edge", package.extra, lambda each: metadata.requires(each) or ()
-    )
+    names = python_dependencies(package, wheel)
     lock = home.parent / "lock"
     requirements = (SOURCE_ROOT / "requirements.lock").read_text()
     lock.write_text(locks.filter_lock_file_entries(requirements, names))

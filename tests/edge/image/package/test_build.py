@@ -5,6 +5,7 @@ import socket
 import subprocess
 import sys
 import sysconfig
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -162,3 +163,11 @@ def test_checksums_are_in_sha256sum_format(tmp_path):
     )
     assert result.returncode == 0
     assert text.count("\n") == 2
+
+
+def test_dependencies_come_from_the_wheel_and_not_from_the_installed_metadata(tmp_path):
+    wheel = tmp_path / "tutti.whl"
+    with zipfile.ZipFile(wheel, "w") as archive:
+        fields = "Name: tutti-edge\nRequires-Dist: tomli; extra == 'node'\n"
+        archive.writestr("tutti_edge-1.dist-info/METADATA", fields)
+    assert build.python_dependencies(NODE_PACKAGE, wheel) == {"tomli"}
