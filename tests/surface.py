@@ -46,6 +46,7 @@ TYPES = (
     "edge.manifest.fields.Place",
     "edge.manifest.fields.Source",
     "edge.manifest.swarm.SwarmPlacement",
+    "edge.model.folders.FolderArchive",
     "edge.model.folders.FolderEntry",
     "edge.rollout.strategies.StrategyName",
 )
