@@ -18,6 +18,7 @@ from tests.bench.measure import BenchFailed
 BENCHES = {
     "deploy": "time to deploy three containers, compared with Podman and Swarm",
     "compose": "time until a five-service stack answers, compared with Docker Compose",
+    "shipping": "uplink traffic and memory use of image updates, compared with registry pulls",
     "crash": "time to recover from kill -9 of a container",
     "reach": "round-trip latency of edgectl exec",
     "net": "connection rate to a service, on one device and across devices",

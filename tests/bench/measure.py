@@ -217,7 +217,7 @@ def _verdict(target: Target) -> str:
 
 
 def _number(value: float, unit: str) -> str:
-    digits = {"s": 3, "ms": 0, "MiB": 1, "MB": 2, "×": 2, "%": 2, "kbit/s": 3}.get(unit, 0)
+    digits = {"s": 3, "ms": 0, "MiB": 1, "MB": 2, "kB": 1, "×": 2, "%": 2, "kbit/s": 3}.get(unit, 0)
     return f"{value:.{digits}f} {unit}" if unit != "×" else f"{value:.{digits}f}×"
 
 
