@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from tests.soak import checks, images
+from tests.soak import checks, images, transfers
 from tests.soak.application import DEPLOYMENTS, NAMES
 from tests.soak.observations import MESSAGES, Audit
 from tests.soak.session import FAILED_ROLLOUT, Session, SoakError
@@ -145,6 +145,24 @@ def long_power_cut(session: Session, role: str) -> None:
     _cut_power(session, role, lambda: _wait_for_long_outage(session))
 
 
+def cut_power_during_transfer(session: Session, _: str) -> None:
+    """Cut the power of the only device that needs an image, while it downloads the image."""
+    with transfers.deploy_slowly(session, replicas=1) as transfer:
+        _cut_device_power(session, transfer.device, transfer.confirm_interrupted)
+
+
+def lose_fetching_device(session: Session, _: str) -> None:
+    """Leave the device that downloads for the site off until the others run the image."""
+    with transfers.deploy_slowly(session, replicas=len(session.fleet.devices)) as transfer:
+
+        def stay_off() -> None:
+            transfer.confirm_interrupted()
+            others = set(session.fleet.devices) - {transfer.device}
+            session.wait(lambda: others <= transfers.healthy_devices(session), "another download")
+
+        _cut_device_power(session, transfer.device, stay_off)
+
+
 def long_bad_update(session: Session, deployment: str) -> None:
     """Leave a broker that cannot start in place until check 4 applies, then undo the update."""
     session.deploy_broken(deployment, is_broken=True)
@@ -158,7 +176,10 @@ def _drain(session: Session, device: str, *options: str, code: int) -> None:
 
 
 def _cut_power(session: Session, role: str, stay_off: Callable[[], None]) -> None:
-    device = session.find_device(role)
+    _cut_device_power(session, session.find_device(role), stay_off)
+
+
+def _cut_device_power(session: Session, device: str, stay_off: Callable[[], None]) -> None:
     session.fleet.power_off(device)
     session.clients.drop_stream(device)
     stay_off()
@@ -216,10 +237,15 @@ KINDS = {
     "hub-restart": Kind(restart_hub, is_seamless=True),
     "link-break": Kind(break_link, DEVICES),
     "power-cut": Kind(cut_power, DEVICES),
+    "transfer-power-cut": Kind(cut_power_during_transfer, weight=1),
+    "transfer-device-loss": Kind(lose_fetching_device, weight=1),
     "long-power-cut": Kind(long_power_cut, ("db", "broker"), weight=0, is_long_outage=True),
     "long-bad-update": Kind(long_bad_update, ("broker",), weight=0, is_long_outage=True),
 }
-FIRST_HALF_ONLY = frozenset({"hub-restart", "daemon-restart:other", "power-cut:other"})
+FIRST_HALF_ONLY = frozenset(
+    {"hub-restart", "daemon-restart:other", "power-cut:other"}
+    | {"transfer-power-cut", "transfer-device-loss"}  # they can hit any device
+)
 """The hub and one device then run long enough for check 5 to see a leak in their process."""
 
 

@@ -38,6 +38,15 @@ class Fleet(Protocol):
     def power_on(self, device: str) -> None:
         """Boot a device. It need not be ready when this returns."""
 
+    def limit_hub_rate(self, bytes_per_second: int | None) -> None:
+        """Limit how fast the hub sends, or remove the limit."""
+
+    def bytes_from_hub(self) -> Mapping[str, int]:
+        """Return device → the bytes that it has received on its open connections to the hub."""
+
+    def remove_image(self, device: str, repository: str) -> bool:
+        """Remove a repository's images from a device; return False if one is still in use."""
+
     def sample_resources(self) -> Mapping[tuple[str, str], int]:
         """Return (owner, metric) → value; see `tests.soak.resources`."""
 

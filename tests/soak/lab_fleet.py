@@ -1,12 +1,13 @@
 """A lab as the fleet of the soak test."""
 
+import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from edge.ctl.lab.lab_fleet import HUB_PROGRAM, NODE_PROGRAM, LabFleet
+from edge.ctl.lab.lab_fleet import HUB_PORT, HUB_PROGRAM, NODE_PROGRAM, LabFleet
 from edge.lab.controller import LabController
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.soak import resources
@@ -48,6 +49,25 @@ class SoakLab:
 
     def power_on(self, device: str) -> None:
         self._lab.lab("boot", device)
+
+    def limit_hub_rate(self, bytes_per_second: int | None) -> None:
+        limit = f"add dev eth0 root tbf rate {bytes_per_second}bps burst 32k latency 100ms"
+        self._shell(
+            HUB_MACHINE_NAME, f"tc qdisc {limit if bytes_per_second else 'del dev eth0 root'}"
+        )
+
+    def bytes_from_hub(self) -> dict[str, int]:
+        sockets = self._shell(HUB_MACHINE_NAME, f"ss -tinHO state established sport = :{HUB_PORT}")
+        counts = re.findall(r"([\d.]+)]?:\d+ [^:]*wscale.* bytes_acked:(\d+)", sockets)
+        return {
+            device: sum(int(count) for peer, count in counts if peer == address)
+            for device, address in self.devices.items()
+        }
+
+    def remove_image(self, device: str, repository: str) -> bool:
+        listing = f"podman images --quiet {repository}"
+        script = f"{listing} | xargs -r podman rmi >/dev/null 2>&1; {listing}"
+        return not self._shell(device, script).strip()
 
     def sample_resources(self) -> resources.Sample:
         hub = self._layout.hub

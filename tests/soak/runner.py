@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Sequence
 
-from tests.soak import application, checks, clients, events, images
+from tests.soak import application, checks, clients, events, images, transfers
 from tests.soak.fleet import Fleet
 from tests.soak.observations import Observations
 from tests.soak.session import Session, SoakError
@@ -31,6 +31,8 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
         # The clients start first: a UDP sender must be heard by a receiver that comes later.
         with session.clients.running():
             try:
+                if any(event.startswith("transfer-") for event in sequence):
+                    transfers.upload_image(session)
                 _deploy(session)
                 for number, event in enumerate(sequence, start=1):
                     if time.monotonic() > stop_at:
