@@ -14,10 +14,9 @@ from tests.support import download_cache
 
 APP = Path(__file__).with_name("shipping_app")
 OLD_NUMPY, NEW_NUMPY = "numpy==2.2.5", "numpy==2.2.6"
-MIRROR = "http://deb.debian.org/debian"
-MAIN = (f"deb {MIRROR} bookworm main",)
-UPDATES = (f"deb {MIRROR} bookworm-updates main", f"deb {MIRROR}-security bookworm-security main")
-BASES = {"old": MAIN, "new": MAIN + UPDATES}
+MAIN_ONLY = """--setup-hook=sed -i -E '/bookworm-(updates|security)/d' "$1/etc/apt/sources.list" """
+BASES = {"old": (MAIN_ONLY,), "new": ()}
+"""Options of mmdebstrap, whose default sources include Debian's updates and security updates."""
 SLIM = ("/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "/usr/share/info/*")
 """What Debian's slim images leave out."""
 SERVER = """\
@@ -54,8 +53,8 @@ def _download(folder: Path) -> None:
     measure.run((*pip, NEW_NUMPY))
     options = ("--variant=minbase", "--include=python3,python3-pip")
     options += tuple(f"--dpkgopt=path-exclude={each}" for each in SLIM)
-    for name, sources in BASES.items():
-        measure.run(("mmdebstrap", *options, "bookworm", str(folder / f"{name}.tar"), *sources))
+    for name, more in BASES.items():
+        measure.run(("mmdebstrap", *options, *more, "bookworm", str(folder / f"{name}.tar")))
 
 
 def write_context(folder: Path, downloads: Path) -> None:
