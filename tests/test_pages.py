@@ -64,7 +64,7 @@ def test_each_toml_example_parses(place: str, text: str) -> None:
     if "name = " not in text.partition("[")[0]:
         missing = WHOLE if "[workload." not in text else WHOLE.partition("[")[0]
         text = missing + text
-    if "image = " not in text and "disk = " not in text:
+    if not any(f"{key} = " in text for key in ("image", "disk", "build")):
         text = text.replace("]\n", ']\nimage = "registry.example/web:1"\n', 1)
     assert manifest.parse(text, file=place).workloads
 

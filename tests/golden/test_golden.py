@@ -22,8 +22,12 @@ ACCEPTED = sorted(FOLDER.glob("[0-9]*.json"))
 REFUSED = sorted(FOLDER.glob("refused-*.json"))
 UNOPENED = sorted(FOLDER.glob("unopened-*.json"))
 REASONS = typing.get_args(RejectReason)
-# Decided elsewhere than in `judge`: when a secret is opened, and on the device.
-ELSEWHERE = {"not-sealed-to-us", "re-wrapped", "takes-away", "out-of-limits", "not-stored"}
+# Decided elsewhere than in `judge`: when a secret is opened, on the device, and by the image store.
+ELSEWHERE = {
+    *("not-sealed-to-us", "re-wrapped"),
+    *("takes-away", "out-of-limits", "not-stored"),
+    "missing-image",
+}
 
 
 def story() -> Ledger:
