@@ -77,6 +77,7 @@ def idle_daemons(revision: str = "") -> tuple[float, ...]:
             measure.run((*git, str(measure.ROOT), "clone", "--quiet", "--shared", ".", str(root)))
         measure.run((*git, str(root), "checkout", "--quiet", "--detach", commit))
     environment = {**os.environ, "PYTHONPATH": str(root)}
+    environment.pop("EDGE_LAB_PODMAN", None)  # old revisions ignore it, and both must be alike
     output = measure.run((sys.executable, "-P", __file__), env=environment, cwd=root)
     return tuple(json.loads(output))
 
