@@ -426,9 +426,11 @@ class _Daemon:
             self.agent.facts = facts.ignore_small_free_disk_change(before, current)
 
     def _report_facts(self) -> None:
-        """Trigger a status report, which also performs the postponed hardware and port scan."""
-        self._facts_later = None
-        self.report_due.set()
+        """Perform the postponed hardware and port scan, and report only if it finds a change."""
+        self._facts_later, before = None, self.agent.facts
+        self._refresh_facts()
+        if self.agent.facts != before:
+            self.report_due.set()
 
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""

@@ -27,6 +27,7 @@ from node.images.registry_proxy.messages import (
     ServeLayerRequest,
 )
 from node.images.registry_proxy.process import RegistryProxyProcess
+from node.images.registry_proxy.progress import PROGRESS_INTERVAL
 from node.images.signature_policy import SignaturePolicy
 from node.images.source_config import Claim, ClaimHook, HubSourceConfig, SourceConfig
 
@@ -34,6 +35,8 @@ LOCAL_REGISTRY = "localhost"
 """The registry in the reference of a built or local image, which no registry has."""
 LAYER_ATTEMPTS_MAX = 12
 """Pulls of one layer before the reconciler's backoff applies. Each rules out a source."""
+PROGRESS_DELAY, PROGRESS_POLL_INTERVAL = 2.0, 0.5
+"""Seconds until a pull shows its first progress message, and between checks for a new one."""
 
 
 class ImagePuller(Struct, kw_only=True):
@@ -65,26 +68,21 @@ class ImagePuller(Struct, kw_only=True):
     """Image ID → bytes needed, for pulls that did not fit on the disk."""
     suspect_images: set[str] = field(default_factory=set)
     """The IDs of stored images in which a pull found a corrupt layer."""
+    progress: dict[str, str] = field(default_factory=dict)
+    """Image ID → the progress message of a slow pull."""
     _retry_now: set[str] = field(default_factory=set)
     _waiting: dict[str, str] = field(default_factory=dict)
     """Image ID → the progress message while its pull waits for a neighbour."""
+    _progress_timers: dict[str, asyncio.TimerHandle] = field(default_factory=dict)
     _finished_layers: int = 0
     _layer_locks: WeakValueDictionary[str, asyncio.Lock] = field(
         default_factory=WeakValueDictionary
     )
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
     """Image ID → its reference, and the registry login with which the pull failed."""
-    _open: dict[str, str] = field(default_factory=dict)
-    """Image ID → the ID of its running request to the registry proxy."""
 
     def __post_init__(self) -> None:
         self.proxy.on_warning = self._on_warning
-
-    @property
-    def progress(self) -> dict[str, str]:
-        """Return a progress message for each slow pull, by image ID."""
-        messages = {image: self.proxy.progress(ident) for image, ident in self._open.items()}
-        return {image: text for image, text in (messages | self._waiting).items() if text}
 
     def pop_retryable_images(self) -> frozenset[str]:
         """Return the images whose pull failed and whose registry login has since changed.
@@ -129,9 +127,9 @@ class ImagePuller(Struct, kw_only=True):
             return
         folder = partial.download_folder(self.folder, image)
         request = replace(self._with_sources(pull, request), partial=str(folder))
-        self._open[image] = request.id
         self._failed.pop(image, None)
         login = self.access(pull.image.reference)
+        self._schedule_progress(request, PROGRESS_DELAY)
         try:
             await self.proxy.start(request.id)  # it loads while this device waits for its turn
             async with self._claim(request, image) as neighbours:
@@ -141,7 +139,8 @@ class ImagePuller(Struct, kw_only=True):
             self._failed[image] = (pull.image.reference, login)
             raise
         finally:
-            del self._open[image]
+            self._progress_timers.pop(request.id).cancel()
+            self.progress.pop(image, None)
             await self.proxy.close(request.id)
         partial.delete_download(self.folder, image)
         await self._remove_interim_images(image)
@@ -163,6 +162,19 @@ class ImagePuller(Struct, kw_only=True):
             return await self._pull_directly(pull, answer)
         self._failed[pull.platform.image_id] = (pull.image.reference, login)
         raise _error(pull, answer)
+
+    def _schedule_progress(self, request: ServeImageRequest, delay: float) -> None:
+        timer = asyncio.get_running_loop().call_later(delay, self._publish_progress, request)
+        self._progress_timers[request.id] = timer
+
+    def _publish_progress(self, request: ServeImageRequest) -> None:
+        """Update a pull's progress message, rarely, because each change costs a status report."""
+        image, delay = request.image_id, PROGRESS_POLL_INTERVAL
+        text = self._waiting.get(image) or self.proxy.progress(request.id)
+        if text and text != self.progress.get(image):
+            self.progress[image], delay = text, PROGRESS_INTERVAL
+            self.on_progress()
+        self._schedule_progress(request, delay)
 
     async def _ask_proxy(self, request: ServeImageRequest) -> ProxyReply:
         """Return the proxy's reply to a request, without pulling the image."""
@@ -219,9 +231,7 @@ class ImagePuller(Struct, kw_only=True):
             return
 
         def report(text: str) -> None:
-            if self._waiting.get(image) != text:
-                self._waiting[image] = text
-                self.on_progress()
+            self._waiting[image] = text
 
         claim = Claim(
             image_id=image,
@@ -231,8 +241,7 @@ class ImagePuller(Struct, kw_only=True):
         )
         try:
             async with self.claim(claim) as neighbours:
-                if self._waiting.pop(image, None):
-                    self.on_progress()
+                self._waiting.pop(image, None)
                 yield neighbours
         finally:
             self._waiting.pop(image, None)

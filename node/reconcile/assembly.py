@@ -63,7 +63,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         agent.emit_event("weak", "vault", warning)
     puller = ImagePuller(
         runtime=runtime,
-        proxy=RegistryProxyProcess(deps.wakeup.request_replan),
+        proxy=RegistryProxyProcess(),
         access=lambda image: permissions.registry_login_for_image(agent, image),
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         free_space=lambda: deps.free_space,

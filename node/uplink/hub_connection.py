@@ -42,6 +42,8 @@ DIRECT_CONNECT_RETRY_INTERVAL = 3600.0
 """Seconds after which a device that uses a hub proxy tries to connect directly."""
 SHUTDOWN_TIMEOUT = 2.0
 """Seconds to wait for the broker at shutdown; the MQTT last will is the fallback."""
+DUPLICATE_REPORT_WINDOW = 2.0
+"""Seconds for which a report is not repeated. One change often requests several reports."""
 EVENT_BATCH_SIZE = 100
 """Events sent after a reconnect before the next report goes out."""
 HUB_SCHEMA_VERSION_TIMEOUT = 10.0
@@ -102,6 +104,8 @@ class HubConnection(Struct, kw_only=True):
 
     Events wait until then, because unlike reports they are sent only once.
     """
+    _last_report: tuple[Report, float] | None = None
+    """The last report, without its sequence number, and when it was sent."""
     _notice_due: asyncio.TimerHandle | None = None
     _broker: MqttClient | None = None
     _trust: int = 0
@@ -247,11 +251,22 @@ class HubConnection(Struct, kw_only=True):
             await self._broker.reload(settings)
 
     async def send_report(self, report: Report) -> bool:
-        """Sign and publish a status report in the hub's format; return whether it was sent."""
+        """Sign and publish a status report in the hub's format; return whether it was sent.
+
+        A duplicate of the report that was just sent is dropped, and counts as sent.
+        """
         report = replace(report, passed_on=self._proxy is not None)
         compatible = schemas.downgrade_report(report, self._reads)
+        content, now = replace(compatible, seq=1), asyncio.get_running_loop().time()
+        last, sent_at = self._last_report or (None, 0.0)
+        if content == last and now < sent_at + DUPLICATE_REPORT_WINDOW:
+            return True
         data = documents.sign(compatible, self.agent.device.identity.sign)
-        return await self._publish(topics.report(self._fleet, self._name), data, retain=True)
+        self._last_report = (content, now)
+        is_sent = await self._publish(topics.report(self._fleet, self._name), data, retain=True)
+        if not is_sent:
+            self._last_report = None
+        return is_sent
 
     async def send_telemetry(self, leaf: str, payload: bytes) -> bool:
         """Publish metrics; return False if the broker is offline and they should be buffered.
@@ -316,6 +331,7 @@ class HubConnection(Struct, kw_only=True):
     def _on_event(self, event: Connected | Disconnected | MqttMessage) -> None:
         match event:
             case Connected():
+                self._last_report = None
                 self.state = "connected"
                 if self._proxy is not None:
                     self.state += f" through a neighbour at {self._proxy[0]}"
@@ -344,6 +360,7 @@ class HubConnection(Struct, kw_only=True):
         elif message.topic == topics.soon(fleet):
             self.on_work()
         elif message.topic == topics.wanted(fleet, name):
+            self._last_report = None
             self._asked = recovery.requested_document_names(message.payload)
             boot = recovery.boot_number_known_to_hub(message.payload)
             self.hub_boot_number = max(self.hub_boot_number, boot)

@@ -62,7 +62,7 @@ def puller(device, box, hub, events, tmp_path):
     before = set(stored_images(box))
     yield ImagePuller(
         runtime=device.runtime,
-        proxy=RegistryProxyProcess(lambda: None, (*inside, "-m", "tests.support.folder_source")),
+        proxy=RegistryProxyProcess((*inside, "-m", "tests.support.folder_source")),
         access=lambda _: RegistryAccess(is_plain=True),
         free_space=lambda: free(8192 * MIB),
         folder=tmp_path,

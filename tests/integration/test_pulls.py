@@ -97,7 +97,7 @@ def puller(device, box) -> ImagePuller:
     command = ("nsenter", f"--net=/run/netns/{device.box.name}", "--", *PROXY_COMMAND)
     return ImagePuller(
         runtime=device.runtime,
-        proxy=RegistryProxyProcess(lambda: None, command),
+        proxy=RegistryProxyProcess(command),
         access=lambda _: PLAIN,
         free_space=lambda: free(8192 * MIB),
         folder=box.folder,
@@ -208,7 +208,7 @@ async def test_registry_behind_a_proxy(device, puller, pushed, log):
         assert len(proxy.asked()) == 2
         words = [f"{key}={value}" for key, value in environment.items()]
         inside = ("nsenter", f"--net=/run/netns/{box.name}", "--", "env", *words)
-        puller.proxy = RegistryProxyProcess(lambda: None, (*inside, *PROXY_COMMAND))
+        puller.proxy = RegistryProxyProcess((*inside, *PROXY_COMMAND))
         puller.access = lambda _: access
         await pull_and_run(device, puller, wanted)
         assert set(proxy.asked()[2:]) == {f"CONNECT {host}"}

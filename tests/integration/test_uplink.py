@@ -84,6 +84,20 @@ async def test_report_uses_the_schema_that_the_hub_announces(tmp_path, monkeypat
             assert await told() == restarts
 
 
+async def test_duplicate_report_is_not_sent(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.uplink.hub_connection.DUPLICATE_REPORT_WINDOW", DAY)
+    site = long_lived_site(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), REPORT) as hub,
+        linked(site) as link,
+    ):
+        for seq, replicas in enumerate(((), (), (builders.status("web/web.1"),)), start=1):
+            assert await link.send_report(builders.report(N1, seq, replicas=replicas))
+        received = await messages(hub, 2)
+        assert [builders.decode_unverified(data)[0].seq for _, data in received] == [1, 3]
+
+
 async def next_event(link, hub) -> dict[str, object]:
     """Send events when the link asks, as the daemon does; return the next one at the hub."""
     while link.agent.journal.unsent_events():

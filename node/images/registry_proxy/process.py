@@ -28,9 +28,7 @@ STDIN_FD = 0  # the file descriptor of standard input
 class RegistryProxyProcess:
     """The registry proxy subprocess, shared by all image pulls and stopped when idle."""
 
-    def __init__(self, on_step: Callable[[], None], command: Sequence[str] = PROXY_COMMAND) -> None:
-        """``on_step`` is called whenever a slow pull reports progress."""
-        self._on_step = on_step
+    def __init__(self, command: Sequence[str] = PROXY_COMMAND) -> None:
         self.on_warning: Callable[[PullWarning], None] = lambda _: None
         self._command = command
         self._starting = asyncio.Lock()
@@ -49,7 +47,7 @@ class RegistryProxyProcess:
         async with self._starting:
             if self._process is None or self._process.exited.is_set():
                 _, self._process = await asyncio.get_running_loop().subprocess_exec(
-                    lambda: _Subprocess(self._on_step, self.on_warning),
+                    lambda: _Subprocess(self.on_warning),
                     *self._command,
                     stderr=None,
                     env=os.environ | PROXY_ENVIRONMENT,
@@ -90,10 +88,8 @@ class RegistryProxyProcess:
 class _Subprocess(asyncio.SubprocessProtocol):
     """The pipes and state of one proxy process."""
 
-    def __init__(
-        self, on_step: Callable[[], None], on_warning: Callable[[PullWarning], None]
-    ) -> None:
-        self._on_step, self._on_warning = on_step, on_warning
+    def __init__(self, on_warning: Callable[[PullWarning], None]) -> None:
+        self._on_warning = on_warning
         self.activity: Counter[str] = Counter()
         self.progress: dict[str, str] = {}
         self.exited = asyncio.Event()
@@ -114,7 +110,6 @@ class _Subprocess(asyncio.SubprocessProtocol):
                 self.activity[message.id] += message.has_new_data
                 if message.words:
                     self.progress[message.id] = message.words
-                    self._on_step()
             elif isinstance(message, PullWarning):
                 self._on_warning(message)
             else:

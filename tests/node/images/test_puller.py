@@ -1,6 +1,7 @@
 """Image pulls through a fake registry proxy, and Podman's signature policy."""
 
 import asyncio
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -23,6 +24,7 @@ from node.images.registry_proxy.messages import (
     ServeLayerRequest,
 )
 from node.images.signature_policy import load_signature_policy
+from tests.support import virtual_time
 from tests.support.fake_runtime import FakeRuntime
 from tests.support.replicas import image
 
@@ -190,3 +192,22 @@ def test_new_source_makes_a_failed_pull_retryable_once() -> None:
     puller.retry_failed_pulls()
     assert puller.pop_retryable_images() == {PULL.platform.image_id}
     assert puller.pop_retryable_images() == frozenset()
+
+
+@pytest.mark.parametrize(("seconds", "changes"), [(1, 0), (10, 1), (40, 3)])
+def test_changing_progress_is_published_late_and_rarely(seconds: int, changes: int) -> None:
+    puller = new_puller(FakeProxy(ImageReady(id="", source="127.0.0.1:1/tutti/x", needed=MIB)))
+    published = []
+
+    @asynccontextmanager
+    async def wait_for_neighbours(claim):
+        for number in range(seconds):
+            claim.report(f"waiting for n{number}")
+            await asyncio.sleep(1)
+        yield ()
+
+    puller.claim = wait_for_neighbours
+    puller.on_progress = lambda: published.extend(puller.progress.values())
+    virtual_time.run(puller.pull_image(PULL))
+    assert len(set(published)) == len(published) == changes
+    assert not puller.progress
