@@ -116,10 +116,11 @@ def machine() -> str:
     """Describe the machine: CPU, memory, kernel and software versions."""
     release = platform.freedesktop_os_release()["PRETTY_NAME"]
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / GIB
+    podman = os.environ.get("EDGE_LAB_PODMAN", "podman")
     return (
         f"{os.cpu_count()} cores ({_processor()}), {memory:.0f} GiB, {release}, "
         f"kernel {platform.release()}, {_output('/usr/bin/python3', '--version')}, "
-        f"{_output('podman', '--version').replace(' version', '')}"
+        f"{_output(podman, '--version').replace(' version', '')}"
     )
 
 

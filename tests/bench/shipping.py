@@ -16,7 +16,6 @@ device. ``idle`` compares the daemon's memory with an older revision, in two lab
 import argparse
 import os
 import shlex
-import signal
 import time
 from collections import Counter
 from dataclasses import dataclass, field, replace
@@ -228,7 +227,7 @@ def _measure_watch(project: Project, rounds: int, results: Results) -> None:
             time.sleep(TRAILING_TIME)
             measure.wait_quiet()
     finally:
-        watcher.send_signal(signal.SIGINT)
+        watcher.terminate()  # a background job inherits a SIGINT that is ignored
         watcher.communicate()
     what = "--watch: end of the build until the new line answers"
     results.add(what, "tutti", "s", *latencies[1:])
