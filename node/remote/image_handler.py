@@ -19,7 +19,9 @@ async def send_image(call: RemoteCall, stream: CallStream) -> None:
     """Send an index or a layer of an `on_hub` image, if the operator may access its workload."""
     request = call.decode_body(ImageRequest)
     if not any(map(call.may_access, _workloads_using(call, request.image_id))):
-        raise TrustError("out-of-scope", "no workload here that you may access has the image")
+        # One message for both causes, so that it reveals nothing about other scopes.
+        problem = "no revision on this device uses the image now, or it is outside your scope"
+        raise TrustError("out-of-scope", problem)
     store = str(await call.context.runtime.image_folder())
     process = await asyncio.create_subprocess_exec(
         *EXPORT_COMMAND,

@@ -146,6 +146,32 @@ def test_a_small_change_is_uploaded_as_a_delta(lab, edgectl):
     wait_for_page(lab, 8080, "changed")
 
 
+def test_push_restores_the_images_of_deployed_revisions_or_fails(lab, edgectl, podman):
+    folder = project(lab, "lost", 8090)
+
+    def stored():
+        rows = json.loads(edgectl(folder, "get", "images", "-o", "json").stdout)["images"]
+        used = [e for e in rows if e["image"] == "localhost/lost/web"]
+        return {e["image_id"]: e["stored"] for e in sorted(used, key=lambda e: e["current"])}
+
+    def lose(image_id):
+        for file in (lab.layout.hub.state / "blobs/images").glob(f"{image_id[7:]}*"):
+            file.unlink()
+
+    for text in ("second", "not deployed"):
+        edgectl(folder, "deploy")
+        (folder / "www/index.html").write_text(text)
+    old, current = stored()
+    lose(old)
+    lose(current)
+    assert not any(stored().values())
+    edgectl(folder, "push")
+    assert stored() == {old: True, current: True}
+    lose(current)
+    subprocess.run([podman["EDGE_BUILDER"], "rmi", current[7:]], check=True)
+    assert current[7:19] in edgectl(folder, "push", code=1).stderr.splitlines()[-1]
+
+
 def test_undo_and_scale_need_no_builder(lab, edgectl):
     edgectl(lab.folder, "rollout", "undo", "app", "--yes", EDGE_BUILDER="none")
     wait_for_page(lab, 8080, "app")

@@ -50,7 +50,8 @@ def restore_images(fleet: Fleet, node: str) -> list[ImageRow]:
             except (CommandExit, WireError) as error:
                 if getattr(error, "code", None) in {ExitCode.UNREACHABLE, ExitCode.TIMED_OUT}:
                     raise
-                terminal.print_message(f"warning: cannot copy {name}: {error}")
+                lead = "warning: cannot copy" if row.current else "note: skipped the older image"
+                terminal.print_message(f"{lead} {name}: {error}")
                 lost += [name] if row.current else []
             else:
                 terminal.print_message(f"{name}: copied from {node}")

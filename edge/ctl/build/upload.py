@@ -86,6 +86,28 @@ class ImageUploader:
                     raise RequestError(error.status, error.reason, message) from error
             wait_for_second_copy(hub, list(wanted))
 
+    def restore(self, name: str, deployed: Sequence[Workload]) -> list[str]:
+        """Upload the lost images of a deployment's revisions that this machine can find.
+
+        Return the names of those that its current revision, ``deployed``, still lacks.
+        """
+        current, restored, lost = hub_images.stored_platforms(deployed), [], []
+        with closing(self._opened.hub.new_blob_client()) as hub:
+            hub.query(images=current.keys() - self.local_images.keys(), verify=True)
+            for row in self._opened.hub.get_image_store().images:
+                if row.stored or all(each.deployment != name for each in row.used_by):
+                    continue
+                pair, local = current.get(row.image_id), None
+                with suppress(ImageError):
+                    local = self._load(*pair) if pair else self._find_in_engine(row.image_id)
+                if local is not None:
+                    self._upload_image(hub, local, (row.image, row.architecture), ())
+                    restored.append(row.image_id)
+                elif pair:
+                    lost.append(f"{row.image} ({row.architecture}, {row.image_id[7:19]})")
+            wait_for_second_copy(hub, restored)
+        return lost
+
     def _load(self, image: Image, platform: PlatformImage) -> LocalImage:
         if platform.image_id in self.local_images:
             return self.local_images[platform.image_id]

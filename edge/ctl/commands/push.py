@@ -11,8 +11,10 @@ from edge.ctl.deploy import default_file, images, manifests
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
+from edge.errors import ImageError
 from edge.manifest import Manifest
 from edge.model import Workload
+from edge.text_utils import join_truncated
 
 
 @click.command()
@@ -29,7 +31,8 @@ def push(
 
     This covers `build`, images named localhost/NAME, and `via_hub`. FILE defaults to
     tutti.toml or the Compose file in the current folder. If FILE is a folder, its
-    builds are pinned in images.lock for `edgectl apply`.
+    builds are pinned in images.lock for `edgectl apply`. Images of deployed revisions
+    that the hub has lost are uploaded too, if this machine still has them.
     """
     if source is not None:
         if file is not None:
@@ -41,11 +44,17 @@ def push(
         if file.is_dir():
             content = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
             fleet_file.check_target_fleet(content.fleet, fleet.context.fleet, file=content.path)
-            workloads = _push(fleet, content.manifests, content.fleet.labels)
+            for warning in content.warnings:
+                terminal.print_message(warning)
+            workloads, lost = _push(fleet, content.manifests, content.fleet.labels)
             folder.write_pinned_builds(content, workloads)
         else:
             labels = {compose.node: {NODE_LABEL: compose.node}} if compose.node else {}
-            workloads = _push(fleet, (manifests.load_manifest(file, compose),), labels)
+            workloads, lost = _push(fleet, (manifests.load_manifest(file, compose),), labels)
+    if lost:
+        problem = f"the hub still lacks {join_truncated(lost)}, which a current revision needs"
+        advice = "push from the machine that built it, use `push --from NODE`, or deploy again"
+        raise ImageError(f"{problem}; {advice}")
     rows = [
         {"image": image.reference, "architecture": platform.architecture, "image_id": image_id}
         for image_id, (image, platform) in hub_images.stored_platforms(workloads).items()
@@ -71,14 +80,25 @@ def _push_from_device(opts: GlobalOptions, node: str) -> None:
 
 def _push(
     fleet: Fleet, parsed: tuple[Manifest, ...], labels: hub_images.ExtraLabels
-) -> list[Workload]:
+) -> tuple[list[Workload], list[str]]:
+    """Return the pushed workloads, and the images that their current revisions still lack."""
+    from edge.ctl.build import resolution, upload  # they import zstd
+
     fleet.refresh_keys_and_documents("deployment/")
-    nodes, pushed = fleet.hub.nodes(), list[Workload]()
+    nodes, pushed, lost = fleet.hub.nodes(), list[Workload](), list[str]()
     for each in parsed:
         lookup = images.ManifestImages(fleet, each)
         workloads = lookup.resolve_workloads(nodes, labels)
-        if lookup.uploader is not None:
-            before = fleet.ledger.deployments.get(each.name)
-            lookup.uploader.upload(workloads, before.workloads if before else (), verify=True)
+        before = fleet.ledger.deployments.get(each.name)
+        deployed = before.workloads if before else ()
+        uploader = lookup.uploader or upload.ImageUploader(
+            fleet,
+            resolution.ImageBuilder(fleet, each, nodes, labels),
+            images.image_resolver(fleet),
+            {},
+        )
+        uploader.upload(workloads, deployed, verify=True)
+        if hub_images.stored_platforms((*workloads, *deployed)):
+            lost += uploader.restore(each.name, deployed)
         pushed += workloads
-    return pushed
+    return pushed, lost
