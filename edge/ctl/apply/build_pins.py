@@ -1,10 +1,12 @@
 """The ``[builds]`` table of ``images.lock``, which pins each built image to its image IDs.
 
 A build on a machine without the builder's cache gives a new image ID. Without a pin, every
-`edgectl apply` in CI would start a rollout.
+`edgectl apply` in CI would start a rollout. The ``[build_settings]`` table has a digest of the
+settings that each pin was made with.
 """
 
-from collections.abc import Iterable, Mapping
+import hashlib
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 import msgspec
@@ -14,10 +16,13 @@ from edge.ctl.apply import pins
 from edge.ctl.build import hub_images
 from edge.ctl.output import toml
 from edge.manifest import Draft, Manifest, parser
+from edge.manifest.drafts import Build
 from edge.model import PlatformImage, Workload
 
 BuildPins = Mapping[str, tuple[PlatformImage, ...]]
 """The name of a built image → its image for each architecture."""
+BuildSettings = Mapping[str, str]
+"""The name of a built image → the digest of its build settings."""
 
 
 def parse_builds(text: str, *, file: str) -> BuildPins:
@@ -33,10 +38,46 @@ def parse_builds(text: str, *, file: str) -> BuildPins:
     return builds
 
 
-def format_builds(builds: BuildPins) -> str:
-    """Return the text to append to ``images.lock``; "" if there are no builds."""
-    lines = toml.table_lines(msgspec.to_builtins(dict(sorted(builds.items()))))
-    return "\n".join(("", "[builds]", *lines, "")) if builds else ""
+def parse_settings(text: str, *, file: str) -> BuildSettings:
+    """Parse the digests of the build settings in ``images.lock``."""
+    root = parser.load_toml_table(text, file, pins.LOCK_FILE_KEYS)
+    entries = root.read_entries("build_settings", pins.MAX_PINNED_IMAGES)
+    return {name: str(value) for name, value, _ in entries}
+
+
+def format_table(name: str, entries: BuildPins | BuildSettings) -> str:
+    """Return a table to append to ``images.lock``; "" if it is empty."""
+    lines = toml.table_lines(msgspec.to_builtins(dict(sorted(entries.items()))))
+    return "\n".join(("", f"[{name}]", *lines, "")) if entries else ""
+
+
+def collect_settings(wanted: Iterable[Manifest], before: BuildSettings) -> BuildSettings:
+    """Return the settings to record. A pinned build keeps those that it was built with."""
+    return {
+        draft.image: before.get(draft.image, "") if draft.pinned_build else _digest(draft.build)
+        for parsed in wanted
+        for draft in parsed.workloads
+        if draft.build
+    }
+
+
+def describe_pins(
+    wanted: Iterable[Manifest], settings: BuildSettings, advice: str
+) -> Iterator[str]:
+    """Yield a note for each pinned build, or a warning if its settings have changed since."""
+    for parsed in wanted:
+        for draft in parsed.workloads:
+            if not (draft.build and draft.pinned_build):
+                continue
+            text = f"{parsed.name}/{draft.name} is pinned in {pins.LOCK_FILE_NAME}"
+            if settings.get(draft.image, "") in {"", _digest(draft.build)}:
+                yield f"note: {text}, so changes to its source are ignored; {advice}"
+            else:
+                yield f"warning: {text}, but its build settings have changed since; {advice}"
+
+
+def _digest(build: Build) -> str:
+    return hashlib.sha256(msgspec.json.encode(build)).hexdigest()
 
 
 def apply_pinned_builds(parsed: Manifest, builds: BuildPins, *, is_required: bool) -> Manifest:

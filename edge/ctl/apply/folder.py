@@ -3,6 +3,7 @@
 import re
 import shlex
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec import Struct
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 
 from edge import files
 from edge.ctl.apply import build_pins, fleet_file, pins
+from edge.ctl.apply.build_pins import BuildPins, BuildSettings
 from edge.ctl.apply.fleet_file import FleetFile
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import kubernetes, manifests
@@ -37,12 +39,18 @@ class ManifestFolder(Struct, frozen=True, kw_only=True):
     """The names of the YAML files that are not Compose files."""
     wrong_case: tuple[str, ...] = ()
     """The files that were skipped only because their extension is not in lower case."""
+    pin_notes: tuple[str, ...] = ()
+    """A note or warning for each build that ``images.lock`` pins."""
 
     @property
     def warnings(self) -> tuple[str, ...]:
-        """Return a warning for each skipped file that was probably meant to be deployed."""
+        """Return a warning for each skipped file that was probably meant to be deployed.
+
+        The notes on pinned builds follow.
+        """
         advice = "to deploy it, rename it with a lower-case extension"
-        return tuple(f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
+        skipped = (f"warning: {file} is skipped; {advice}" for file in self.wrong_case)
+        return (*skipped, *self.pin_notes)
 
 
 def read_manifest_folder(path: Path, *, prefers_build: bool = False) -> ManifestFolder:
@@ -55,14 +63,16 @@ def read_manifest_folder(path: Path, *, prefers_build: bool = False) -> Manifest
     pinned, is_promoted = folder.manifests, bool(folder.fleet.images_from)
     if not (is_promoted or _has_builds(folder)):
         return folder
-    digests, builds = _read_lock_file(path)
+    digests, builds, settings = _read_lock_file(path)
     if is_promoted:
         pinned = tuple(pins.apply_pinned_digests(each, digests) for each in pinned)
     if not prefers_build:
         pinned = tuple(
             build_pins.apply_pinned_builds(each, builds, is_required=is_promoted) for each in pinned
         )
-    return replace(folder, manifests=pinned)
+    advice = "run `edgectl pin` to update it" if is_promoted else "pass --build to rebuild it"
+    notes = build_pins.describe_pins(pinned, settings, advice)
+    return replace(folder, manifests=pinned, pin_notes=tuple(notes))
 
 
 def write_pinned_builds(folder: ManifestFolder, workloads: Iterable[Workload]) -> None:
@@ -70,28 +80,47 @@ def write_pinned_builds(folder: ManifestFolder, workloads: Iterable[Workload]) -
     if not _has_builds(folder):
         return
     path = Path(folder.path)
-    digests, before = _read_lock_file(path)
+    digests, old_builds, old_settings = _read_lock_file(path)
     builds = build_pins.collect_builds(folder.manifests, workloads)
-    if builds == before:
+    settings = build_pins.collect_settings(folder.manifests, old_settings)
+    if (builds, settings) == (old_builds, old_settings):
         return
     try:
-        write_lock_file(path, digests, builds)
+        write_lock_file(path, digests, builds, settings)
     except (OSError, StoreError) as error:
         terminal.print_message(f"warning: the next run will build the images again: {error}")
     else:
         terminal.print_message(f"pinned the builds in {path / pins.LOCK_FILE_NAME}; commit it")
 
 
-def write_lock_file(path: Path, digests: pins.ImagePins, builds: build_pins.BuildPins) -> None:
+def warn_about_bypassed_pins(path: Path, workloads: Iterable[Workload]) -> None:
+    """Warn if a single manifest's images differ from the builds that its folder pins."""
+    with suppress(ManifestError):  # `apply` reports it
+        _, builds, _ = _read_lock_file(path)
+        for image in (each.image for each in workloads):
+            if builds.get(image.reference, image.platforms) != image.platforms:
+                problem = f"{path / pins.LOCK_FILE_NAME} pins another build of {image.reference}"
+                result = "`edgectl apply` will return to that one, unless you pass --build"
+                terminal.print_message(f"warning: {problem}; {result}")
+
+
+def write_lock_file(
+    path: Path, digests: pins.ImagePins, builds: BuildPins, settings: BuildSettings
+) -> None:
     """Replace the ``images.lock`` in a folder."""
-    content = pins.format_lock_file(digests) + build_pins.format_builds(builds)
+    content = pins.format_lock_file(digests) + build_pins.format_table("builds", builds)
+    content += build_pins.format_table("build_settings", settings)
     files.write(path / pins.LOCK_FILE_NAME, content.encode(), mode=LOCK_FILE_MODE)
 
 
-def _read_lock_file(path: Path) -> tuple[pins.ImagePins, build_pins.BuildPins]:
+def _read_lock_file(path: Path) -> tuple[pins.ImagePins, BuildPins, BuildSettings]:
     file = path / pins.LOCK_FILE_NAME
     text = _read(file) if file.exists() else ""
-    return pins.parse_lock_file(text, file=str(file)), build_pins.parse_builds(text, file=str(file))
+    return (
+        pins.parse_lock_file(text, file=str(file)),
+        build_pins.parse_builds(text, file=str(file)),
+        build_pins.parse_settings(text, file=str(file)),
+    )
 
 
 def _has_builds(folder: ManifestFolder) -> bool:

@@ -15,7 +15,7 @@ from edge.manifest.fields import convert_or_raise_at
 from edge.registry import access
 
 LOCK_FILE_NAME = "images.lock"
-LOCK_FILE_KEYS = {"images": "", "builds": ""}
+LOCK_FILE_KEYS = {"images": "", "builds": "", "build_settings": ""}
 MAX_PINNED_IMAGES = 5000
 ImagePins = Mapping[str, str]
 """Image reference (``registry/name:tag``) → the digest that the tag is pinned to."""

@@ -29,7 +29,7 @@ def pin_images(opened: Fleet, path: Path) -> ImagePins:
     staged = [_require_healthy(opened, source, each.name) for each in source.manifests]
     digests = pins.staging_digests(target.manifests, staged)
     builds = build_pins.collect_builds(target.manifests, (w for e in staged for w in e.workloads))
-    folder.write_lock_file(path, digests, builds)
+    folder.write_lock_file(path, digests, builds, build_pins.collect_settings(target.manifests, {}))
     built = (hub_images.make_image(manifest.reference(name), e) for name, e in builds.items())
     return {**digests, **{each.reference: each.digest for each in built}}
 

@@ -82,6 +82,10 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
 
             folder.check_file_deployable_alone(file, fleet.context.fleet)
         draft = manifests.prepare_from_file(fleet, file, compose, is_dry=False, is_yes=yes)
+        if draft.uploader and file.is_file() and file.with_name("images.lock").is_file():
+            from edge.ctl.apply import folder
+
+            folder.warn_about_bypassed_pins(file.parent, draft.deployment.workloads)
         for note in draft.plan.secrets:
             terminal.print_message(note)
         submission.check_schedulable(draft, allow_unplaced=allow_unplaced)

@@ -32,7 +32,7 @@ def test_a_folder_that_takes_its_images_from_staging_does_not_build(path):
     (path / "fleet.toml").write_text('images_from = "../staging"\n')
     with pytest.raises(ManifestError, match="edgectl pin"):
         pinned(path)
-    folder.write_lock_file(path, {}, {IMAGE.reference: IMAGE.platforms})
+    folder.write_lock_file(path, {}, {IMAGE.reference: IMAGE.platforms}, {})
     assert pinned(path) == IMAGE.platforms
 
 
@@ -41,3 +41,24 @@ def test_a_malformed_pin_is_refused_at_its_line(path):
     with pytest.raises(ManifestError) as caught:
         pinned(path)
     assert caught.value.line == 2
+
+
+def test_changed_build_settings_cause_a_warning_until_the_next_build(path):
+    def apply(**options):
+        content = folder.read_manifest_folder(path, **options)
+        folder.write_pinned_builds(content, [a.workload(image=IMAGE)])
+        return [each.partition(":")[0] for each in content.warnings]
+
+    assert [apply(), apply()] == [[], ["note"]]
+    manifest_file = path / "shop.toml"
+    manifest_file.write_text(manifest_file.read_text().replace('"."', '{ args = { V = "2" } }'))
+    assert [apply(), apply()] == [["warning"], ["warning"]]
+    assert [apply(prefers_build=True), apply()] == [[], ["note"]]
+
+
+@pytest.mark.parametrize("is_pinned", [True, False])
+def test_deploying_another_build_than_the_pinned_one_warns(path, capsys, is_pinned):
+    variants = IMAGE.platforms if is_pinned else IMAGE.platforms[:1]
+    folder.write_lock_file(path, {}, {IMAGE.reference: variants}, {})
+    folder.warn_about_bypassed_pins(path, [a.workload(image=IMAGE)])
+    assert bool(capsys.readouterr().err) != is_pinned
