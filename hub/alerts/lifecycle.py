@@ -20,6 +20,8 @@ from hub.alerts.models import Alert, AlertKind, AlertList, DetectedProblem
 
 RESOLVE_DELAY = 120.0
 """Seconds that a problem must be absent before its alert ends; twice a device's reboot time."""
+IMMEDIATELY_RESOLVED_KINDS = frozenset({"image-missing"})
+"""Problems that cannot flap, so their alerts end without `RESOLVE_DELAY`."""
 ALERT_GROUPING_WINDOW = 600.0
 """Problems of one kind that start within this many seconds are grouped into one alert.
 
@@ -79,7 +81,11 @@ def update_alerts(state: AlertState, problems: Iterable[DetectedProblem], now: f
     current = {(each.kind, each.subject): each for each in problems}
     alerting = {(a.kind, s) for a in state.alerts.open for s in a.subjects}
     absent = {key: state.absent_since.get(key, now) for key in alerting - current.keys()}
-    resolved = {key for key, since in absent.items() if now - since >= RESOLVE_DELAY}
+    resolved = {
+        key
+        for key, since in absent.items()
+        if now - since >= RESOLVE_DELAY or key[0] in IMMEDIATELY_RESOLVED_KINDS
+    }
     pending = {
         key: state.pending_since.get(key, now)
         for key, each in current.items()

@@ -99,7 +99,7 @@ class LostDocumentTracker(Struct, kw_only=True):
         streams = kinds.in_verification_order(self.requests)
         streams += [f"the identity of {node}" for node in sorted(self.unknown_devices.waiting)]
         if not streams:
-            return "any other lost documents that devices still have" if self.is_recovering else ""
+            return "any other lost documents" if self.is_recovering else ""
         return join_truncated(streams)
 
     def requested_document_names(self, device: str) -> tuple[str, ...]:

@@ -141,3 +141,9 @@ def test_alert_is_marked_only_while_it_waits_to_resolve() -> None:
     assert open_alerts(state)[0].row.text != one[0].text
     assert open_alerts(run([(60, one)], state))[0].row.text == one[0].text
     assert run([(50 + RESOLVE_DELAY, [])], state).alerts.ended[0].row.text == one[0].text
+
+
+def test_the_alert_for_a_missing_image_ends_as_soon_as_it_is_back() -> None:
+    missing = [gone("1f2e3d4c5b6a", kind="image-missing")]
+    state = run([(0, missing), (40, missing), (41, [])])
+    assert (len(open_alerts(state)), len(state.alerts.ended)) == (0, 1)

@@ -92,7 +92,7 @@ def test_pause_ends_after_the_quiet_period() -> None:
     assert tracker.requests == {}
     assert (tracker.is_recovering, tracker.summary) == (
         True,
-        "any other lost documents that devices still have",
+        "any other lost documents",
     )
     tracker.expire_requests(cache_of(WEB), (N1.id,), NOW + RECOVERY_SETTLE_SECONDS)
     assert (tracker.is_recovering, tracker.summary) == (False, "")
