@@ -6,6 +6,7 @@ be unreadable. Long lines are truncated, because wrapping would break the redraw
 
 import os
 import sys
+import time
 from collections.abc import Callable, Sequence
 from typing import Protocol, TextIO
 
@@ -15,6 +16,8 @@ from edge.text_utils import replace_unprintable
 ANSI_CURSOR_UP, ANSI_CLEAR_BELOW = "\x1b[{}F", "\x1b[J"
 LINES_RESERVED_FOR_PROMPT = 1  # lines of the screen left for the prompt
 ELLIPSIS = "…"
+REPEAT_INTERVAL = 60.0
+"""Seconds before a line is printed again, so that a retry loop does not flood the log."""
 
 
 class RolloutProgressView(Protocol):
@@ -33,17 +36,25 @@ class PlainTextProgressView:
 
     redraws_in_place = False
 
-    def __init__(self, print_line: Callable[[str], None] = terminal.print_message) -> None:
+    def __init__(
+        self,
+        print_line: Callable[[str], None] = terminal.print_message,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
         """Start with no lines printed."""
-        self._print_line = print_line
+        self._print_line, self._clock = print_line, clock
+        self._printed_at: dict[str, float] = {}
         self._printed: frozenset[str] = frozenset()
 
     def show(self, frame: Sequence[str], messages: Sequence[str]) -> None:  # noqa: ARG002
         """Print the progress messages that are new since the previous call."""
-        for line in messages:
-            if line not in self._printed:
-                self._print_line(f"  {line}")
-        self._printed = frozenset(messages)
+        now = self._clock()
+        recent = {e: at for e, at in self._printed_at.items() if now - at < REPEAT_INTERVAL}
+        new = [e for e in messages if e not in self._printed and e not in recent]
+        for line in new:
+            self._print_line(f"  {line}")
+        self._printed = self._printed.intersection(messages).union(new)
+        self._printed_at = recent | dict.fromkeys(new, now)
 
 
 class TerminalProgressView:

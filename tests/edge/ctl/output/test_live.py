@@ -41,7 +41,7 @@ def test_log_prints_only_new_lines():
     log.show((), ["a", "b"])
     log.show((), ["a", "c"])
     log.show((), ["b"])
-    assert printed == ["  a", "  b", "  c", "  b"]
+    assert printed == ["  a", "  b", "  c"]
     assert not log.redraws_in_place
 
 
@@ -64,4 +64,16 @@ def test_log_finds_new_lines_in_linear_time():
     log = PlainTextProgressView(lambda _: None)
     for _ in range(2):
         log.show((), [Line(each) for each in range(100)])
-    assert len(compared) <= 100
+    assert len(compared) <= 200
+
+
+def test_a_retry_loop_is_logged_once_and_its_last_state_follows_later():
+    printed, now = [], 0.0
+    log = PlainTextProgressView(printed.append, lambda: now)
+    for line in ("pulling", "backing-off") * 10 + ("pulling",):
+        log.show((), [line])
+    assert printed == ["  pulling", "  backing-off"]
+    for _ in range(2):
+        now += live.REPEAT_INTERVAL
+        log.show((), ["pulling"])
+    assert printed[2:] == ["  pulling"]
