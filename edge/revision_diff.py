@@ -77,11 +77,20 @@ def diff_fields(old: object, new: object, *, is_verbatim: bool = False) -> tuple
 
 
 def format_image(image: Image) -> str:
-    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``."""
+    """Format an image briefly: ``web:2 (1f2e3d4c5b6a)``.
+
+    An image without a registry is shown by its image IDs, as in `edgectl get images` and Podman.
+    """
     name = image.reference.rpartition("/")[2]
     tag = f":{image.tag}" if image.tag else ""
-    source = ", on the hub" if image.on_hub else ""
-    return f"{name}{tag} ({image.digest.partition(':')[2][:DIGEST_CHARS_SHOWN]}{source})"
+    details = [_short_digest(image.digest), *["via_hub"] * image.on_hub]
+    if image.on_hub and image.reference.startswith("localhost/"):
+        details = [f"{e.architecture} {_short_digest(e.image_id)}" for e in image.platforms]
+    return f"{name}{tag} ({', '.join(details)})"
+
+
+def _short_digest(digest: str) -> str:
+    return digest.partition(":")[2][:DIGEST_CHARS_SHOWN]
 
 
 def format_port(port: Port) -> str:

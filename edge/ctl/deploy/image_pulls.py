@@ -103,8 +103,12 @@ def _describe_pulls(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     if known:
         largest = max(known.values())
         note = f"; revision {inputs.after.fallback}'s images are kept for rollback"
+        total = units.format_mib(sum(known.values()))
+        workloads = (inputs.new_workloads[each.workload] for each in plan.changes if each.pull)
+        if any(image.on_hub for each in workloads for image in each.images):
+            total = f"at most {total} (less with deltas)"
         yield (
-            f"{units.format_mib(sum(known.values()))} on {pluralise(len(known), 'device')}, "
+            f"{total} on {pluralise(len(known), 'device')}, "
             f"up to {units.format_mib(largest)} per device{note if inputs.rollout_settings else ''}"
         )
     pulling = [each for each in plan.changes if each.kind not in CHANGE_KINDS_WITHOUT_PULL]

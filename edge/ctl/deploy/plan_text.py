@@ -96,7 +96,7 @@ def _details(change: ReplicaChange) -> Iterator[str]:
     if change.order:
         yield change.order
     if change.pull:
-        yield f"downloads {units.format_mib(change.pull)}"
+        yield f"downloads at most {units.format_mib(change.pull)}"
 
 
 def _site_download(download: SiteDownload) -> str:
@@ -104,7 +104,9 @@ def _site_download(download: SiteDownload) -> str:
     if download.bytes is not None:
         bound = "at most" if download.is_upper_bound else "about"
         size = f"{bound} {units.format_size(download.bytes)}"
-    return f"site {download.site}: {size} for {pluralise(download.devices, 'device')}"
+    return (
+        f"site {download.site}: {size} for {pluralise(download.devices, 'device')}, over its uplink"
+    )
 
 
 def _location(before: str, node: str) -> str:

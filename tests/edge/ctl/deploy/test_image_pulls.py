@@ -158,3 +158,10 @@ def test_plan_names_the_devices_without_kvm():
     both = impact_input(version(1, OLD), next_version(till), *nodes)
     notes = impact.add_rollout_impact(plan_in_place(both, 2), both).notes
     assert "web: no /dev/kvm on n2: the VM is emulated and slow" in notes
+
+
+def test_the_size_of_an_image_from_the_hub_is_an_upper_bound():
+    new = a.workload("web", image=image(NEW_AMD, NEW_ARM, digest=OTHER, on_hub=True), replicas=3)
+    inputs = impact_input(version(1, OLD), next_version(new), *NODES)
+    (text,) = image_pulls.add_pull_sizes(plan_in_place(inputs, 3), inputs, SIZES).pulls
+    assert text.startswith("at most 44 MiB")

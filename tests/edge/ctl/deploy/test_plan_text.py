@@ -71,7 +71,7 @@ def test_prints_the_download_size_of_a_replica():
     (change,) = priced.changes
     heavy = msgspec.structs.replace(change, pull=3 * MIB)
     text = plan_text.format_plan(msgspec.structs.replace(priced, changes=(heavy,)))
-    assert "on n1  stop-first, downloads 3.0 MiB" in text
+    assert "on n1  stop-first, downloads at most 3.0 MiB" in text
 
 
 def test_prints_failover_and_new_voters():
