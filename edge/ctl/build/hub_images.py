@@ -134,3 +134,27 @@ def unsupported_device_warnings(
             yield f"{names} cannot get the image of {workload.name} from the hub; {advice}"
         else:
             yield f"{names} will pull {workload.name} from its registry, not the hub; {advice}"
+
+
+def undeliverable_workloads(
+    workloads: Sequence[Workload],
+    deployed: Sequence[Workload],
+    placements: Iterable[tuple[str, str]],
+    nodes: Iterable[NodeRow],
+) -> dict[str, str]:
+    """Return workload name → reason, for new images that none of their devices can get.
+
+    ``placements`` has the workload and the device of each replica.
+    """
+    unable = {each.name for each in nodes if each.facts and lacks_packs(each)}
+    known, devices = stored_platforms(deployed).keys(), dict[str, set[str]]()
+    for name, node in placements:
+        devices.setdefault(name, set()).add(node)
+    reasons = {}
+    for workload in workloads:
+        needed = {key for key, (e, _) in stored_platforms([workload]).items() if has_no_registry(e)}
+        if needed - known and (names := devices.get(workload.name)) and names <= unable:
+            problem = f"{join_truncated(sorted(names))} cannot get images from the hub"
+            advice = "upgrade Tutti there, with its zstd library, or use a registry"
+            reasons[workload.name] = f"{problem} ({advice})"
+    return reasons

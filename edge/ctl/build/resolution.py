@@ -19,6 +19,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.errors import ConfigError, ImageError
 from edge.manifest import Draft, Manifest
+from edge.manifest.builds import LOCAL_PREFIX
 from edge.manifest.drafts import Build
 from edge.model import Image, PlatformImage, Workload
 from edge.placement import platforms
@@ -79,6 +80,12 @@ class ImageBuilder:
     def apply_via_hub(self, workloads: tuple[Workload, ...]) -> tuple[Workload, ...]:
         """Mark the images of the workloads with ``via_hub``, unless a machine is too old."""
         wanted = {each.name for each in self._manifest.workloads if each.via_hub}
+        copied = (image for e in workloads if e.name in wanted for image in e.images)
+        for name in sorted({e.reference for e in copied if not e.on_hub}):
+            if name.startswith(LOCAL_PREFIX):
+                problem = f"`via_hub` has no effect on {name}: each device pulls from its localhost"
+                advice = "add the registry's port to the name, or use its address"
+                terminal.print_message(f"warning: {problem}; {advice}")
         if wanted and not hub_images.stored_platforms(workloads):
             devices = (
                 hub_images.eligible_devices([e], self._nodes, self._labels) for e in workloads

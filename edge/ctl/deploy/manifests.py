@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from edge import envelope, folders, manifest, trust
+from edge.api.nodes import NodeRow
 from edge.ctl.build import hub_images
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
@@ -32,7 +33,7 @@ from edge.ctl.deploy import (
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
-from edge.ctl.deploy.plan import without_compose_defaults
+from edge.ctl.deploy.plan import DeployPlan, without_compose_defaults
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
@@ -294,13 +295,24 @@ def prepare_from_request(
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
     unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
     warnings = (*fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
-    plan = replace(draft.plan, warnings=warnings)
+    plan = replace(_with_undeliverable(draft, rows.nodes), warnings=warnings)
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
     plan = seed_plan.add_seed_notes(
         plan, draft.impact_input, request.local_folders, changed_secrets
     )
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
+
+
+def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> DeployPlan:
+    """Return the plan, in which a workload runs nowhere if no device can get its image."""
+    plan, deployed = draft.plan, draft.before.workloads if draft.before else ()
+    placements = ((each.workload, each.node) for each in plan.changes if each.node)
+    reasons = hub_images.undeliverable_workloads(
+        draft.deployment.workloads, deployed, placements, nodes
+    )
+    unplaced = (*plan.unplaced, *dict.fromkeys(reasons.values()))
+    return replace(plan, hopeless=(*plan.hopeless, *reasons), unplaced=unplaced)
 
 
 def build_request(

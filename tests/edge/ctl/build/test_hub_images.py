@@ -66,3 +66,24 @@ def test_a_diff_shows_that_an_image_moved_to_the_hub():
 def test_an_exported_manifest_keeps_via_hub(image, via_hub):
     text = export.export_manifest(a.deployment(workloads=(a.workload(image=image),))).text
     assert manifest.parse(text).workloads[0].via_hub == via_hub
+
+
+def test_a_diff_shows_a_built_image_by_its_image_ids():
+    assert all(e.image_id[7:19] in revision_diff.format_image(BUILT) for e in BUILT.platforms)
+
+
+@pytest.mark.parametrize(
+    ("image", "is_deployed", "devices", "is_refused"),
+    [
+        (BUILT, False, ["old", "bare"], True),
+        (BUILT, False, ["old", "fine"], False),
+        (BUILT, True, ["old"], False),
+        (COPIED, False, ["bare"], False),
+    ],
+)
+def test_a_new_image_that_no_device_can_get_is_refused(image, is_deployed, devices, is_refused):
+    nodes = [node("fine"), node("old", schema=10, features=()), node("bare", features=())]
+    workloads, placements = [a.workload(image=image)], [("web", each) for each in devices]
+    deployed = workloads if is_deployed else []
+    reasons = hub_images.undeliverable_workloads(workloads, deployed, placements, nodes)
+    assert bool(reasons) == is_refused

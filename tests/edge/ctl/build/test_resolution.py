@@ -35,3 +35,11 @@ def test_via_hub_falls_back_to_the_registry_for_an_old_machine(hub, device, on_h
     (workload,) = builder(source, hub, device).apply_via_hub((a.workload(),))
     assert workload.image.on_hub == on_hub
     assert ("warning" in capsys.readouterr().err) != on_hub
+
+
+@pytest.mark.parametrize(("name", "on_hub"), [("localhost/web", False), ("localhost:80/web", True)])
+def test_via_hub_warns_if_it_cannot_copy_from_localhost(name, on_hub, capsys):
+    workloads = (a.workload(image=a.image(reference=name)),)
+    (workload,) = builder(f'image = "{name}"\nvia_hub = true', 11).apply_via_hub(workloads)
+    assert workload.image.on_hub == on_hub
+    assert ("warning" in capsys.readouterr().err) != on_hub
