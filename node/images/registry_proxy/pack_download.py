@@ -7,6 +7,7 @@ decode and is downloaded again.
 
 import hashlib
 import io
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -60,10 +61,12 @@ class PackDownload(Struct, kw_only=True):
     """Called whenever data arrives. It raises if the pull was cancelled."""
     used_bases: set[str] = field(default_factory=set)
     has_used_saved_pieces: bool = False
-    _next_piece: int = 0
 
     def read(self) -> Iterator[bytes]:
-        """Yield the tar. Its last part is withheld unless the digest is right."""
+        """Yield the tar. Its last part is withheld unless the digest is right.
+
+        Each call starts at the first piece, because Podman may request a layer more than once.
+        """
         return packs.verify(self._pieces(), self.layer.digest, self.layer.size)
 
     def damaged_bases(self) -> list[str]:
@@ -79,14 +82,15 @@ class PackDownload(Struct, kw_only=True):
                     path.unlink()
 
     def _pieces(self) -> Iterator[bytes]:
+        remaining = deque(range(packs.piece_count(self.layer.size)))
         with self.memory_lock:
-            yield from self._saved_pieces()
+            yield from self._saved_pieces(remaining)
         timeout = HUB_STALL_TIMEOUT if self.is_uplink else LAN_STALL_TIMEOUT
         backoff = DownloadBackoff(self.clock(), timeout)
-        while self._next_piece < packs.piece_count(self.layer.size):
+        while remaining:
             try:
                 with self.memory_lock:
-                    yield from self._download(backoff)
+                    yield from self._download(remaining, backoff)
             except (TemporaryError, TruncatedPackError) as error:
                 is_broken = isinstance(error, Unreachable | TruncatedPackError)
                 delay = 0.0 if is_broken else getattr(error, "retry_after", 0.0)
@@ -95,56 +99,57 @@ class PackDownload(Struct, kw_only=True):
                     raise
                 self.sleep(pause)
 
-    def _saved_pieces(self) -> Iterator[bytes]:
-        while self.folder is not None and self._next_piece < packs.piece_count(self.layer.size):
+    def _saved_pieces(self, remaining: deque[int]) -> Iterator[bytes]:
+        while self.folder is not None and remaining:
             try:
-                saved = io.BytesIO((self.folder / self._piece_name).read_bytes())
-                part = self._decode(packs.read_record(saved), packs.read_record(saved))
+                saved = io.BytesIO((self.folder / self._piece_name(remaining[0])).read_bytes())
+                part = self._decode(
+                    remaining[0], packs.read_record(saved), packs.read_record(saved)
+                )
             except (OSError, InvalidPackError, StoreError):
                 return
             self.has_used_saved_pieces = True
-            self._next_piece += 1
+            remaining.popleft()
             yield part
 
-    def _download(self, backoff: DownloadBackoff) -> Iterator[bytes]:
+    def _download(self, remaining: deque[int], backoff: DownloadBackoff) -> Iterator[bytes]:
         """Yield the pieces received over one connection."""
-        first, offered = self._next_piece, tuple(self.bases)
+        first, offered = remaining[0], tuple(self.bases)
         with self.source.open_pack(self.image_id, self.layer.digest, offered, first) as response:
             stream = _CountingStream(response, self.on_bytes)
             header = packs.read_record(stream)
-            while self._next_piece < packs.piece_count(self.layer.size):
+            while remaining:
                 record = packs.read_record(stream)
-                part = self._decode(header, record)
-                self._save(header, record)
-                self._next_piece += 1
+                part = self._decode(remaining[0], header, record)
+                self._save(remaining[0], header, record)
+                remaining.popleft()
                 yield part
                 del part, record  # or two pieces would be in memory
                 # Only a whole piece counts, or a source that always breaks off is never given up.
                 backoff.record_received_bytes(PIECE_BYTES, self.clock())
 
-    def _decode(self, header: bytes, record: bytes) -> bytes:
+    def _decode(self, piece: int, header: bytes, record: bytes) -> bytes:
         bases = packs.decode_record(header, Header).bases
         if not all(each in self.bases for each in bases):
             raise InvalidPackError("the pack is a delta against a layer that was not offered")
         self.used_bases.update(bases)
-        size = min(PIECE_BYTES, self.layer.size - self._next_piece * PIECE_BYTES)
+        size = min(PIECE_BYTES, self.layer.size - piece * PIECE_BYTES)
         readers = [self.bases[each].read for each in bases]
         return packs.decompress_piece(packs.decode_record(record, packs.Piece), readers, size)
 
-    def _save(self, header: bytes, record: bytes) -> None:
+    def _save(self, piece: int, header: bytes, record: bytes) -> None:
         if self.folder is not None and self.is_uplink and self.has_room():
             with suppress(OSError):  # the pull matters more than this cache
                 self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-                with (self.folder / self._piece_name).open("wb") as file:
+                with (self.folder / self._piece_name(piece)).open("wb") as file:
                     file.writelines((header, record))
 
     @property
     def _prefix(self) -> str:
         return f"{self.layer.digest.removeprefix('sha256:')}-piece"
 
-    @property
-    def _piece_name(self) -> str:
-        return f"{self._prefix}{self._next_piece}"
+    def _piece_name(self, piece: int) -> str:
+        return f"{self._prefix}{piece}"
 
 
 def _is_intact(layer: StoredLayer, digest: str) -> bool:
