@@ -18,6 +18,7 @@ from edge.names import Slot, WorkloadName
 from edge.placement import ports
 from edge.services import policy
 from edge.services.replica_names import ReplicaNames
+from node.containers import processes
 from node.containers.actions import Stop
 from node.containers.network.veth import ContainerEndpoint
 from node.containers.network.veth_manager import interface_exists
@@ -86,7 +87,7 @@ class NetworkManager:
         self._draining: frozenset[str] = frozenset()
         """Names of containers that are being stopped."""
         self._missing_veth: frozenset[str] = frozenset()
-        """Names of running containers that had no veth pair at the last check."""
+        """The process keys of running containers that had no veth pair at the last check."""
         self._function_ports: tuple[FunctionPort, ...] = ()
         self._internal: frozenset[tuple[str, str]] = frozenset()
         self._warning = ""
@@ -304,16 +305,18 @@ class NetworkManager:
     async def _repair_veths(self) -> None:
         """Restart containers whose veth pair was deleted, which recreates the pair.
 
-        A container that has just exited also has no veth pair, so each is checked twice.
+        A container that has just exited also has no veth pair, and may still be listed as running.
+        So the same process must be alive and without its pair in two checks.
         """
         endpoints = {each.name: each for each in self._veths.endpoints if each.address}
         observed = self._agent.observed
         changing = {key.removesuffix(BLUE_KEY_SUFFIX) for key in observed.busy}
         running = (e for e in observed.containers if e.is_running and e.slot not in changing)
         attached = (each for each in running if each.name in endpoints)
-        missing = {e.name: e for e in attached if not interface_exists(endpoints[e.name])}
-        for name in missing.keys() & self._missing_veth:
-            lost = missing.pop(name)
+        detached = (each for each in attached if not interface_exists(endpoints[each.name]))
+        missing = {e.process_key: e for e in detached if processes.is_alive(e.pid, e.id)}
+        for key in missing.keys() & self._missing_veth:
+            lost = missing.pop(key)
             reason = "the container's veth pair was deleted"
             text = f"restarting {lost.slot}: {reason}"
             self._agent.emit_event("damaged", "network", text)
