@@ -121,8 +121,8 @@ class ExitTracker:
         if not may_be_podman_init_failure(inspected, code):
             return describe_exit(inspected, code)
         query = {"stdout": "true", "stderr": "true", "tail": str(LOG_TAIL_LINES)}
-        request = PodmanRequest("GET", f"/containers/{container}/logs", query)
-        log = self._api.send_request(request, missing_is_fine=True).body
+        reply = self._api.read_container(container, "logs", **query)
+        log = reply.body if reply else b""
         return describe_exit(inspected, code, log.decode("utf-8", "replace"))
 
 

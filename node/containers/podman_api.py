@@ -139,9 +139,22 @@ class PodmanApi:
 
     def inspect(self, container: str) -> dict[str, Any]:
         """Return a container's inspect output, which is empty if it is gone."""
-        request = PodmanRequest("GET", f"/containers/{container}/json")
-        reply = self.send_request(request, missing_is_fine=True)
-        return {} if reply.status == HTTP_NOT_FOUND else dict(reply.json())
+        reply = self.read_container(container, "json")
+        return dict(reply.json()) if reply else {}
+
+    def read_container(self, container: str, part: str, **query: str) -> PodmanReply | None:
+        """Return a container's ``json`` or ``logs``, or None if the container is gone.
+
+        Podman responds with 500, not 404, if the container is removed during the request.
+        """
+        request = PodmanRequest("GET", f"/containers/{container}/{part}", query)
+        try:
+            reply = self.send_request(request, missing_is_fine=True)
+        except RuntimeFailure:
+            if self.exists(f"/containers/{container}"):
+                raise
+            return None
+        return None if reply.status == HTTP_NOT_FOUND else reply
 
     def _exchange(self, request: PodmanRequest) -> PodmanReply:
         try:

@@ -5,7 +5,9 @@ import threading
 
 import pytest
 
+from edge.errors import RuntimeFailure
 from node.containers import podman_api
+from node.containers.podman_api import PodmanApi, PodmanReply
 
 
 async def test_thread_returns_the_result():
@@ -54,3 +56,22 @@ def test_missing_host_path_gets_a_readable_message():
     body = b'{"message": "statfs /srv/my films: no such file or directory"}'
     text = podman_api.error_message(podman_api.PodmanReply(500, body))
     assert text == "/srv/my films does not exist on this device: create it, or use a volume"
+
+
+def failing_api(monkeypatch, exists_status: int) -> PodmanApi:
+    def exchange(request):
+        status = exists_status if request.path.endswith("/exists") else 500
+        return PodmanReply(status, b'{"message": "container a does not exist in database"}')
+
+    api = PodmanApi("unix:///unused")
+    monkeypatch.setattr(api, "_exchange", exchange)
+    return api
+
+
+def test_container_that_is_removed_during_inspection_is_gone(monkeypatch):
+    assert failing_api(monkeypatch, 404).inspect("a") == {}
+
+
+def test_failed_inspection_of_an_existing_container_raises(monkeypatch):
+    with pytest.raises(RuntimeFailure):
+        failing_api(monkeypatch, 204).inspect("a")
