@@ -1,5 +1,6 @@
 """Downgrades a device that runs a Compose file to the real 0.2.0 daemon, and upgrades it again."""
 
+import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,8 +9,9 @@ import pytest
 
 from edge.documents.compatible import RUNS_COPY_REASON
 from edge.lab.layout import HUB_MACHINE_NAME
+from tests.integration.test_builds import project
 from tests.integration.test_upgrade import RELEASES, SECRET, Mixed, release  # noqa: F401 - fixture
-from tests.support import labs
+from tests.support import image_builders, labs, podman_box
 from tests.support.labs import Lab, wait
 
 pytestmark = [
@@ -35,6 +37,7 @@ volumes:
 secrets:
   token: {file: ./token}
 """
+BUILT = 'name = "app"\n[workload.web]\nbuild = "."\nports = ["8081:80"]\n'
 READ_ALL = "cat /data/kept /run/secrets/token /conf/a && wget -qO- http://db/"
 
 
@@ -132,6 +135,38 @@ def test_a_downgraded_device_keeps_serving(mixed: Mixed):
     deploy(lab, 2)
     wait_until_serving(lab, 3)
     assert has_mount(lab, "/conf")
+
+
+def test_a_downgraded_device_keeps_running_a_built_image(mixed: Mixed, monkeypatch):
+    lab, folder = mixed.lab, project(mixed.lab, "app", 8081)
+    (folder / "tutti.toml").write_text(BUILT)
+
+    def wait_for_page(text: str) -> None:
+        def is_serving() -> bool:
+            states = [each["healthy"] for each in lab.rows_or_none("ps", "app")]
+            return states == [True] and lab.fetch("n1", port=8081) == text
+
+        wait(is_serving, f"the page {text!r}")
+
+    with podman_box.podman_box(f"bld{os.getpid()}") as box:
+        builder = image_builders.podman_program(box, lab.layout.nodes[0].namespace_path)
+        monkeypatch.setenv("EDGE_BUILDER", str(builder))
+        lab.edgectl("deploy", str(folder / "tutti.toml"), "--yes")
+        wait_for_page("app")
+
+        mixed.downgrade("n1")
+        wait_for_schema(lab, is_old=True)
+        wait_for_page("app")
+        (container,) = lab.containers("n1", "app")
+        lab.run("n1", f"podman rm --force --time 0 {container}")
+        wait(lambda: set(lab.containers("n1", "app")) - {container}, "0.2.0 to recreate it")
+        wait_for_page("app")
+
+        mixed.upgrade("n1")
+        wait_for_schema(lab, is_old=False)
+        (folder / "www/index.html").write_text("changed")
+        lab.edgectl("deploy", str(folder / "tutti.toml"), "--yes")
+        wait_for_page("changed")
 
 
 def test_a_fleet_is_prepared_for_a_hub_downgrade(mixed: Mixed, monkeypatch):
