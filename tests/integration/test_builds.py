@@ -264,3 +264,21 @@ def test_a_full_hub_keeps_the_old_revision_running(lab, edgectl):
     assert "blobs_max" in edgectl(lab.folder / "composed", "deploy", code=1).stderr
     assert revision(lab, "composed") == 1
     wait_for_page(lab, 8081, "composed")
+
+
+def test_an_image_that_no_device_can_get_is_not_signed(lab, edgectl, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(
+        "import sys\nsys.modules['backports.zstd'] = sys.modules['_zstd'] = None\n"
+    )
+    join = tmp_path / "join.toml"
+    join.write_text(lab.edgectl("token", "create", "--site", "lab").stdout)
+    manual_node.end_daemon(lab, "n3")
+    path = f"{tmp_path}:{manual_node.ROOT}"
+    with manual_node.manual_device(lab, "n3", "bare", join, PYTHONPATH=path) as device:
+        device.start()
+        labs.wait(device.is_ready, "the device to join")
+        lab.edgectl("node", "label", "bare", "role=bare")
+        folder = project(lab, "unable", 8091, 'build = "."\nrequire = { role = "bare" }')
+        result = edgectl(folder, "deploy", code=ExitCode.ROLLOUT_FAILED)
+    assert "zstd" in result.stderr.splitlines()[-1]
+    assert (uploaded(result), revision(lab, "unable")) == ([], 0)
