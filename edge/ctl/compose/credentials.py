@@ -18,6 +18,8 @@ _KEYWORD = re.compile(r"PASS|PWD|TOKEN|SECRET|CREDENTIAL|(?:KEYS?|PSK|SALT|PEPPE
 _LAST_KEYWORD = re.compile(
     r"(?:PASS(?:WORD|WD|PHRASE)?|PWD?|TOKEN|SECRET|KEY|PSK|SALT|MASTERAUTH)\d*$"
 )
+_KEYWORD_PART = re.compile(r"p(?:ass|w|sk|epper)|token|secret|credential|key|salt|auth|cookie|dsn")
+"""Every match of the keyword patterns contains one of these, so other text need not be parsed."""
 _LOOKALIKE = re.compile(
     r"(?:MON|DON|TUR|WHIS|HOT|PUB|PUBLIC_?)KEYS?|BYPASS|COMPASS"
     r"|^(?:PROXY|FASTCGI|UWSGI|SCGI|GRPC)_PASS$"  # directives of nginx
@@ -29,7 +31,7 @@ _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|0|1")
 _SMALL_NUMBER = re.compile(r"\d{1,3}")
 _PATH = re.compile(r"/(?:run|etc|var)/[\w./-]*|\.{0,2}/[\w./-]*\.[a-z]{2,8}")
 _PLACEHOLDER = re.compile(r"\$[{(]|\$[A-Z0-9_]+$|\{\{|%\(|!secret|!env|[{\[]$")
-_PRIVATE_KEY = re.compile(r"PRIVATE KEY|OpenVPN Static key|AGE-SECRET-KEY-")
+_PRIVATE_KEY_MARKERS = ("PRIVATE KEY", "OpenVPN Static key", "AGE-SECRET-KEY-")
 _LOGIN = re.compile(r"://[^/@:\s]*:(?!\$[{A-Z])[^/@\s]+@|://\w{16,}@|:[^\s:@]+@(?:tcp|unix)\(")
 _NAME = r"(?<![\w.-])(?P<name>[\w.-]{2,100})"
 _VALUE = r"""(?=["']?(?P<value>[^\s"',;&]{1,200}))"""
@@ -41,6 +43,13 @@ _ELEMENT = re.compile(r"<(?P<name>[\w.-]{2,100})>(?P<value>[^\s<]{1,200})</")
 _NETRC = re.compile(r"\blogin\s+\S+\s+password\s+\S")
 _HEADER = re.compile(r"\b(?:Bearer|Authorization:[ \t]*Basic)[ \t]+[\w.~+/=-]{8,}")
 _PASSWORD_HASH = re.compile(r"^[^\s:]+:\$(?:\d[aby]?|apr1|y|argon2\w*)\$", re.MULTILINE)
+_PATTERNS_BY_MARKER = {
+    "login": _NETRC,
+    "Bearer": _HEADER,
+    "Authorization:": _HEADER,
+    ":$": _PASSWORD_HASH,
+}
+"""A pattern is only tried on a text that has its marker, which is much faster to look for."""
 _WEAK_KEYWORD = re.compile(r"(?:^|_)(?:AUTH|COOKIE|DSN)$")
 _COMMENT = re.compile(r"^[ \t]*(?:#|;|//).*", re.MULTILINE)
 _ENV_FILE = re.compile(r"\.env(?:\.|$)")
@@ -57,6 +66,8 @@ _SOURCE_TOKEN = re.compile(
     rf"""\s*(?:\(\s*)?[bfru]{{0,2}}(?:""(?=")|''(?='))?(?P<literal>{_STRING})"""
     rf"|(?:\?[ \t]*)?(?P<string>{_STRING})"  # `shown ? "password" : "text"` assigns nothing
 )
+_SOURCE_BREAK = re.compile(r"""\n(?:(?<![\s(,=:"']\n)(?<!=>\n)|(?<=[^\s(,=:"'>]\r\n))""")
+"""A line break that cannot be inside a `_SOURCE_TOKEN`."""
 _EMBEDDED_SETTING = re.compile(rf"{_NAME}=(?P<value>\w[^\s\"',;&()\[]{{0,200}})(?![^\s\"',;&])")
 _INTERPOLATION = re.compile(r"\$[{(]|\$[A-Za-z_]\w*$|#?\{.*\}|\{\{|%[sv(]|<[?%]")
 _INTERPOLATED_LOGIN = re.compile(r""":(?=[$`{"']|#\{|%[sv(])""")
@@ -106,18 +117,24 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     Comments count only for keys: default configurations are full of sample passwords.
     ``paths`` are the file's names. If they or a shebang indicate source code, only literals count.
     """
-    if _PRIVATE_KEY.search(text):
+    if any(each in text for each in _PRIVATE_KEY_MARKERS):
         return True
     names = [path.lower() for path in paths]
     is_shell = bool(_SHELL_SHEBANG.match(text)) or any(map(_SHELL_FILE.search, names))
     is_source = is_shell or text.startswith("#!/") or any(map(_SOURCE_FILE.search, names))
     text = _COMMENT.sub("", text)
-    if any(each.search(text) for each in (_NETRC, _HEADER, _PASSWORD_HASH)):
+    if any(marker in text and each.search(text) for marker, each in _PATTERNS_BY_MARKER.items()):
         return True
-    if _LOGIN.search(_INTERPOLATED_LOGIN.sub(": ", text) if is_source else text):
+    if "@" in text and _LOGIN.search(_INTERPOLATED_LOGIN.sub(": ", text) if is_source else text):
         return True
     find = _shell_literals if is_shell else _source_literals if is_source else _settings
-    return any(_is_credential_setting(name, value) for name, value in find(text))
+    parts = _SOURCE_BREAK.split(text) if find is _source_literals else text.split("\n")
+    settings = find("\n".join(filter(_has_keyword, parts)))
+    return any(_has_keyword(name) and _is_credential_setting(name, e) for name, e in settings)
+
+
+def _has_keyword(text: str) -> bool:
+    return _KEYWORD_PART.search(text.lower()) is not None
 
 
 def _settings(text: str) -> Iterator[tuple[str, str]]:
@@ -138,6 +155,8 @@ def _source_literals(text: str) -> Iterator[tuple[str, str]]:
         content = (token["literal"] or token["string"])[1:-1]
         if token["literal"] and not _INTERPOLATION.match(content):
             yield token["name"] or token["argument"], content
+        if not _has_keyword(content):
+            continue
         for pattern in (_EMBEDDED_SETTING, _OPTION):  # a connection string or a command line
             settings = ((each["name"], each["value"]) for each in pattern.finditer(content))
             yield from (each for each in settings if each[1][0].isalnum())

@@ -160,7 +160,8 @@ def _holds_credential(entry: FolderEntry, known: Collection[str]) -> bool:
     text = entry.text or (entry.data.decode("latin-1") if b"\0" not in entry.data else "")
     is_key = b"PRIVATE KEY" in entry.data
     has_password = credentials.contains_credential(text, [entry.path])
-    return is_key or has_password or bool(_SQL_PASSWORD.search(text))
+    may_be_sql = any(map(text.casefold().__contains__, ("password", "identified")))
+    return is_key or has_password or (may_be_sql and bool(_SQL_PASSWORD.search(text)))
 
 
 def _secret_name(volume: str, path: str) -> str:

@@ -47,3 +47,17 @@ def test_auth_and_cookie_variables_are_credentials_unless_they_name_a_mode():
     assert credentials.is_credential("NEO4J_AUTH", "neo4j/hunter2")
     assert credentials.is_credential("RABBITMQ_ERLANG_COOKIE", "SWQOKODSQALRPCLNMEQG")
     assert not credentials.is_credential("SMTP_AUTH", "plain")
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+@pytest.mark.parametrize(
+    "code",
+    [
+        'password =\n\n  (\n "hunter2")',
+        "'pw' =>\n 'hunter2'",
+        'define(\n"DB_PEPPER"\n,\n"hunter2")',
+    ],
+)
+def test_a_literal_on_another_line_than_its_keyword_is_found(code, newline):
+    text = f"a = 1\n{code}\nb = 2\n".replace("\n", newline)
+    assert credentials.contains_credential(text, ["app.php"])
