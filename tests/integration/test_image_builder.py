@@ -100,3 +100,22 @@ def test_a_failed_build_names_its_cause(build, settings, hint):
 def test_a_missing_builder_is_an_error(builder, tmp_path):
     with pytest.raises(ConfigError, match="EDGE_BUILDER"):
         engine.find_engine({"PATH": str(tmp_path), "EDGE_BUILDER": builder})
+
+
+def test_a_build_cancelled_between_steps_leaves_no_working_container(build, podman, monkeypatch):
+    def interrupt(line):
+        if "COPY" in line:
+            raise KeyboardInterrupt
+
+    monkeypatch.setattr(engine.terminal, "print_message", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        build(Build(context=".", inline=f"FROM {BASE_IMAGE}\nCOPY hello /\nRUN sleep 1000\n"))
+    assert not podman_box.run(podman.program, "ps", "--all", "--external", "--quiet").strip()
+
+
+def test_the_dockerfiles_ignore_file_replaces_the_contexts(build, tmp_path):
+    """`deploy --watch` relies on this."""
+    (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY . /\n")
+    (tmp_path / "Dockerfile.dockerignore").write_text("Dockerfile\n")
+    (tmp_path / ".dockerignore").write_text("hello\n")
+    assert read_file(build(Build(context=".")), "hello") == tmp_path.name

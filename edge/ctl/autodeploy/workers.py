@@ -15,8 +15,9 @@ from multiprocessing import Pipe
 from typing import NoReturn
 
 from edge.ctl import main
+from edge.ctl.build.cancellation import CLEANUP_TIMEOUT
 
-STOP_TIMEOUT = 5.0
+STOP_TIMEOUT = CLEANUP_TIMEOUT + 5.0
 """Seconds for a child to end its builder and delete its temporary files."""
 PARENT_CHECK_INTERVAL = 1.0
 Send = Callable[[object], None]
@@ -65,11 +66,16 @@ def _run_child(function: Callable[[], object], parent: int) -> NoReturn:
     code = 1
     try:
         signal.signal(signal.SIGINT, lambda *_: None)  # the parent handles Ctrl-C
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+        signal.signal(signal.SIGTERM, _exit_once)
         threading.Thread(target=_stop_with_parent, args=(parent,), daemon=True).start()
         code = main.run(function)
     finally:
         os._exit(code)
+
+
+def _exit_once(*_: object) -> NoReturn:
+    signal.signal(signal.SIGTERM, lambda *_: None)  # a second signal would interrupt the cleanup
+    sys.exit(1)
 
 
 def _stop_with_parent(parent: int) -> None:

@@ -3,23 +3,32 @@
 import os
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-CLEANUP_TIMEOUT = 2.0
-"""Seconds for the builder to notice the failed step, and to remove its working container."""
+CLEANUP_TIMEOUT = 10.0
+"""Seconds for the builder to fail or finish, and to remove its working containers."""
+POLL_INTERVAL = 0.1
 
 
-def cancel_build(builder: "subprocess.Popen[bytes]") -> None:
-    """End a builder. Podman would leave its step's container running, so that is killed first."""
-    if containers := [*_containers_below(builder.pid)]:
-        for pid in containers:
-            with suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
-        with suppress(subprocess.TimeoutExpired):
-            builder.communicate(timeout=CLEANUP_TIMEOUT)
-    builder.terminate()
+def cancel_build(builder: "subprocess.Popen[bytes]", kind: str) -> None:
+    """End a builder.
+
+    After a signal, Podman and Buildah leave their working containers behind. They clean up if a
+    step fails, so the running or the next ``RUN`` step is killed instead.
+    """
+    deadline = time.monotonic() + CLEANUP_TIMEOUT
+    try:
+        while kind != "docker" and builder.poll() is None and time.monotonic() < deadline:
+            for pid in _containers_below(builder.pid):
+                with suppress(OSError):
+                    os.kill(pid, signal.SIGKILL)
+            with suppress(subprocess.TimeoutExpired):
+                builder.communicate(timeout=POLL_INTERVAL)
+    finally:
+        builder.terminate()
 
 
 def _containers_below(builder: int) -> Iterator[int]:

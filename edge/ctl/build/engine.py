@@ -93,7 +93,7 @@ class Engine(msgspec.Struct, frozen=True):
                     output.append(line.decode(errors="replace").rstrip())
                     terminal.print_message(f"  {output[-1]}")
             except BaseException:
-                cancellation.cancel_build(process)
+                cancellation.cancel_build(process, self.kind)
                 raise
         if process.returncode:
             advice = "see its output above"
