@@ -34,7 +34,8 @@ def build_sources(parsed: Manifest) -> Iterator[Source]:
     for build in filter(None, (each.build for each in parsed.workloads)):
         context = (Path(parsed.file).parent / build.context).resolve()
         dockerfiles = (build.file,) if build.file else DOCKERFILES
-        names = (*IGNORE_FILES, *(each + suffix for each in dockerfiles for suffix in IGNORE_FILES))
+        used = [each for each in dockerfiles if not build.inline and (context / each).is_file()]
+        names = (*IGNORE_FILES, *(each + suffix for each in used[:1] for suffix in IGNORE_FILES))
         yield Source(str(context), tuple(str(context / each) for each in names))
         yield from (Source(str(context / each)) for each in (*dockerfiles, *names))
 
@@ -44,7 +45,7 @@ def take_snapshot(sources: Iterable[Source]) -> Snapshot:
     snapshot: dict[str, tuple[int, ...]] = {}
     for source in sources:
         rules = []
-        for path in filter(Path.is_file, map(Path, source.ignore_files)):
+        for path in _effective_ignore_files(source):
             with suppress(OSError):
                 rules.append(IgnoreRules(path.read_text(errors="replace")))
         with suppress(OSError):
@@ -56,6 +57,16 @@ def take_snapshot(sources: Iterable[Source]) -> Snapshot:
 def changed_paths(old: Snapshot, new: Snapshot) -> list[str]:
     """Return the paths that were added, removed or modified."""
     return sorted({path for path, _ in old.items() ^ new.items()})
+
+
+def _effective_ignore_files(source: Source) -> list[Path]:
+    """Return the ignore files that a builder may read.
+
+    ``Dockerfile.dockerignore`` replaces the context's own ignore files.
+    """
+    existing = [*filter(Path.is_file, map(Path, source.ignore_files))]
+    specific = [each for each in existing if each.name not in IGNORE_FILES]
+    return specific if any(each.suffix == ".dockerignore" for each in specific) else existing
 
 
 def _scan(top: str, rules: Sequence[IgnoreRules]) -> Iterator[tuple[str, tuple[int, ...]]]:

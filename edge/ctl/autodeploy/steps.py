@@ -12,6 +12,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.autodeploy import sources
 from edge.ctl.autodeploy.sources import Source
 from edge.ctl.autodeploy.workers import Send
+from edge.ctl.compose import discovery
 from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import manifests, rotation_watch, submission
 from edge.ctl.deploy.plan import DeployPlan
@@ -42,6 +43,8 @@ class WatchOptions(msgspec.Struct, frozen=True, kw_only=True):
     timeout: float | None
     is_yes: bool
     allow_unplaced: bool
+    discovers_files: bool
+    """Whether each deploy looks for an override file and the ``COMPOSE_*`` variables again."""
 
 
 class Loaded(msgspec.Struct, frozen=True):
@@ -65,11 +68,11 @@ class Retry(msgspec.Struct, frozen=True):
 
 def deploy_once(options: WatchOptions, send: Send, *, is_confirmed: bool) -> None:
     """Build, deploy and wait for the rollout. ``is_confirmed`` skips the question."""
-    parsed = _load(options, send)
+    parsed, compose = load_project(options, send)
     with _open(options) as fleet:
         try:
             draft = manifests.prepare_from_manifest(
-                fleet, parsed, options.compose, is_yes=options.is_yes, is_temporary=True
+                fleet, parsed, compose, is_yes=options.is_yes, is_temporary=True
             )
             submission.check_schedulable(draft, allow_unplaced=options.allow_unplaced)
             if not options.compose.node:
@@ -120,27 +123,34 @@ def follow_logs(options: WatchOptions, name: str, since: float) -> None:
                 request=DeviceLogsRequest(lines=None, since=time.monotonic() - since, follow=True),
                 format_line=lambda line: formatter.format_line(line).encode(),
                 find_targets=find,
+                prints_retries=False,
             )
             printer.run(targets)
             return
         time.sleep(LOG_RETRY_DELAY)
 
 
-def _load(options: WatchOptions, send: Send) -> Manifest:
+def load_project(options: WatchOptions, send: Send) -> tuple[Manifest, ComposeOptions]:
+    """Load what a plain deploy would load now, and report the files to watch."""
     read: set[Path] = set()
-    parsed = None
+    parsed, file, compose = None, options.file, options.compose
     try:
-        parsed = manifests.load_manifest(options.file, options.compose, read.add)
-        if options.file.with_name("fleet.toml").is_file():
+        if options.discovers_files:
+            read.update(Path(each).absolute() for each in discovery.OVERRIDE_NAMES)
+            project = manifests.ProjectFolder("", on_read=read.add)
+            name, compose, _ = discovery.discover(str(file), compose, project)
+            file = Path(name)
+        parsed = manifests.load_manifest(file, compose, read.add)
+        if file.with_name("fleet.toml").is_file():
             from edge.ctl.apply import folder  # rarely needed
 
             with _open(options) as fleet:
-                folder.check_file_deployable_alone(options.file, fleet.context.fleet)
+                folder.check_file_deployable_alone(file, fleet.context.fleet)
     finally:
-        found = {Source(str(each)) for each in (options.file.absolute(), *read)}
+        found = {Source(str(each)) for each in (file.absolute(), *read)}
         found.update(() if parsed is None else sources.build_sources(parsed))
         send(Loaded(frozenset(found), is_complete=parsed is not None))
-    return parsed
+    return parsed, compose
 
 
 def _open(options: WatchOptions) -> Fleet:

@@ -60,14 +60,17 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     back or paused; 7 on timeout (the rollout continues); 8 if someone else deployed in
     the meantime.
     """
-    file, compose = default_file.choose(file, compose)
+    given = compose
+    file, compose = default_file.choose(file, given)
     if watch:
         if opts.is_json or str(file) == "-" or not hasattr(os, "fork"):
             raise click.UsageError("--watch needs a FILE, text output, and Linux or macOS")
         from edge.ctl.autodeploy import session
 
         flags = {"is_yes": yes, "allow_unplaced": allow_unplaced}
-        return session.watch(opts.context, file, compose, timeout, **flags)
+        flags["discovers_files"] = compose.is_discovered
+        options = given if compose.is_discovered else compose
+        return session.watch(opts.context, file, options, timeout, **flags)
     prefetched = prefetch.prefetch_deploy_requests(opts.context)
     from edge.ctl.fleet.fleet import open_fleet
 

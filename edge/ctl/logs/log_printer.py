@@ -40,6 +40,8 @@ class LogPrinter(Struct, kw_only=True):
     """Formats a line for printing, including the newline."""
     find_targets: Callable[[ReplicaRows], tuple[LogTarget, ...]]
     """Returns the logs to read, given the current replicas."""
+    prints_retries: bool = True
+    """Whether to report an interrupted log."""
     _updates: Queue[LogUpdate | ReplicaRows] = field(default_factory=lambda: Queue(QUEUE_SIZE))
     _readers: dict[LogTarget, LogReader] = field(default_factory=dict)
     _has_begun: threading.Event = field(default_factory=threading.Event)
@@ -111,7 +113,8 @@ class LogPrinter(Struct, kw_only=True):
             merger.set_clock_offset(update.target.node, self.fleet.now() - update.clock)
             merger.mark_source_caught_up(update.target)
         if update.notice:
-            terminal.print_message(f"edgectl: {update.notice}")
+            if self.prints_retries:
+                terminal.print_message(f"edgectl: {update.notice}")
             merger.mark_source_caught_up(update.target)
         if update.is_over:
             merger.mark_source_caught_up(update.target)

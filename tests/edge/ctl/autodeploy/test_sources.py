@@ -2,8 +2,9 @@
 
 import pytest
 
-from edge.ctl.autodeploy import sources
+from edge.ctl.autodeploy import sources, steps
 from edge.ctl.autodeploy.sources import Source
+from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import manifests
 
 MANIFEST = 'name = "a"\n[workload.web]\nbuild = "app"\nmounts = { "/www" = "www" }\n'
@@ -36,6 +37,43 @@ def test_only_the_files_of_a_deploy_count(tmp_path, name, is_noticed):
     before = sources.take_snapshot(watched)
     write(tmp_path, {name: "new"})
     assert bool(sources.changed_paths(before, sources.take_snapshot(watched))) == is_noticed
+
+
+@pytest.mark.parametrize(
+    ("ignore_file", "noticed"),
+    [
+        ("Dockerfile.dockerignore", ["a.log"]),
+        ("Dockerfile.containerignore", ["a.log", "gen"]),  # Docker does not read it
+        ("Containerfile.dockerignore", ["gen"]),
+    ],
+)
+def test_the_ignore_file_of_the_dockerfile_takes_precedence(tmp_path, ignore_file, noticed):
+    write(tmp_path, {**FILES, "app/Dockerfile": "", f"app/{ignore_file}": "gen"})
+    watched = [*sources.build_sources(manifests.load_manifest(tmp_path / "tutti.toml"))]
+    before = sources.take_snapshot(watched)
+    write(tmp_path, {"app/gen": "", "app/a.log": ""})
+    changed = sources.changed_paths(before, sources.take_snapshot(watched))
+    assert changed == [str(tmp_path / "app" / each) for each in noticed]
+
+
+def test_an_override_file_can_come_and_go(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, {"compose.yaml": "name: a\nservices: {web: {image: a.b/old}}"})
+    flags = {"is_yes": True, "allow_unplaced": False, "discovers_files": True}
+    file, compose, sent = tmp_path / "compose.yaml", ComposeOptions(), []
+    options = steps.WatchOptions(
+        context="", key=None, file=file, compose=compose, timeout=None, **flags
+    )
+
+    def image():
+        return steps.load_project(options, sent.append)[0].workloads[0].image
+
+    old, before = image(), sources.take_snapshot(sent[0].sources)
+    write(tmp_path, {"compose.override.yaml": "services: {web: {image: a.b/new}}"})
+    assert sources.changed_paths(before, sources.take_snapshot(sent[0].sources))
+    assert "new" in image()
+    (tmp_path / "compose.override.yaml").unlink()
+    assert image() == old
 
 
 def test_a_deleted_file_is_a_change_and_a_link_loop_is_harmless(tmp_path):
