@@ -14,7 +14,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from edge.model.folders import ARCHIVE_REFERENCE, MAX_MOUNTS, Folder, Mount, Permissions
+from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
@@ -427,10 +427,10 @@ class Workload(Value, frozen=True):
         """Return the images of large mounts and seeds. Each serves all architectures of `image`."""
         if not (self.mounts or self.seeds):
             return ()
-        folders = (*(each.folder for each in self.mounts.values()), *self.seeds.values())
+        folders = (*((e.source, e.folder) for e in self.mounts.values()), *self.seeds.items())
         return tuple(
             Image(
-                reference=ARCHIVE_REFERENCE,
+                reference=archive_reference(source),
                 digest=archive.manifest,
                 platforms=tuple(
                     PlatformImage(
@@ -442,7 +442,7 @@ class Workload(Value, frozen=True):
                 ),
                 on_hub=True,
             )
-            for folder in folders
+            for source, folder in folders
             if folder and (archive := folder.archive)
         )
 

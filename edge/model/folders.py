@@ -4,6 +4,7 @@ A folder has only files and subfolders. Without links, set-uid bits and ``..``, 
 reach anything outside its destination.
 """
 
+import re
 from typing import Annotated
 
 from msgspec import Meta
@@ -13,8 +14,15 @@ from edge.names import Counter, Digest, Short, Text
 
 MAX_FOLDER_ENTRIES = 4096
 MAX_MOUNTS = 64
-ARCHIVE_REFERENCE = "localhost/tutti-folder"
+ARCHIVE_PREFIX = "localhost/tutti-folder/"
+MAX_ARCHIVE_NAME_CHARS = 64
 MAX_USER_ID = 2**32 - 2  # one more means "unchanged" to chown(2)
+
+
+def archive_reference(source: str) -> str:
+    """Return the image name of a large folder, from its path or its volume's name."""
+    words = re.findall(r"[a-z0-9]+", source[-MAX_ARCHIVE_NAME_CHARS:].lower())
+    return ARCHIVE_PREFIX + ("-".join(words) or "folder")
 
 
 class FolderEntry(Value, frozen=True):
@@ -69,7 +77,7 @@ class Mount(Value, frozen=True):
     """A file or a folder that a container sees read-only; one of the two is set."""
 
     source: Text
-    """The path as written in the manifest. Devices do not use it."""
+    """The path as written in the manifest. It also names the image of a large folder."""
     file: FolderEntry | None = None
     folder: Folder | None = None
 

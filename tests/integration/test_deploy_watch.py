@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -140,6 +141,7 @@ def test_a_change_during_a_hub_outage_is_deployed_afterwards(lab, watcher):
     finally:
         lab.lab("boot", "hub")
     wait(lambda: lab.fetch("n1", port=8080).startswith("later"), "the change")
+    assert "edgectl: cannot reach" not in (watcher.folder / "watch.log").read_text()
     watcher.publish("again")
 
 
@@ -179,5 +181,9 @@ def test_large_folders_are_mounted_and_seeded(lab):
     run("echo >>/data/sub/big && touch /data/sub/new && ! touch /site/new")
     for name in ("site", "data"):
         (project / name / "page").write_text("two")
-    lab.edgectl("deploy", *words, "--yes")
+    output = lab.edgectl("deploy", *words, "--yes").stderr
+    assert re.findall(r"/(site|data) .* [\d.]+ (?:Ki)?B uploaded", output) in (
+        ["site", "data"],
+        ["data", "site"],
+    )
     assert run("cat /site/page /data/page") == "twoold"

@@ -7,7 +7,7 @@ from typing import BinaryIO
 
 from edge import units
 from edge.blobs.hub_client import BlobClient
-from edge.ctl.build import hub_images, registry_copy
+from edge.ctl.build import folder_cache, hub_images, registry_copy
 from edge.ctl.build.local_images import LocalImage
 from edge.ctl.build.resolution import ImageBuilder
 from edge.ctl.fleet.fleet import Fleet
@@ -15,7 +15,7 @@ from edge.ctl.output import progress_bar, terminal
 from edge.ctl.registry.resolver import ImageResolver, Logins
 from edge.errors import ConfigError, EdgeError, ImageError, RequestError, TemporaryError
 from edge.model import Image, PlatformImage, Workload
-from edge.model.folders import ARCHIVE_REFERENCE
+from edge.model.folders import ARCHIVE_PREFIX
 from edge.text_utils import pluralise
 
 DELTA_MIN_BYTES = 256 << 10
@@ -32,6 +32,7 @@ class ImageUploader:
     ) -> None:
         self._opened, self._builder = opened, builder
         self._resolver, self._logins = resolver, logins
+        self._folder_cache = resolver.cache.folder.with_name("folders")
         self.local_images = builder.local_images
         """The images that were built or found on this machine, by image ID."""
 
@@ -40,7 +41,7 @@ class ImageUploader:
         cache, needed = self._resolver.cache, hub_images.stored_platforms(workloads)
         with closing(self._opened.hub.new_blob_client()) as hub:
             for image_id, (image, _) in (hub_images.stored_platforms(deployed) | needed).items():
-                is_program = image.reference != ARCHIVE_REFERENCE
+                is_program = not image.reference.startswith(ARCHIVE_PREFIX)
                 if (
                     not (is_program and hub_images.has_no_registry(image))
                     or cache.get(image_id) is not None
@@ -133,8 +134,11 @@ class ImageUploader:
         stored = hub.query(blobs=sizes).pack_sizes
         missing = {digest: size for digest, size in sizes.items() if digest not in stored}
         total, done, sent = sum(missing.values()), 0, 0
-        bases = {}
-        if previous and total >= DELTA_MIN_BYTES and image.index.image_id in self.local_images:
+        bases, is_folder = {}, name.startswith(ARCHIVE_PREFIX)
+        if is_folder:
+            tars = folder_cache.open_tars(self._folder_cache, previous)
+            bases = {key: tars[key] for key in hub.query(blobs=tars).pack_sizes}
+        elif previous and total >= DELTA_MIN_BYTES and image.index.image_id in self.local_images:
             bases = self._open_bases(hub, previous[0], list(sizes))
         step = f"uploading {pluralise(len(missing), 'layer')} of {name}"
         with progress_bar.show_progress(name) as report:
@@ -147,6 +151,9 @@ class ImageUploader:
                 sent += hub.upload_blob(digest, image.open_layer(digest), bases, progress)
                 done += size
         hub.upload_index(image.index)
+        if is_folder:
+            tar = image.open_layer(image.index.layers[0].digest)
+            folder_cache.store(self._folder_cache, image.index.image_id, tar)
         summary = f"{len(missing)} of {pluralise(len(sizes), 'layer')} new"
         terminal.print_message(
             f"{name} ({architecture}): {summary}, {units.format_size(sent)} uploaded"

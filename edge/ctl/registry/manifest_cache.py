@@ -17,7 +17,7 @@ class ManifestCache:
 
     def __init__(self, folder: Path) -> None:
         """Use ``folder`` as the cache. It is created on the first write."""
-        self._folder = folder
+        self.folder = folder
 
     def get(self, digest: str) -> bytes | None:
         """Return the cached content, None on a cache miss."""
@@ -30,8 +30,8 @@ class ManifestCache:
     def put(self, digest: str, content: bytes) -> None:
         """Store content; a failure is ignored, as it only causes another fetch."""
         try:
-            self._folder.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
-            paths = list(self._folder.iterdir())
+            self.folder.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
+            paths = list(self.folder.iterdir())
             if len(paths) >= MAX_CACHED_FILES:
                 for path in sorted(paths, key=_age)[: MAX_CACHED_FILES // 2]:
                     path.unlink(missing_ok=True)
@@ -40,7 +40,7 @@ class ManifestCache:
             return
 
     def _path(self, digest: str) -> Path:
-        return self._folder / digest.removeprefix("sha256:")
+        return self.folder / digest.removeprefix("sha256:")
 
 
 def _age(path: Path) -> float:

@@ -87,4 +87,5 @@ def test_a_manifest_can_have_large_folders(load, tmp_path):
     load(MOUNTS[0])
     keys = 'mounts = { "/a" = "site" }\nvolumes = ["b:/b"]\nseeds = { b = "site" }'
     (tmp_path / "a.toml").write_text(f'name = "a"\n[workload.web]\nimage = "a.b/c"\n{keys}\n')
-    assert len(web(manifests.load_manifest(tmp_path / "a.toml")).folder_images) == 2
+    images = web(manifests.load_manifest(tmp_path / "a.toml")).folder_images
+    assert [each.reference.rpartition("/")[2] for each in images] == ["site", "b"]

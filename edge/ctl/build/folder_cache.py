@@ -1,0 +1,42 @@
+"""Keeps the tars of recently uploaded folders, so that an edit is uploaded as a delta.
+
+Errors are ignored, because a cache miss only makes the next upload larger.
+"""
+
+import io
+import shutil
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+from edge import files
+from edge.blobs import image_index
+
+MAX_BYTES = 256 << 20
+
+
+def store(cache: Path, image_id: str, tar: BinaryIO, max_bytes: int = MAX_BYTES) -> None:
+    """Add a folder's tar, and delete the oldest ones beyond ``max_bytes``."""
+    path = cache / image_id.removeprefix("sha256:")
+    with suppress(OSError):
+        cache.mkdir(mode=files.PRIVATE_FOLDER_MODE, parents=True, exist_ok=True)
+        try:
+            with path.open("wb") as file:
+                shutil.copyfileobj(tar, file)
+        except OSError:
+            path.unlink()
+        for each in sorted(cache.iterdir(), key=lambda e: (e != path, -e.stat().st_mtime_ns)):
+            max_bytes -= each.stat().st_size
+            if max_bytes < 0:
+                each.unlink()
+
+
+def open_tars(cache: Path, image_ids: Iterable[str]) -> dict[str, BinaryIO]:
+    """Return the cached tars by their actual digest, so that a damaged one matches no layer."""
+    tars: dict[str, BinaryIO] = {}
+    for image_id in image_ids:
+        with suppress(OSError):
+            tar = (cache / image_id.removeprefix("sha256:")).read_bytes()
+            tars[image_index.sha256_digest(tar)] = io.BytesIO(tar)
+    return tars
