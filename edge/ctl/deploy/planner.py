@@ -278,10 +278,10 @@ def _revision_to_deploy(
     """Return the revision to deploy, and whether it is the current one and has failed."""
     before = opened.ledger.deployments.get(deployment.name)
     control = opened.ledger.controls.get(deployment.name)
-    fallback = wave_resolution.rollback_target(before, rows.replicas, control)
+    rollout = opened.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
+    fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
     deployment = request.apply_rollout(deployment, fleet, fallback)
     if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
-        rollout = opened.hub.get_rollout_status(before.name)[0] if before.fallback else None
         failure = retries.failure_extent(before, rollout, rows.replicas)
         if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
             failure = "partial"

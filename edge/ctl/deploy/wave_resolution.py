@@ -13,8 +13,10 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from edge.api.deployments import RolloutRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy import overrides
+from edge.ctl.rollout.outcome import ROLLED_BACK_PHASES
 from edge.documents import Control, Deployment
 from edge.errors import ManifestError
 from edge.manifest import Manifest, WaveDraft
@@ -72,22 +74,32 @@ def with_rollout_settings(
 
 
 def rollback_target(
-    before: Deployment | None, rows: Iterable[ReplicaRow], control: Control | None = None
+    before: Deployment | None,
+    rows: Iterable[ReplicaRow],
+    control: Control | None = None,
+    status: RolloutRow | None = None,
 ) -> int:
     """Return the revision that a new revision rolls back to if it fails; 0 for none.
 
     Normally this is the previous revision. That revision's own rollback target is used instead if
-    it has more healthy replicas, or if a blue-green rollout never switched away from it.
-    ``control`` is the deployment's latest rollout command.
+    it was rolled back, if a blue-green rollout never switched to it, or if it has fewer healthy
+    replicas. While its rollout is unfinished it needs more, and offline replicas count as last
+    reported. ``control`` and ``status`` are the latest rollout's command and status.
     """
     if before is None:
         return 0
-    if before.fallback and awaits_promotion(before, control):
+    if not before.fallback:
+        return before.version
+    is_rolled_back = status is not None and status.phase in {"going-back", *ROLLED_BACK_PHASES}
+    if is_rolled_back or awaits_promotion(before, control):
         return before.fallback
     healthy = Counter(row.revision for row in rows if row.deployment == before.name and row.healthy)
-    if before.fallback and healthy[before.fallback] > healthy[before.version]:
-        return before.fallback
-    return before.version
+    lead = healthy[before.version] - healthy[before.fallback]
+    if status is None or status.phase == "done":
+        return before.version if lead >= 0 else before.fallback
+    offline = (unit for unit in status.units if not unit.online)
+    lead += sum(unit.proved - (unit.version == before.fallback) for unit in offline)
+    return before.version if lead > 0 else before.fallback
 
 
 def awaits_promotion(deployment: Deployment, control: Control | None) -> bool:

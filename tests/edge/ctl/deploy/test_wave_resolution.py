@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from edge import manifest
+from edge.api.deployments import RolloutRow, UnitRow
 from edge.api.nodes import ReplicaRow
 from edge.ctl.deploy import wave_resolution
 from edge.ctl.deploy.wave_resolution import RolloutDevice
@@ -198,6 +199,32 @@ def test_rollback_target_is_the_previous_revision():
 def test_rollback_target_is_the_healthier_revision_after_a_failure(rows, expected):
     before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
     assert wave_resolution.rollback_target(before, rows) == expected
+
+
+def offline(version, *, proved=False):
+    return UnitRow(slot="web/web.1", node="n1", version=version, proved=proved, online=False)
+
+
+@pytest.mark.parametrize(
+    ("phase", "rows", "units", "expected"),
+    [
+        ("failed", [], [offline(2)] * 3, 2),
+        ("aborted", [], [offline(4, proved=True)], 2),
+        ("going-back", [row(4), row(4), row(2)], [], 2),
+        ("failed", [row(2, healthy=False)], [], 2),
+        ("rolling", [], [offline(2)] * 3, 2),
+        ("rolling", [], [offline(4)], 2),
+        ("rolling", [row(4), row(2)], [], 2),
+        ("rolling", [row(4)], [offline(2)] * 2, 2),
+        ("rolling", [row(4), row(2, healthy=False)], [], 4),
+        ("rolling", [], [offline(4, proved=True)] * 2 + [offline(2)], 4),
+        ("done", [], [offline(4, proved=True), offline(2), offline(2)], 4),
+    ],
+)
+def test_failed_or_untried_revision_is_not_the_rollback_target(phase, rows, units, expected):
+    before = a.deployment("web", 4, rollout=a.rollout(), fallback=2)
+    status = RolloutRow(name="web", version=4, fallback=2, phase=phase, units=tuple(units))
+    assert wave_resolution.rollback_target(before, rows, None, status) == expected
 
 
 def test_settings_compare_equal_regardless_of_device_names():
