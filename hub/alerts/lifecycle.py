@@ -124,8 +124,12 @@ def _update(
     )
     if _is_notification_due(updated, {each.subject for each in active}, now):
         updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
-    has_text = len(subjects) > 1 or any(each.text for each in active)
-    return _with_summary(updated, active) if has_text else updated
+    # Subjects that have recovered stay in the alert until they resolve, but not in its summary.
+    named = [each.subject for each in active] or subjects
+    if len(named) == 1 and not any(each.text for each in active):
+        return updated
+    text, advice = summarise_alert(alert.kind, named, active)
+    return structs.replace(updated, text=text, advice=advice)
 
 
 def _is_notification_due(alert: Alert, active: set[str], now: float) -> bool:
@@ -169,12 +173,8 @@ def _add_problems(alert: Alert, problems: list[DetectedProblem], now: float) -> 
             unannounced=(*alert.unannounced, *(each.subject for each in problems)),
             unannounced_since=alert.unannounced_since if alert.unannounced else now,
         )
-    return _with_summary(extended, problems)
-
-
-def _with_summary(alert: Alert, problems: list[DetectedProblem]) -> Alert:
-    text, advice = summarise_alert(alert.kind, alert.subjects, problems)
-    return structs.replace(alert, text=text, advice=advice)
+    text, advice = summarise_alert(alert.kind, names, problems)
+    return structs.replace(extended, text=text, advice=advice)
 
 
 def summarise_alert(

@@ -49,6 +49,14 @@ def test_alert_ends_only_after_the_resolve_delay() -> None:
     assert (ended.began_at, ended.ended_at) == (0, 70 + RESOLVE_DELAY)
 
 
+def test_summary_leaves_out_subjects_that_have_recovered() -> None:
+    n1, n2, n3 = map(gone, ("n1", "n2", "n3"))
+    state = run([(0, [n1, n2, n3]), (40, []), (90, [n3])])
+    assert [each.text for each in open_alerts(state)] == [n3.text]
+    (alert,) = open_alerts(run([(100, [n2, n3])], state))
+    assert [each in alert.text for each in ("n1", "n2", "n3")] == [False, True, True]
+
+
 def test_simultaneous_findings_form_one_alert() -> None:
     lost: list[DetectedProblem] = []
     state = AlertState()
