@@ -65,8 +65,9 @@ def check_documents(batches: Sequence[bytes], ledger: Ledger, now: float) -> Non
 def apply_documents(batches: Sequence[bytes], agent: Agent) -> None:
     """Verify and store the documents; raise `BundleError`, or `StoreError` if the disk is full."""
     check_documents(batches, agent.ledger, agent.device.clock())
-    for batch in batches:
+    for number, batch in enumerate(batches, 1):
         failed_writes = agent.intake.refusals["store: not-stored"]
-        agent.receive(batch)
+        # The assignment comes last. Until then, the old one may name deleted deployments.
+        agent.receive(batch, has_more=number < len(batches))
         if agent.intake.refusals["store: not-stored"] > failed_writes:
             raise StoreError("cannot store the bundle's documents; free space on this device")

@@ -5,7 +5,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from edge.bundles.layout import BundleError
 from edge.bundles.reader import OfflineBundle
 from edge.documents import Report
 from edge.errors import ConfigError, EdgeError, StoreError
+from edge.model import Failure, ReplicaStatus
 from edge.trust import Accepted, judge
 from node import status
 from node.bundles import documents, progress, staging
@@ -27,8 +28,11 @@ from node.settings import Settings
 
 FAILURE, ROLLOUT_FAILED, TIMED_OUT = 1, 6, 7  # as for edgectl
 POLL_INTERVAL = 0.5  # seconds
-SETTLE_TIME = 2.0
-"""Seconds for which the result must stand, because a late failure rolls other devices back."""
+SETTLE_TIME = 5.0
+"""Seconds for which the result must stand, as for a restarted replica in `edgectl deploy`.
+
+A replica may crash again, and a late failure rolls other devices back.
+"""
 OFFLINE_GRACE = 30.0
 """Seconds for which the command waits if only devices that are offline have not finished."""
 DESCRIPTIONS = {
@@ -38,7 +42,7 @@ DESCRIPTIONS = {
     "disk-full": "cannot store its documents; free space on it",
     "updating": "updating",
     "updated": "updated",
-    "failed": "not updated: the new revision failed",
+    "failed": "a new revision failed",
     "refused": "refused the bundle; run `edge-node events` on it for the reason",
 }
 
@@ -76,7 +80,7 @@ def import_bundle(options: ImportOptions, settings: Settings) -> int:
     updated = sum(each == "updated" for each in states.values())
     summary = f"{updated} of {text_utils.pluralise(len(states), 'device')} updated"
     if code == ROLLOUT_FAILED:
-        summary = f"the update failed: {summary}"
+        summary = f"the update failed: {summary} in full; the others may be partly updated"
     elif code == TIMED_OUT:
         summary = f"not finished: {summary}; the rollout continues; import again to follow it"
     _log(summary)
@@ -122,8 +126,9 @@ def _follow(
         while True:
             current, now = _daemon_progress(record, settings), time.monotonic()
             states = current.get("devices", states)
+            collected = [e for each in states if (e := _verified_report(each, device, settings))]
             for each, state in states.items() if current else ():
-                line = f"{_name(device, each)}: {_describe(each, state, device, settings)}"
+                line = f"{_name(device, each)}: {describe_state(each, state, collected)}"
                 if printed.get(each) != line:
                     printed[each] = line
                     _log(line)
@@ -152,17 +157,39 @@ def _daemon_progress(record: ImportRecord, settings: Settings) -> dict[str, Any]
     return current
 
 
-def _describe(device_id: str, state: str, device: Device, settings: Settings) -> str:
-    """Describe a device's state, with the reasons in its signed report."""
+def describe_state(device_id: str, state: str, site: Sequence[Report]) -> str:
+    """Describe a device's state, with the reasons in the signed reports of its site."""
+    own = next((each for each in site if each.device == device_id), None)
+    details: list[str] = []
+    if own is not None and state in {"updating", "failed"}:
+        failures = _current_failures(own) if state == "failed" else []
+        unhealthy = [e for e in own.replicas if e.reason and not e.healthy and e.state != "done"]
+        problems: list[Failure | ReplicaStatus] = [*unhealthy, *failures]
+        reasons = {f"{e.slot} revision {e.version}": e.reason for e in problems}
+        details = [f"{subject}: {reason}" for subject, reason in reasons.items()]
+    if own is not None and state == "failed":
+        known = {each.deployment for each in _current_failures(own)}
+        affected = {each.deployment for each in own.replicas} - known
+        details += dict.fromkeys(
+            f"{each.deployment} revision {each.version} failed on {report.node}"
+            for report in site
+            for each in _current_failures(report)
+            if each.deployment in affected
+        )
+    return DESCRIPTIONS[state] + (f" ({'; '.join(details)})" if details else "")
+
+
+def _current_failures(report: Report) -> list[Failure]:
+    """Return each replica's newest failure, unless it has moved on to a later revision."""
+    running = {each.slot: each.version for each in report.replicas}
+    newest = {each.slot: each for each in sorted(report.failures, key=lambda e: e.version)}
+    return [each for slot, each in newest.items() if each.version >= running.get(slot, 0)]
+
+
+def _verified_report(device_id: str, device: Device, settings: Settings) -> Report | None:
     verdict = judge(_read_report(device_id, settings), device.ledger, device.clock())
     report = verdict.document if isinstance(verdict, Accepted) else None
-    details: list[str] = []
-    if isinstance(report, Report) and state == "failed":
-        details = [f"{e.slot} revision {e.version}: {e.reason}" for e in report.failures]
-    if isinstance(report, Report) and state in {"updating", "failed"}:
-        replicas = (each for each in report.replicas if each.reason)
-        details += [f"{e.slot} revision {e.version}: {e.reason}" for e in replicas]
-    return DESCRIPTIONS[state] + (f" ({'; '.join(details)})" if details else "")
+    return report if isinstance(report, Report) else None
 
 
 def _write_reports(bundle: OfflineBundle, record: ImportRecord, settings: Settings) -> int:

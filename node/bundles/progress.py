@@ -30,6 +30,8 @@ def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Age
     assigned = agent.assigned_revision(place.slot)
     is_working = status is not None and status.version == assigned and _is_working(status, agent)
     is_switching = place.slot in agent.disruptive_updates
+    if assigned == place.version and _keeps_failing(place, agent):
+        return "failed"  # even if it is healthy between two crashes
     if assigned == place.version and is_working and not is_switching:
         return "updated"
     has_failed_here = any((e.deployment, e.version) == key for e in rollouts.failures())
@@ -43,6 +45,15 @@ def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Age
     if not has_failed:
         return "waiting"
     return "failed" if is_working or not assigned else "updating"
+
+
+def _keeps_failing(place: ReplicaPlace, agent: Agent) -> bool:
+    """Return whether a revision is in a crash loop, or has failed its bake time and not passed."""
+    bake, loop = agent.rollouts.bake, agent.rollouts.crash_loops.reported.get(place.slot)
+    if loop is not None and loop.version == place.version:
+        return True
+    key = (place.slot, place.version)
+    return bake.has_failed(*key) and not bake.has_passed(*key)
 
 
 def _is_working(status: ReplicaStatus, agent: Agent) -> bool:

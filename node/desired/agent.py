@@ -100,8 +100,11 @@ class Agent:
         except StoreError:
             self.intake.refusals["journal: disk full"] += 1
 
-    def receive(self, payload: bytes) -> bool:
-        """Process a message from the hub; return whether it contained anything new."""
+    def receive(self, payload: bytes, *, has_more: bool = False) -> bool:
+        """Process a message from the hub; return whether it contained anything new.
+
+        With ``has_more``, the desired state is left for the next batch to recompute.
+        """
         self.handle_clock_jump()  # it may jump back before the next periodic check
         result = self.receiver.receive(payload, self.revisions)
         if result is None:
@@ -109,7 +112,7 @@ class Agent:
             return False
         received, has_new = result
         has_reports = self.rollouts.proofs.add_reports(received.evidence, self.ledger.deployments)
-        if has_new or received.known or has_reports:
+        if (has_new or received.known or has_reports) and not has_more:
             self.recompute_desired_state()
         return has_new or has_reports
 

@@ -6,10 +6,12 @@ import shutil
 import signal
 
 import pytest
+from msgspec.structs import replace
 
 from edge.bundles import reports
 from edge.bundles.layout import BundleError
 from edge.errors import ConfigError, StoreError
+from edge.model import Failure
 from node import status
 from node.bundles import import_command
 from node.bundles.import_command import ImportOptions, import_bundle
@@ -98,3 +100,20 @@ def test_older_daemon_is_not_signalled(daemon):
     status.write(daemon.settings.run, {})
     with pytest.raises(ConfigError):
         daemon.run_import()
+
+
+def test_failure_is_described_once_and_names_the_device_where_it_happened():
+    n1 = bundle_site.DEVICES["n1"]
+    failures = tuple(
+        Failure(slot="web/web.1", deployment="web", version=e, at=a.NOW, reason=f"crash-{e}")
+        for e in (5, 6)
+    )
+    crashed = replace(a.status("web/web.1", 6), healthy=False, reason="crash-6")
+    job = replace(a.status("job/once.1", 1), state="done", reason="finished")
+    site = [
+        replace(a.report(n1), replicas=(crashed, job), failures=failures),
+        replace(a.report(N3), replicas=(a.status("web/web.2", 4),)),
+    ]
+    own, other = (import_command.describe_state(e.id, "failed", site) for e in (n1, N3))
+    assert [own.count(each) for each in ("crash-6", "crash-5", "finished")] == [1, 0, 0]
+    assert all(each in other for each in ("web", "6", "n1"))

@@ -11,6 +11,7 @@ from edge.bundles import layout, reader
 from edge.bundles.layout import BundleError
 from edge.errors import StoreError
 from edge.rollout.shapes import Wave, Window
+from node.bundles import documents
 from node.desired.decide import FailoverDecision
 from node.desired.observed import ObservedState
 from tests.support import builders as a
@@ -120,6 +121,21 @@ async def test_copy_is_kept_until_standby_devices_have_their_images(tmp_path):
 
 
 @in_virtual_time
+async def test_crash_loop_is_a_failure_even_while_the_container_is_up(tmp_path):
+    site = await imported(tmp_path, a.deployment("web", 2, workloads=(bundle_site.WORKLOAD,)))
+    await site.run(30)
+    rollouts = site.nodes["n1"].agent.rollouts
+    rollouts.record_crash_loop("web/web@n1", 2, "ended with exit code 1", "")
+    site.changed()
+    await site.run(10)
+    assert site.nodes["n3"].states == ["failed", "updated", "updated"]
+    rollouts.crash_loops.reported.clear()  # after a stable run
+    site.changed()
+    await site.run(10)
+    assert site.nodes["n3"].states == ["updated"] * 3
+
+
+@in_virtual_time
 async def test_window_holds(tmp_path):
     site = await imported(tmp_path, revision(window=Window(opens="0 0 29 2 *", lasts=60.0)))
     await site.run(60)
@@ -181,6 +197,16 @@ async def test_damaged_bundle_leaves_the_earlier_import_in_place(tmp_path, fault
     await site.run(20)
     assert sorted(holder.staging.folder.rglob("*")) == before
     assert histories(site) == [UPDATED, UNTOUCHED, UPDATED]
+
+
+def test_deletion_is_not_counted_as_a_refusal(tmp_path):
+    agent = bundle_site.open_agent("n1", tmp_path)
+    last = a.assignment(DEVICES["n1"], 2, replicas=(), ahead=True)
+    documents.apply_documents(
+        [envelope.bundle([a.signed(e)]) for e in (a.tombstone(), last)], agent
+    )
+    assert not agent.assigned
+    assert not agent.intake.refusals
 
 
 def test_bundle_of_another_fleet_is_refused(tmp_path):
