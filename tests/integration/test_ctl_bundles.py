@@ -3,6 +3,7 @@
 The tests run in order. test_offline_bundles.py covers real devices.
 """
 
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -49,10 +50,11 @@ def state(hub):
     return hub.rows("get", "nodes")[0]["state"]
 
 
-def deploy(fleet, tag, via_hub="false"):
+def deploy(fleet, tag, via_hub="false", rollout=""):
     image = fleet.registry.image("web", tag)
     path = fleet.hub.folder / "web.toml"
-    path.write_text(MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub))
+    manifest = MANIFEST.format(registry=fleet.registry.name, tag=tag, via_hub=via_hub)
+    path.write_text(manifest + rollout)
     words = ("deploy", str(path), "--yes", "--allow-unplaced", "--timeout", "1s")
     assert fleet.hub.edgectl(*words, code=None).returncode in {0, 7}
     return image
@@ -96,6 +98,16 @@ def test_reports_are_imported_although_one_is_damaged(fleet):
     assert (replica["revision"], state(fleet.hub)) == (1, "offline")
 
 
+def test_an_outdated_report_is_listed_by_device_name(fleet):
+    keys = [each.key for each in fleet.device.ledger.trust.hubs]
+    drive = fleet.hub.folder / "other-drive"
+    drive.mkdir()
+    older, newer = fleet.device.signed_report(), fleet.device.signed_report()
+    for report in (newer, older):
+        reports.write_report(drive, fleet.device.id, report, keys)
+        assert fleet.hub.edgectl("bundle", "import", str(drive)).stdout.startswith("n1: ")
+
+
 def test_a_failed_download_keeps_the_earlier_bundle(fleet):
     before = list(fleet.drive.rglob("*"))
     image = deploy(fleet, "2")
@@ -115,3 +127,10 @@ def test_an_image_on_the_hub_needs_no_registry(fleet):
     export(fleet)
     assert apply(fleet, image) == b"web 3 amd64"
     assert [each.version for each in fleet.device.workloads] == [3]
+
+
+def test_a_revision_that_never_ran_is_not_the_rollback_target(fleet):
+    for tag in ("4", "5"):
+        deploy(fleet, tag, rollout='[rollout]\nwaves = ["100%"]\n')
+    status = json.loads(fleet.hub.edgectl("rollout", "status", "web", "-o", "json").stdout)
+    assert (status["version"], status["fallback"]) == (5, 3)

@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from edge.api.bundles import ImportedReport
-from edge.bundles import reports
+from edge.bundles import layout, reports
 from edge.bundles.layout import BundleError
 from edge.ctl.hub.api import HubClient
 from edge.ctl.output.exits import not_found
@@ -17,7 +19,10 @@ def import_reports(hub: HubClient, root: Path) -> dict[str, ImportedReport]:
             "devices write them during `edge-node import`; give the folder that you exported to"
         )
         raise not_found(f"cannot find reports in {root}: {advice}")
-    return {name: _import_report(hub, root, name) for name in names}
+    results = {name: _import_report(hub, root, name) for name in names}
+    # The hub names the device only if it accepts the report.
+    nodes = {row.id + layout.SEALED_SUFFIX: row.name for row in hub.nodes()}
+    return {name: replace(e, node=e.node or nodes.get(name, "")) for name, e in results.items()}
 
 
 def _import_report(hub: HubClient, root: Path, name: str) -> ImportedReport:

@@ -28,6 +28,9 @@ LONG_POLL_SECONDS = 20.0  # proxies close requests after 30 or 60 s
 REDRAW_INTERVAL = 1.0  # seconds; the time left is shown to the second
 RETRY_INTERVAL = 1.0  # seconds, while the hub does not answer
 SETTLE_POLL_INTERVAL = 0.25  # seconds, while the outcome depends on the time
+OFFLINE_HINT = (
+    "note: if a site has no uplink, `edgectl bundle export` writes its updates to a drive"
+)
 DEFAULT_WATCH_TIMEOUT = 120.0
 """Seconds to watch a deploy that has no rollout waves. A rollout has its own deadline."""
 HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
@@ -133,6 +136,8 @@ def wait_until_deployed(
     if status.unplaced and not allow_unplaced:
         problem = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
+    if status.unplaced and not any(each.node for each in last.units):
+        terminal.print_message(OFFLINE_HINT)
     took = f"{time.monotonic() - began:.1f} s"
     terminal.print_message(outcome.format_rollout_success(last, took))
     return status
@@ -179,6 +184,8 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
         problem = f"stopped watching; revision {version} of {name} continues: {advice}"
         raise CommandExit(ExitCode.INTERRUPTED, problem) from stop
     lines = rollout_text.progress_log_lines(rollout) if rollout is not None else ()
+    if rollout is not None and any(each.node and not each.online for each in rollout.units):
+        terminal.print_message(OFFLINE_HINT)
     raise timed_out(f"revision {version} of {name}", timeout or 0.0, lines)
 
 
