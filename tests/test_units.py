@@ -131,6 +131,13 @@ def test_every_unit_makes_run_read_only(unit: Path) -> None:
     assert not any(protected.is_relative_to(path.lstrip("-")) for path in writable)
 
 
+@pytest.mark.parametrize("unit", ALL_UNITS.values(), ids=lambda path: path.name)
+def test_no_temporary_user_gets_the_configuration_folder(unit: Path) -> None:
+    """It would own /etc/tutti, where a device on the same machine keeps its settings."""
+    text = unit.read_text()
+    assert "\nDynamicUser=yes" not in text or "\nConfigurationDirectory=" not in text
+
+
 def test_first_boot_may_write_all_its_files() -> None:
     """Each is in a directory that is writable for the unit, and exists before it."""
     unit = (IMAGE / "edge-firstboot.service").read_text()
