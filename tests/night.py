@@ -37,7 +37,7 @@ def stock(release: int, wanted: str) -> tuple[str]:
 
 
 STOCK_SYSTEM, STOCK_NETWORK = "apparmor compose hub sandbox uninstall", "firewalls tunnel"
-STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} soak"
+STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} shipping soak"
 
 PARTS = {
     "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
@@ -143,6 +143,8 @@ PARTS = {
     "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM)),
     "stock-12-network": Part(25, "firewalls and WireGuard on Debian 12", stock(12, STOCK_NETWORK)),
     "stock-13-network": Part(25, "the same on Debian 13", stock(13, STOCK_NETWORK)),
+    "stock-12-shipping": Part(20, "built images and bundles on Debian 12", stock(12, "shipping")),
+    "stock-13-shipping": Part(20, "the same on Debian 13", stock(13, "shipping")),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak")),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak")),
     "debian-install": Part(
