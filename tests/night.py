@@ -127,7 +127,9 @@ PARTS = {
         "registries and common container images",
         integration("common_deploys common_images registry_faults pulls image_collection"),
     ),
-    "pack-pulls": Part(6, "pulls of packs, with faults", integration("pack_pulls hub_pulls")),
+    "pack-pulls": Part(
+        8, "pulls of packs, with faults", integration("pack_pulls hub_pulls pull_restarts")
+    ),
     "image-sharing": Part(5, "a site downloads each image once", integration("image_sharing")),
     "upgrade": Part(
         20,
