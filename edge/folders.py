@@ -16,6 +16,8 @@ ARCHIVE_MAX_BYTES, ARCHIVE_MAX_ENTRIES = 64 << 20, 20_000
 """The limits of a larger folder, which travels as an image (`edge.manifest.folder_archives`)."""
 ARCHIVE_ENCODED_BYTES = 256
 """Bytes that such a folder takes in the deployment, without its secrets."""
+GIT_FOLDER = ".git"
+"""Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
 DIGEST_CHARS = 12  # enough to notice an edit
 
 

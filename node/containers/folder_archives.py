@@ -6,25 +6,16 @@ import os
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from edge.blobs import stored_layers
 from edge.blobs.stored_layers import StoredLayer
 from edge.errors import RuntimeFailure, StoreError
 from edge.model.folders import FolderArchive, FolderEntry
+from node.containers.archive_members import CHUNK_BYTES, Member
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
-
-CHUNK_BYTES = 256 * 1024
-
-
-class Member(NamedTuple):
-    """A file or subfolder of an archive. Read ``content`` before asking for the next member."""
-
-    entry: FolderEntry
-    size: int
-    content: IO[bytes]
 
 
 class _LayerFile(io.RawIOBase):

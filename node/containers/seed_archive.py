@@ -7,8 +7,8 @@ from stat import S_IROTH
 
 from edge import folders
 from edge.model.folders import Folder, FolderEntry
+from node.containers.archive_members import CHUNK_BYTES, Member
 from node.containers.container_spec import TAR_END_OF_ARCHIVE
-from node.containers.folder_archives import CHUNK_BYTES, Member
 
 TOP_FOLDER_MODE, SHARED_FOLDER_MODE = 0o755, 0o777
 OTHER_SECRETS = "other-secrets"

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model.folders import Folder
 from node.containers import folder_archives, seed_archive
-from node.containers.folder_archives import Member
+from node.containers.archive_members import Member
 from node.containers.podman_api import HELPER_SUFFIX, PodmanApi, PodmanRequest
 from node.containers.replica import DecryptNamedSecrets, Replica, Seed
 from node.containers.stored_volumes import (

@@ -12,7 +12,7 @@ from stat import S_ISDIR
 import msgspec
 
 from edge.ctl.autodeploy.ignore_rules import IgnoreRules
-from edge.ctl.deploy.local_folders import GIT_FOLDER
+from edge.folders import GIT_FOLDER
 from edge.manifest import Manifest
 
 IGNORE_FILES = (".containerignore", ".dockerignore")

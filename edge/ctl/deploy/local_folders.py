@@ -9,15 +9,13 @@ from stat import S_ISDIR, S_ISREG
 
 from edge import files, folders
 from edge.errors import ConfigError
-from edge.folders import FolderContents
+from edge.folders import GIT_FOLDER, FolderContents
 from edge.model.folders import Folder, FolderEntry
 from edge.units import MIB, format_size
 
 PERMISSION_BITS = 0o777  # without set-uid, set-gid and sticky
 MAX_DEPTH = 64
 MAX_MEASURED_FILES = 10_000
-GIT_FOLDER = ".git"
-"""Never sent: it changes at every fetch, and its history may hold secrets that cannot be seen."""
 TOO_LARGE_MESSAGE = (
     f"a folder has at most {folders.ARCHIVE_MAX_BYTES // MIB}MiB "
     f"in {folders.ARCHIVE_MAX_ENTRIES} files and subfolders"

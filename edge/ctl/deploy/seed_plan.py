@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from edge import folders
 from edge.ctl.deploy.impact import ImpactInput
-from edge.ctl.deploy.local_folders import GIT_FOLDER
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
 from edge.errors import ConfigError
+from edge.folders import GIT_FOLDER
 from edge.manifest.drafts import LocalFolder
 from edge.model.folders import Folder
 from edge.names import NodeName
