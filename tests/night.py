@@ -70,7 +70,7 @@ PARTS = {
         integration("compose_privileges swarm_stack"),
     ),
     "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
-    "image-store": Part(3, "the hub's images: followers, backups", integration("image_store")),
+    "blob-store": Part(3, "the hub's images: followers, backups", integration("image_store")),
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "jobs": Part(
@@ -130,7 +130,7 @@ PARTS = {
     "pack-pulls": Part(
         8, "pulls of packs, with faults", integration("pack_pulls hub_pulls pull_restarts")
     ),
-    "image-sharing": Part(5, "a site downloads each image once", integration("image_sharing")),
+    "sharing": Part(5, "a site downloads each image once", integration("image_sharing")),
     "upgrade": Part(
         20,
         "upgrades from earlier releases, and installation with pip",

@@ -86,7 +86,7 @@ def _with_folders(workload: Workload, field: Field, new: Mapping[Folder, Folder]
             workload, seeds={k: new.get(e, e) for k, e in workload.seeds.items()}
         )
     mounts = {
-        target: structs.replace(each, folder=new[each.folder]) if each.folder in new else each
+        target: structs.replace(each, folder=each.folder and new.get(each.folder, each.folder))
         for target, each in workload.mounts.items()
     }
     return structs.replace(workload, mounts=mounts)

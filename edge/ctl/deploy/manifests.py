@@ -429,7 +429,7 @@ def _outdated_machines(
 ) -> list[str]:
     """Return the hub and the deployment's devices if they run 0.2.0, or are listed in ``also``."""
     known = device_rows.scheduler_views(rows.nodes, opened.ledger)
-    views = [replace(each, schema=1) if each.name in also else each for each in known]
+    views = tuple(replace(each, schema=1) if each.name in also else each for each in known)
     placed = device_rows.devices_by_replica(rows.replicas, request.name)
     machines = downgrade.outdated_devices(
         request.workloads,
