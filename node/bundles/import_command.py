@@ -167,9 +167,8 @@ def describe_state(device_id: str, state: str, site: Sequence[Report]) -> str:
         problems: list[Failure | ReplicaStatus] = [*unhealthy, *failures]
         reasons = {f"{e.slot} revision {e.version}": e.reason for e in problems}
         details = [f"{subject}: {reason}" for subject, reason in reasons.items()]
-    if own is not None and state == "failed":
-        known = {each.deployment for each in _current_failures(own)}
-        affected = {each.deployment for each in own.replicas} - known
+    if own is not None and state == "failed" and not details:
+        affected = {each.deployment for each in own.replicas}
         details += dict.fromkeys(
             f"{each.deployment} revision {each.version} failed on {report.node}"
             for report in site

@@ -212,11 +212,14 @@ class BundleService:
         """Return a device's state; a final one only when its last report has arrived."""
         is_me = device == self._agent.ledger.me
         announced = own if is_me else self._progress_of(device)
+        is_same_import = self.status.get("attempt") == record.attempt
+        previous = self.status["devices"].get(device) if is_same_import else None
         if announced is None or announced.bundle != record.bundle:
-            is_same_import = self.status.get("attempt") == record.attempt
-            if is_same_import and self.status["devices"].get(device) == "refused":
+            if previous == "refused":
                 return "refused"  # announced only while the bundle is offered
             return "receiving" if is_me or device in self._neighbours() else "offline"
+        if previous == announced.state == "failed":
+            return "failed"  # in a crash loop, its report never stops changing
         is_final = announced.state in progress.FINAL_STATES
         is_reported = self._reports.is_saved(device, announced.report)
         if not is_me and device not in self._neighbours():

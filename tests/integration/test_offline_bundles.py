@@ -163,3 +163,12 @@ def test_reconnecting_changes_nothing(site):
     assert (running(site), site.containers("n2", "tool")) == before
     assert healthy_revisions(site) == [2, 2, 2]
     assert rollouts.tried(site, NODES, 3) == ["n1"]
+
+
+def test_crash_loop_fails_the_import(site):
+    cut_uplink(site)
+    crashing = TOOL.replace('["sleep", "100000"]', '["sh", "-c", "sleep 2; exit 1"]')
+    deploy(site, crashing.replace('"tool"', '"crash"'), "web:1", "--on", "n2", "--allow-unplaced")
+    drive = export(site)
+    for _ in range(2):
+        assert import_on_n3(site, drive, 6)["devices"]["n2"] == "failed"
