@@ -11,6 +11,8 @@
 - If this device's copy stays (see below), it raises its term above all others, which informs them.
   It does the same if the other copy should stay but its claim is unproven. If both insist, a hash
   decides; if its winner is not trusted either, the device that may yield does.
+- If the recorded owner no longer runs a replica and exactly one other device does, its peers accept
+  that device, whatever its term.
 - At-most-once (``strict``) replicas follow their lease: no claim counts while this device holds it.
   It still outbids a higher term, or peers would look for the replica elsewhere long after the
   claimant gave up. A peer whose recorded owner is reachable but claims nothing accepts the device
@@ -144,13 +146,38 @@ class ConflictResolver(Struct, kw_only=True):
         better = [each for each in holding if each.term > self.ownership.current_term(slot)]
         if not better and self._is_owner_stale(slot, owner):
             better = self._next_term(slot, holding)
-        if not better or self._is_held_by(owner, holding, better):
+        if not better:
+            return self._follow_only_claimant(slot, holding)
+        if self._is_held_by(owner, holding, better):
             return []
         best = max(better, key=_by_term)
         self.ownership.update_owner(slot, best.device, best.term)
         if owner in {"", best.device}:
             return []
         text = f"replica moved to {self.snapshot.peer_name(best.device)} (term {best.term})"
+        return [FailoverEvent(kind="moved", subject=slot, text=text)]
+
+    def _follow_only_claimant(
+        self, slot: Slot, holding: list[OwnershipClaim]
+    ) -> list[FailoverEvent]:
+        """Accept the only device that runs an ``available`` replica, although its term is lower.
+
+        This happens if the recorded owner gave the replica up, or died, before that device saw its
+        claim. Both must have been in their state for a while, so that their gossip is current.
+        """
+        owner, peers = self.ownership.owners.get(slot), self.snapshot.view.peers
+        reachable = [each.device for each in holding if self._is_reachable(each.device)]
+        if owner is None or owner.device not in peers or len(reachable) != 1:
+            return []
+        (device,) = reachable
+        is_strict = self.snapshot.movable[slot].workload.failover == "strict"
+        is_planned = self.snapshot.planned.get(slot) == (owner.device, owner.term)
+        changed_at = max(peers[device].since, peers[owner.device].since)
+        is_settled = self.now - changed_at >= TAKEOVER_RACE_WINDOW
+        if device == owner.device or is_strict or is_planned or not is_settled:
+            return []
+        self.ownership.correct_owner(slot, device)
+        text = f"replica moved to {self.snapshot.peer_name(device)}, the only device that runs it"
         return [FailoverEvent(kind="moved", subject=slot, text=text)]
 
     def _is_owner_stale(self, slot: Slot, owner: str) -> bool:

@@ -113,6 +113,11 @@ class OwnershipTable(Struct):
         self._reset_conflict(slot)
         return True
 
+    def correct_owner(self, slot: Slot, device: str) -> None:
+        """Replace an outdated owner with one in a lower or equal term; the term never decreases."""
+        self.owners[slot] = ReplicaOwner(device=device, term=self.current_term(slot))
+        self._reset_conflict(slot)
+
     def is_plausible_term(self, slot: Slot, term: int) -> bool:
         """Return whether a claimed takeover counter (term) is plausible.
 

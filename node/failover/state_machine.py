@@ -145,10 +145,23 @@ class FailoverStateMachine:
                     continue
                 if self.ownership.update_owner(slot, device, term) and device == self.me:
                     self.ownership.since[slot] = now
+        self._reassign_released(inputs, now)
         for slot, owner in self.ownership.owners.items():
             if owner.device == self.me:
                 # Owned since before this start, so any peer may have taken it meanwhile.
                 self.ownership.since.setdefault(slot, NEVER_TIMESTAMP)
+
+    def _reassign_released(self, inputs: FailoverInput, now: float) -> None:
+        """Record the hub's choice as the owner of each replica that this device gave up.
+
+        The hub may never have learned of this device's term, and then sends no higher one.
+        """
+        for slot in [slot for slot, each in self.ownership.owners.items() if not each.device]:
+            if slot in inputs.assigned:
+                self.ownership.correct_owner(slot, self.me)
+                self.ownership.since[slot] = now
+            elif slot in inputs.planned and inputs.planned[slot][0] != self.me:
+                self.ownership.correct_owner(slot, inputs.planned[slot][0])
 
     def _apply_claims(
         self, inputs: FailoverInput, claimed: ClaimsByReplica, now: float
