@@ -18,9 +18,9 @@ _BY_PRIORITY: tuple[DeviceState, ...] = ("updating", "waiting", "failed")
 
 def device_state(agent: Agent, statuses: Iterable[ReplicaStatus]) -> DeviceState:
     """Return the state of the replica that is furthest from the end of its update."""
-    assignment, moved = agent.ledger.assignment, agent.site_decision.ownership.others
+    moved = agent.site_decision.ownership.others
     by_slot = {each.slot: each for each in statuses}
-    places = (e for e in (assignment.replicas if assignment else ()) if e.slot not in moved)
+    places = (each for each in agent.rollouts.targets if each.slot not in moved)
     states = {_replica_state(place, by_slot.get(place.slot), agent) for place in places}
     return next((each for each in _BY_PRIORITY if each in states), "updated")
 
@@ -29,7 +29,8 @@ def _replica_state(place: ReplicaPlace, status: ReplicaStatus | None, agent: Age
     rollouts, key = agent.rollouts, (place.deployment, place.version)
     assigned = agent.assigned_revision(place.slot)
     is_working = status is not None and status.version == assigned and _is_working(status, agent)
-    is_switching = place.slot in agent.disruptive_updates
+    update = agent.disruptive_updates.get(place.slot)  # still listed after it was permitted
+    is_switching = update is not None and update.version != assigned
     if assigned == place.version and _keeps_failing(place, agent):
         return "failed"  # even if it is healthy between two crashes
     if assigned == place.version and is_working and not is_switching:

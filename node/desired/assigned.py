@@ -8,6 +8,8 @@ Rules:
 - A replica is removed only for a cause that the operator signed: a newer revision, a deletion, a
   drain, a label change or a revocation. If an assignment merely omits a replica, the replica keeps
   running.
+- A newer revision does not remove a replica taken over by failover, unless the hub has moved it
+  since. The hub may not know of the takeover yet.
 - A job that shares a volume with a service follows that service, so it may also be
   removed while the service is not on this device.
 - With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by
@@ -174,7 +176,7 @@ def _is_within_limits(place: ReplicaPlace, rules: PlacementRules) -> bool:
 def _may_remove(place: ReplicaPlace, rules: PlacementRules) -> bool:
     """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
-    is_old = newest.version > place.version
+    is_old = newest.version > place.version and not limits.is_taken_over(place, rules)
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     return is_old or is_drained or is_surplus or _rollback_removes(place, newest, rules)
@@ -227,6 +229,6 @@ def device_status(ledger: Ledger, me: str, name: str, facts: Facts) -> DeviceSta
         labels={**(approval.labels if approval else {}), **facts_labels(facts)},
         scheduling=node.scheduling if node else "active",
         is_ready=ledger.may_run(me),
-        planned=frozenset(e.slot for e in (ledger.plan.slots if ledger.plan else ())),
+        planned={e.slot: e for e in (ledger.plan.slots if ledger.plan else ())},
         is_revoked=ledger.is_revoked(me),
     )

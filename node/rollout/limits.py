@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import placement
-from edge.documents import Deployment, Scheduling
+from edge.documents import Deployment, PlanSlot, Scheduling
 from edge.model import ReplicaPlace, Workload
 from edge.names import SLOT, SiteName
 from edge.placement import colocation, slot_kinds
@@ -52,8 +52,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True):
     scheduling: Scheduling = "active"
     is_ready: bool = True
     is_revoked: bool = False
-    planned: frozenset[str] = frozenset()
-    """The IDs of the replicas in the failover plan of this device's site."""
+    planned: Mapping[str, PlanSlot] = field(default_factory=dict)
+    """The replicas in the failover plan of this device's site, by replica ID."""
     ownership: ReplicaOwnership = field(default_factory=ReplicaOwnership)
     rollout_gates: RolloutGates = field(default_factory=RolloutGates)
 
@@ -86,6 +86,20 @@ def check_placement_rules(place: ReplicaPlace, limits: PlacementRules) -> Refuse
     if problem := replica_id_problem(place, workload, limits.device):
         return refuse_placement(place, problem)
     return check_device_eligibility(place, signed, limits.device)
+
+
+def is_taken_over(place: ReplicaPlace, limits: PlacementRules) -> bool:
+    """Return whether a local replica came by failover, and the hub has not moved it since.
+
+    The hub's assignment omits such a replica until the hub learns of the takeover. The site's
+    failover plan then has a lower term, or already names this device.
+    """
+    planned = limits.device.planned.get(place.slot)
+    newest = limits.deployments.get(place.deployment)
+    workload = workload_of_replica(place, newest) if newest else None
+    if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
+        return False
+    return planned.term < place.term or planned.node == limits.device.name
 
 
 def workload_of_replica(place: ReplicaPlace, deployment: Deployment) -> Workload | None:

@@ -43,6 +43,8 @@ class RolloutManager(Struct, kw_only=True):
     crash_loops: CrashLoopTracker = field(default_factory=CrashLoopTracker)
     is_catching_up: bool = True
     """Whether the neighbours' reports are still to be fetched; cleared by `node.bundles`."""
+    targets: tuple[ReplicaPlace, ...] = ()
+    """The replicas at the revisions that they will run once every wave is open."""
     _saved: bytes = b""
     _saved_offline: bytes = b""
     _removed: tuple[ReplicaPlace, ...] = ()
@@ -72,9 +74,12 @@ class RolloutManager(Struct, kw_only=True):
         """Return the assignment, without the parts of an offline bundle that must still wait."""
         assignment = self._ledger.assignment
         if assignment is None or not assignment.ahead:
+            self.targets = assignment.replicas if assignment else ()
             return assignment
         from node.rollout import offline
 
+        assignment = offline.with_takeovers(assignment, current, rules)
+        self.targets = assignment.replicas
         self._removed = offline.removed_replicas((*self._removed, *current.values()), rules)
         results = tuple((*key, tuple(e.values())) for key, e in sorted(self.proofs.results.items()))
         content = msgspec.json.encode(offline.OfflineState(results=results, removed=self._removed))

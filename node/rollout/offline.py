@@ -8,6 +8,7 @@ then does what the hub would have done, based on its neighbours' signed reports:
 - With ``on_failure = "rollback"``, a replica also returns from a revision that has failed.
 - A replica that the new revision no longer has runs until the wave opens, and returns in a
   rollback.
+- A replica that this device took over by failover is updated here, like an assigned one.
 
 The result is checked like any assignment from the hub. Only a device with such an assignment
 imports this module.
@@ -54,6 +55,20 @@ def removed_replicas(
         if not _is_allowed(replace(place, version=newest.version), rules)
     }
     return tuple(place for _, place in sorted(removed.items()))
+
+
+def with_takeovers(
+    ahead: Assignment, current: AssignedReplicas, rules: PlacementRules
+) -> Assignment:
+    """Add the replicas that this device took over, at their revisions in the failover plan."""
+    assigned = {each.slot for each in ahead.replicas}
+    taken_over = (
+        replace(place, version=rules.device.planned[slot].version)
+        for slot, place in sorted(current.items())
+        if slot not in assigned and limits.is_taken_over(place, rules)
+    )
+    allowed = (each for each in taken_over if _is_allowed(each, rules))
+    return replace(ahead, replicas=(*ahead.replicas, *allowed))
 
 
 def current_assignment(

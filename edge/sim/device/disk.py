@@ -18,7 +18,7 @@ from edge.documents import Deployment, Document, Tombstone, Trust, kinds
 from edge.errors import StoreError
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device.journal import MAX_EVENTS, Event, Journal
-from node.device.store import StateStore, obsolete_secrets, revisions_to_keep
+from node.device.store import OFFLINE_ROLLOUT_FILE, StateStore, obsolete_secrets, revisions_to_keep
 
 FAKE_PATH = Path("/simulated")
 
@@ -173,6 +173,12 @@ class SimDisk(StateStore):
         """Store the progress of the health checks of new revisions (their bake time)."""
         self._require_space()
         self.content.trials = content
+
+    def read_offline_rollout_state(self) -> bytes:
+        return self.content.files.get(OFFLINE_ROLLOUT_FILE, b"")
+
+    def write_offline_rollout_state(self, content: bytes) -> None:
+        self.write_synced(OFFLINE_ROLLOUT_FILE, content)
 
     def has_free_space(self) -> bool:
         """Return whether the disk has free space."""

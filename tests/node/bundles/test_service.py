@@ -154,6 +154,14 @@ async def test_disruption_budget_holds(tmp_path):
 
 
 @in_virtual_time
+async def test_last_device_to_get_a_permit_finishes(tmp_path):
+    """No neighbour's result arrives afterwards to make it recompute its desired state."""
+    site = await imported(tmp_path, revision(order="stop-first"), off=["n2"])
+    await site.run(90)
+    assert site.nodes["n3"].states == ["updated", "offline", "updated"]
+
+
+@in_virtual_time
 async def test_everything_is_removed_when_the_hub_is_back(tmp_path):
     site = await imported(tmp_path, off=["n2"])
     await site.run(60)
