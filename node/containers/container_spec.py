@@ -14,7 +14,6 @@ The spec is Podman's SpecGenerator (libpod API 4.0 and later).
 """
 
 import hashlib
-import tarfile
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Any
@@ -66,7 +65,8 @@ CPU_PERIOD = 100_000  # microseconds; the kernel's default
 MIN_CPU_QUOTA = 1_000  # microseconds; the kernel refuses less
 TMP_FOLDER_MODE = 0o1777  # world-writable and sticky, like /tmp
 RLIMIT_UNLIMITED = 2**64 - 1  # RLIM_INFINITY
-TAR_END_OF_ARCHIVE = bytes(2 * tarfile.BLOCKSIZE)
+TAR_BLOCK_BYTES = 512
+TAR_END_OF_ARCHIVE = bytes(2 * TAR_BLOCK_BYTES)
 DEFAULT_SHM_BYTES = 64 * MIB  # Docker's default; that of Podman 4.3 is slightly less
 NEWEST_CAPABILITIES = ("BPF", "CHECKPOINT_RESTORE", "PERFMON")
 """Podman rejects these names before Linux 5.9. None of them is a default."""
@@ -236,11 +236,15 @@ def build_tmpfs_mode_tar(tmpfs: Tmpfs) -> bytes:
     ``/run`` writable by root only.
 
     The archive has no padding, unlike one from `tarfile`: Podman stops reading at the
-    end marker, and padding sometimes causes a "broken pipe" error.
+    end marker, and padding sometimes causes a "broken pipe" error. Importing `tarfile` would also
+    cost the daemon 0.3 MiB.
     """
-    entry = tarfile.TarInfo("./")
-    entry.type, entry.mode = tarfile.DIRTYPE, tmpfs.mode or TMP_FOLDER_MODE
-    return entry.tobuf() + TAR_END_OF_ARCHIVE
+    mode, uid, gid, size, mtime = tmpfs.mode or TMP_FOLDER_MODE, 0, 0, 0, 0
+    numbers = b"%07o\0%07o\0%07o\0%011o\0%011o\0" % (mode, uid, gid, size, mtime)
+    start = b"./".ljust(100, b"\0") + numbers
+    end = b"5" + bytes(100) + b"ustar\x0000"  # a folder, no link target, the POSIX format
+    checksum = b"%06o\0 " % sum(start + b" " * 8 + end)
+    return (start + checksum + end).ljust(TAR_BLOCK_BYTES, b"\0") + TAR_END_OF_ARCHIVE
 
 
 def volume_name(deployment: str, source: str) -> str:

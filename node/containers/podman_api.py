@@ -240,15 +240,16 @@ def _root_cause(error: BaseException) -> BaseException:
 def _client_class() -> "type[APIClient]":
     """Return podman-py's API session without importing its domain objects.
 
-    ``import podman`` would import the whole library. Registering an empty stub package lets Python
+    ``import podman`` would import the whole library. Registering empty stub packages lets Python
     import only ``podman.api.client``.
     """
-    if "podman" not in sys.modules:
-        spec = importlib.util.find_spec("podman")
-        package = ModuleType("podman")
-        package.__path__ = list((spec and spec.submodule_search_locations) or [])
-        package.__spec__ = spec  # keeps find_spec("podman") working
-        sys.modules["podman"] = package
+    for name in ("podman", "podman.api"):
+        if name not in sys.modules:
+            spec = importlib.util.find_spec(name)
+            package = ModuleType(name)
+            package.__path__ = list((spec and spec.submodule_search_locations) or [])
+            package.__spec__ = spec  # keeps find_spec working
+            sys.modules[name] = package
     with _hidden(*UNUSED_HTTP_MODULES):
         from podman.api.client import APIClient
 

@@ -6,7 +6,6 @@ then gets GID 0.
 """
 
 import io
-import tarfile
 from typing import NamedTuple
 
 from edge.errors import ConfigError, RuntimeFailure
@@ -48,6 +47,8 @@ def resolve_user_ids(user: str, passwd: str, group: str) -> UserIds:
 
 def extract_single_file(archive: bytes) -> str:
     """Return the text of the one file in a tar archive."""
+    import tarfile  # noqa: PLC0415 - saves 0.3 MiB on most devices
+
     try:
         with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
             for member in tar:
