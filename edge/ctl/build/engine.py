@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge.blobs import stored_layers
 from edge.ctl.build import cancellation, lab_registries, local_images
 from edge.ctl.build.local_images import LocalImage, ScratchFile
 from edge.ctl.output import terminal
@@ -69,6 +70,8 @@ class Engine(msgspec.Struct, frozen=True):
 
     def find_image(self, name: str) -> LocalImage | None:
         """Return the image with this name or ID, or None if the engine does not have it."""
+        if self.store is not None and stored_layers.read_index(self.store, name):
+            return self._read(name)  # an ID needs no lookup, which takes Podman 0.1 s
         command = ("image", "inspect", "--format", "{{.Id}}")
         if self.kind == "buildah":
             command = ("inspect", "--type=image", "--format", "{{.FromImageID}}")

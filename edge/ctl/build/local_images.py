@@ -2,6 +2,7 @@
 
 import gzip
 import hashlib
+import io
 import shutil
 import tarfile
 import tempfile
@@ -21,6 +22,8 @@ from edge.errors import ImageError, StoreError
 
 GZIP_MAGIC, ZSTD_MAGIC = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 COPY_BYTES = 1 << 20
+IN_MEMORY_BYTES = 16 << 20
+"""A layer up to this size is read only once. Making a delta takes several passes over it."""
 
 
 class _ArchiveEntry(msgspec.Struct, frozen=True, rename="pascal"):
@@ -43,29 +46,24 @@ class LocalImage:
         self.index = index
         self._readers, self._fallback = readers, fallback
         self._sizes = {each.digest: each.size for each in index.layers}
-        self._verified: set[str] = set()
 
     def open_layer(self, digest: str) -> BinaryIO:
         """Return a layer's tar as a seekable file, after checking it against its diff ID."""
-        if digest not in self._verified and not self._is_intact(digest):
-            if self._fallback is None:
-                problem = f"layer {digest} does not match the image's configuration"
-                raise ImageError(f"cannot use image {self.index.image_id}: {problem}")
-            self._readers, self._fallback = self._fallback()._readers, None  # noqa: SLF001
-            return self.open_layer(digest)
-        self._verified.add(digest)
-        return self._open(digest)
-
-    def _open(self, digest: str) -> BinaryIO:
-        return deltas.open_ranges(self._readers[digest], self._sizes[digest])
-
-    def _is_intact(self, digest: str) -> bool:
         with suppress(StoreError, KeyError):
-            checksum, file = hashlib.sha256(), self._open(digest)
+            read, size = self._readers[digest], self._sizes[digest]
+            is_small = size <= IN_MEMORY_BYTES
+            file = io.BytesIO(read(0, size)) if is_small else deltas.open_ranges(read, size)
+            checksum = hashlib.sha256()
             while part := file.read(COPY_BYTES):
                 checksum.update(part)
-            return f"sha256:{checksum.hexdigest()}" == digest
-        return False
+            if f"sha256:{checksum.hexdigest()}" == digest:
+                file.seek(0)
+                return file
+        if self._fallback is None:
+            problem = f"layer {digest} does not match the image's configuration"
+            raise ImageError(f"cannot use image {self.index.image_id}: {problem}")
+        self._readers, self._fallback = self._fallback()._readers, None  # noqa: SLF001
+        return self.open_layer(digest)
 
 
 class ScratchFile:
