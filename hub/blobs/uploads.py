@@ -4,19 +4,25 @@ import io
 import os
 from collections import deque
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from edge import files
 from edge.api.blobs import UPLOAD_PIECES_MAX, UploadStatus
 from edge.blobs import image_index, packs
 from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece
-from edge.errors import RequestError
+from edge.errors import RequestError, StoreError
 from hub.blobs import pack_files
 from hub.blobs.jobs import StoreIndex, StorePieces
 from hub.blobs.store import BlobStore
 
 HTTP_CONFLICT = 409
 INDEX_MAX_BYTES = 2 * image_index.CONFIG_MAX_BYTES
+SMALL_BLOB_BYTES, SMALL_BLOB_LEVEL = 16 << 20, 3
+"""A small blob that arrives as a delta is stored at this zstd level: 14 % larger, 4 times faster.
+
+The operator waits for that, and most devices will download only the delta.
+"""
 
 
 def store_index(store: BlobStore, job: StoreIndex) -> UploadStatus:
@@ -75,14 +81,29 @@ def _continue_upload(store: BlobStore, job: StorePieces, path: Path) -> UploadSt
         deque(packs.verify(packs.unpack(file, {}, job.size), job.digest, job.size), maxlen=0)
         if file.read(1):
             raise InvalidPackError("the upload has too many pieces")
+    is_new = store.find_blob(job.digest) is None
     store.add_blob(job.digest, job.size, job.scope, path)
+    if is_new and len(records) == total:  # so every piece of this request was verified
+        _cache_delta(store, job)
     return UploadStatus(pieces=total, stored=True)
+
+
+def _cache_delta(store: BlobStore, job: StorePieces) -> None:
+    """Keep an uploaded delta, which is usually the one that the devices will ask for."""
+    bases = packs.decode_record(packs.read_record(io.BytesIO(job.pack)), Header).bases
+    if bases:
+        with suppress(RequestError, StoreError, OSError):  # the hub can make it later
+            store.make_room(len(job.pack))
+            path = store.delta_path(job.digest, bases)
+            files.make_folder(path.parent)
+            files.write(path, job.pack)
 
 
 def _whole_pieces(store: BlobStore, job: StorePieces) -> Iterator[bytes]:
     """Yield the records of the request's pieces, recompressed if they depend on a base."""
     pack = io.BytesIO(job.pack)
     header = packs.decode_record(packs.read_record(pack), Header)
+    level = SMALL_BLOB_LEVEL if job.size <= SMALL_BLOB_BYTES else packs.STORAGE_LEVEL
     with pack_files.BlobReaders(store, job.scope) as readers:
         bases = [readers.open(each)[0] for each in header.bases]
         offsets = range(job.first_piece * PIECE_BYTES, job.size, PIECE_BYTES)
@@ -91,7 +112,7 @@ def _whole_pieces(store: BlobStore, job: StorePieces) -> Iterator[bytes]:
                 break
             piece = packs.decode_record(packs.read_record(pack), Piece)
             part = packs.decompress_piece(piece, bases, min(PIECE_BYTES, job.size - offset))
-            frame = packs.compress(part, packs.STORAGE_LEVEL) if piece.ranges else piece.frame
+            frame = packs.compress(part, level) if piece.ranges else piece.frame
             yield packs.encode_record(Piece((), frame))
     if pack.read(1):
         raise InvalidPackError("the request has too many pieces")

@@ -141,6 +141,20 @@ def test_a_delta_upload_is_stored_whole_or_sent_again_whole(hub, has_base):
     assert download(operator, index_of(new).image_id, new) > SIZE
 
 
+@pytest.mark.parametrize("is_intact", [True, False])
+def test_an_uploaded_delta_is_cached_only_once_it_is_verified(hub, is_intact):
+    (old, new), operator = versions(f"cached {is_intact}", 2), hub.operator()
+    push(operator, old)
+    digest, bases = sha256_digest(new), {sha256_digest(old): io.BytesIO(old)}
+    if is_intact:
+        operator.upload_blob(digest, io.BytesIO(new), bases)
+        assert operator.query(blobs=[digest], bases=bases).pack_sizes[digest] < SMALL
+    else:
+        with pytest.raises(RequestError):
+            operator.upload_blob(digest, io.BytesIO(old), bases)
+        assert not hub.writer.blobs.delta_paths(digest)
+
+
 def test_an_upload_repairs_a_damaged_layer(hub):
     blob = layer(b"repair")
     image_id = push(hub.operator(), blob)
