@@ -141,7 +141,8 @@ class ImagePuller(Struct, kw_only=True):
         finally:
             self._progress_timers.pop(request.id).cancel()
             self.progress.pop(image, None)
-            await self.proxy.close(request.id)
+            is_done = image not in self._failed
+            await self.proxy.close(request.id, expects_more=request.is_built and is_done)
         partial.delete_download(self.folder, image)
         await self._remove_interim_images(image)
 

@@ -19,7 +19,7 @@ from node.device.disk_space import FreeSpace
 from node.images import hub_source
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
-from node.images.registry_proxy.process import RegistryProxyProcess
+from node.images.registry_proxy.process import LINGER, RegistryProxyProcess
 from node.images.repair import ImageRepairer
 from node.network import permissions
 from node.reconcile.health_checks import HealthChecker
@@ -63,7 +63,7 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         agent.emit_event("weak", "vault", warning)
     puller = ImagePuller(
         runtime=runtime,
-        proxy=RegistryProxyProcess(),
+        proxy=RegistryProxyProcess(linger=LINGER),
         access=lambda image: permissions.registry_login_for_image(agent, image),
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
         free_space=lambda: deps.free_space,

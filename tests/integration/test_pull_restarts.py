@@ -10,6 +10,7 @@ import pytest
 
 from edge.model import MIB
 from node.images.registry_proxy.partial import PARTIAL_LAYERS_DIR
+from node.images.registry_proxy.process import LINGER
 from node.images.retention import INTERIM_NAME_PREFIX
 from tests.integration.test_builds import add_rule, podman, project
 from tests.support import labs, manual_node, sites
@@ -79,7 +80,7 @@ def kill_and_start_daemon(lab: Lab, node: str) -> None:
 def finish_pull(lab: Lab, node: str) -> None:
     lab.run(node, "nft delete table ip test")
     wait(lambda: lab.fetch(node) == "app", "the image to run", within=TIMEOUT)
-    wait(lambda: not processes(lab, node, PROXY), "the proxy to exit")
+    wait(lambda: not processes(lab, node, PROXY), "the proxy to exit", within=2 * LINGER)
     wait(lambda: not has_interim_image(lab, node), "the interim image to be removed")
     assert len(lab.run(node, "podman images --all --quiet").split()) == 1
     assert not saved_pieces(lab, node)

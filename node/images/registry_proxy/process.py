@@ -22,15 +22,18 @@ from node.images.registry_proxy.messages import (
 PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
 PROXY_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1"}
 """Otherwise glibc keeps the freed buffers of each of the proxy's threads."""
+LINGER = 60.0
+"""Seconds that the proxy stays after the pull of a built image, for `edgectl deploy --watch`."""
 STDIN_FD = 0  # the file descriptor of standard input
 
 
 class RegistryProxyProcess:
     """The registry proxy subprocess, shared by all image pulls and stopped when idle."""
 
-    def __init__(self, command: Sequence[str] = PROXY_COMMAND) -> None:
+    def __init__(self, command: Sequence[str] = PROXY_COMMAND, linger: float = 0.0) -> None:
         self.on_warning: Callable[[PullWarning], None] = lambda _: None
-        self._command = command
+        self._command, self._linger = command, linger
+        self._idle_timer: asyncio.TimerHandle | None = None
         self._starting = asyncio.Lock()
         self._process: _Subprocess | None = None
         self._open: set[str] = set()
@@ -72,17 +75,28 @@ class RegistryProxyProcess:
         """Return a slow pull's progress message, or ""."""
         return self._process.progress.get(request_id, "") if self._process else ""
 
-    async def close(self, request_id: str) -> None:
-        """Stop serving an image; the process exits after the last one."""
+    async def close(self, request_id: str, *, expects_more: bool = False) -> None:
+        """Stop serving an image; the process exits after the last one.
+
+        With ``expects_more`` it first waits ``linger`` seconds for another pull.
+        """
         self._open.discard(request_id)
         run = self._process
         if run is None or run.exited.is_set():
             return
         run.forget(request_id)
-        if not self._open:
-            self._process = None
-            run.end()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        if expects_more and self._linger:
+            self._idle_timer = asyncio.get_running_loop().call_later(self._linger, self._end_idle)
+        elif not self._open:
+            self._end_idle()
             await run.exited.wait()
+
+    def _end_idle(self) -> None:
+        if self._process is not None and not self._open:
+            self._process.end()
+            self._process = None
 
 
 class _Subprocess(asyncio.SubprocessProtocol):
