@@ -7,9 +7,7 @@ base, and uses that as the compression prefix. It can be improved without upgrad
 import bisect
 import io
 import re
-import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import BinaryIO, NamedTuple
 
 from edge.blobs import packs
@@ -20,8 +18,10 @@ MARGIN_BYTES = 2 << 20
 QUICK_LEVEL = 3
 GOOD_RATIO = 0.002
 """If the quick zstd level shrinks a piece to this fraction, the slow level is not tried."""
-VERSION_PATTERN = re.compile(r"[0-9a-f]{8,}|\d+")
+VERSION_PATTERN = re.compile(rb"[0-9a-f]{8,}|\d+")
 """Matches the parts of a file name that change between versions: ``libblas-6bb31eeb.so.3``."""
+TAR_BLOCK, NAME_MAX_BYTES = 512, 8192
+PAX_PATH_PATTERN = re.compile(rb"^\d+ path=(.*)$", re.MULTILINE)
 
 
 class _Member(NamedTuple):
@@ -117,21 +117,39 @@ def _match_members(blob: BinaryIO, bases: Sequence[BinaryIO]) -> list[_Match]:
 
 def _members(blob: BinaryIO) -> Iterator[_Member]:
     """Yield the members of a tar archive with their headers; any other blob is one member."""
-    size = blob.seek(0, io.SEEK_END)
-    blob.seek(0)
-    start = 0
-    with (
-        suppress(tarfile.TarError, ValueError, RecursionError),
-        tarfile.open(fileobj=blob, mode="r:") as archive,
-    ):
-        while (member := archive.next()) and start < archive.offset <= size:
-            archive.members.clear()  # type: ignore[attr-defined]  # or memory grows with each file
-            name = member.name.removeprefix("./")
-            moved = (name.rpartition("/")[2], member.size)
-            yield _Member((name, (VERSION_PATTERN.sub("#", name),), moved), start, archive.offset)
-            start = archive.offset
+    size, start = blob.seek(0, io.SEEK_END), 0
+    for name, length, end in _tar_entries(file_reader(blob), size):
+        moved = (name.rpartition(b"/")[2], length)
+        yield _Member((name, (VERSION_PATTERN.sub(b"#", name),), moved), start, end)
+        start = end
     if size and not start:
         yield _Member((None,), 0, size)
+
+
+def _tar_entries(read: ReadRange, size: int) -> Iterator[tuple[bytes, int, int]]:
+    """Yield each file's name, size and end offset, up to the first header that is not understood.
+
+    `tarfile` takes five times as long. A misread header only makes the delta larger.
+    """
+    offset, long_name = 0, b""
+    while (header := read(offset, TAR_BLOCK))[257:262] == b"ustar":
+        digits, kind = header[124:136].strip(b" \0"), header[156:157]
+        if digits.strip(b"01234567"):
+            return
+        length, content = int(digits or b"0", 8), offset + TAR_BLOCK
+        offset = content + length + -length % TAR_BLOCK
+        if offset > size:
+            return
+        if kind == b"L":  # GNU: the name of the next file
+            long_name = read(content, min(length, NAME_MAX_BYTES)).rstrip(b"\0")
+        elif kind == b"x":  # PAX: the attributes of the next file
+            path = PAX_PATH_PATTERN.search(read(content, min(length, NAME_MAX_BYTES)))
+            long_name = path[1] if path else b""
+        elif kind not in {b"K", b"g"}:
+            folder, name = (each.partition(b"\0")[0] for each in (header[345:500], header[:100]))
+            name = long_name or (b"%s/%s" % (folder, name) if folder else name)
+            yield name.removeprefix(b"./").rstrip(b"/"), length, offset
+            long_name = b""
 
 
 def _prefix_ranges(matches: Sequence[_Match], start: int, end: int) -> list[BaseRange]:

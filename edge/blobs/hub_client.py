@@ -153,7 +153,7 @@ class BlobClient:
         With ``bases`` (see `query` for those that the hub has) it is sent as a delta. ``progress``
         receives the number of the blob's bytes that the hub has so far.
         """
-        from edge.blobs import deltas  # noqa: PLC0415 - devices do not need tarfile
+        from edge.blobs import deltas  # noqa: PLC0415 - devices do not make deltas here
 
         size, sent = blob.seek(0, io.SEEK_END), 0
         path = f"/v1/blobs/{digest}?size={size}&first_piece="
