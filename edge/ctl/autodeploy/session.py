@@ -57,7 +57,7 @@ class WatchSession:
         self._deploy: Worker | None = None
         self._logs: Worker | None = None
         self._due_at: float | None = 0.0
-        self._began_at_ns = 0
+        self._began_at_ns, self._scan_seconds = 0, 0.0
         self._name = self._problem = ""
         self._logs_since = time.monotonic()
 
@@ -70,7 +70,7 @@ class WatchSession:
                 if not self._check_sources() and self._due_at is not None and began >= self._due_at:
                     self._start_deploy()
                 self._check_logs()
-                time.sleep(max(POLL_INTERVAL, SCAN_PAUSE_FACTOR * (time.monotonic() - began)))
+                time.sleep(max(POLL_INTERVAL, SCAN_PAUSE_FACTOR * self._scan_seconds))
         except KeyboardInterrupt:
             code = ExitCode.OK
         finally:
@@ -82,7 +82,9 @@ class WatchSession:
 
     def _check_sources(self) -> bool:
         """Return whether a file changed. The deploy starts after a poll without changes."""
+        began = time.monotonic()
         old, self._snapshot = self._snapshot, sources.take_snapshot(self._sources)
+        self._scan_seconds = time.monotonic() - began  # not the wait for a cancelled build
         changed = sources.changed_paths(old, self._snapshot)
         if changed:
             self._restart(changed)
