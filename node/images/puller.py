@@ -60,6 +60,8 @@ class ImagePuller(Struct, kw_only=True):
     """Returns the hub's blob store, if a hub is known."""
     is_confined: Callable[[str], bool] = lambda _: False
     """Returns True for an image unless a deployment with access to the host uses it."""
+    is_watched: Callable[[str], bool] = lambda _: False
+    """Returns True for an image that `edgectl deploy --watch` will soon replace."""
     claim: ClaimHook = lambda _: nullcontext(())
     """Asks the neighbours about an image, then about each layer, before the uplink is used."""
     bundles: Callable[[str], Sequence[SourceConfig]] = lambda _: ()
@@ -141,8 +143,8 @@ class ImagePuller(Struct, kw_only=True):
         finally:
             self._progress_timers.pop(request.id).cancel()
             self.progress.pop(image, None)
-            is_done = image not in self._failed
-            await self.proxy.close(request.id, expects_more=request.is_built and is_done)
+            expects_more = image not in self._failed and self.is_watched(pull.image.reference)
+            await self.proxy.close(request.id, expects_more=expects_more)
         partial.delete_download(self.folder, image)
         await self._remove_interim_images(image)
 

@@ -114,8 +114,7 @@ def retained_images(
         if rollback is not None:
             target = spare if _has_baked(each, inputs) else needed
             target |= set(map(inputs.resolve_id, _images((rollback,), architecture)))
-    workloads = (workload for each in newest if each.temporary for workload in each.workloads)
-    watched = {image.reference for each in workloads for image in each.images if image.on_hub}
+    watched = watched_references(newest)
     return RetainedImages(
         needed=frozenset(needed),
         spare=frozenset(spare - needed),
@@ -225,3 +224,9 @@ def local_image_name(image: Image, platform: PlatformImage) -> str:
     max_tag_chars = MAX_TAG_CHARS - SHORT_DIGEST_LENGTH - 1
     tag = f"{image.tag[:max_tag_chars]}-{digest}" if image.tag else digest
     return f"{image.reference}:{tag}"
+
+
+def watched_references(revisions: Iterable[Deployment]) -> set[str]:
+    """Return the names of the images that `edgectl deploy --watch` keeps replacing."""
+    workloads = (workload for each in revisions if each.temporary for workload in each.workloads)
+    return {image.reference for each in workloads for image in each.images if image.on_hub}

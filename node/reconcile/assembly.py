@@ -16,7 +16,7 @@ from node.desired.agent import Agent
 from node.desired.wakeup import Wakeup
 from node.device import facts, zstd_support
 from node.device.disk_space import FreeSpace
-from node.images import hub_source
+from node.images import hub_source, retention
 from node.images.garbage_collection import ImageCollector, PulledImages
 from node.images.puller import ImagePuller
 from node.images.registry_proxy.process import LINGER, RegistryProxyProcess
@@ -66,6 +66,9 @@ def build_reconciler(deps: ReconcilerDependencies) -> Reconciler:
         proxy=RegistryProxyProcess(linger=LINGER),
         access=lambda image: permissions.registry_login_for_image(agent, image),
         is_confined=lambda image: permissions.is_image_unprivileged(agent, image),
+        is_watched=lambda image: (
+            image in retention.watched_references(agent.ledger.deployments.values())
+        ),
         free_space=lambda: deps.free_space,
         folder=settings.state,
         pulled=PulledImages(settings.state),

@@ -10,7 +10,6 @@ import pytest
 
 from edge.model import MIB
 from node.images.registry_proxy.partial import PARTIAL_LAYERS_DIR
-from node.images.registry_proxy.process import LINGER
 from node.images.retention import INTERIM_NAME_PREFIX
 from tests.integration.test_builds import add_rule, podman, project
 from tests.support import labs, manual_node, sites
@@ -80,6 +79,7 @@ def kill_and_start_daemon(lab: Lab, node: str) -> None:
 def finish_pull(lab: Lab, node: str) -> None:
     lab.run(node, "nft delete table ip test")
     wait(lambda: lab.fetch(node) == "app", "the image to run", within=TIMEOUT)
+    wait(lambda: not processes(lab, node, PROXY), "the proxy to exit")
     wait(lambda: not has_interim_image(lab, node), "the interim image to be removed")
     assert len(lab.run(node, "podman images --all --quiet").split()) == 1
     assert not saved_pieces(lab, node)
@@ -105,5 +105,3 @@ def test_pull_completes_after_either_daemon_is_killed(lab, podman, monkeypatch):
     finish_pull(lab, "n2")
     assert lab.fetch("n1") == "app"
     assert '"refused"' not in lab.edgectl("events", "-o", "json").stdout
-    for node in ("n1", "n2"):
-        wait(lambda n=node: not processes(lab, n, PROXY), "the proxy to exit", within=2 * LINGER)

@@ -23,7 +23,7 @@ PROXY_COMMAND = (sys.executable, "-Pm", "node.images.registry_proxy.server")
 PROXY_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1"}
 """Otherwise glibc keeps the freed buffers of each of the proxy's threads."""
 LINGER = 60.0
-"""Seconds that the proxy stays after the pull of a built image, for `edgectl deploy --watch`."""
+"""Seconds that the proxy stays after a pull for `edgectl deploy --watch`."""
 STDIN_FD = 0  # the file descriptor of standard input
 
 

@@ -42,6 +42,7 @@ class FakeProxy:
         self.answer, self.later = answer, later
         self.open: set[str] = set()
         self.partial = ""
+        self.is_lingering = False
 
     async def start(self, ident: str) -> None:
         self.open.add(ident)
@@ -61,7 +62,8 @@ class FakeProxy:
     def progress(self, _ident: str) -> str:
         return "5 of 50 MiB"
 
-    async def close(self, ident: str) -> None:
+    async def close(self, ident: str, *, expects_more: bool = False) -> None:
+        self.is_lingering = expects_more
         self.open.discard(ident)
 
 
@@ -87,6 +89,15 @@ def failing(puller: ImagePuller, *errors: Exception) -> ImagePuller:
     assert isinstance(puller.runtime, FakeRuntime)
     puller.runtime.pull_fails = list(errors)
     return puller
+
+
+@pytest.mark.parametrize("is_watched", [False, True])
+def test_proxy_keeps_its_memory_only_for_watched_images(is_watched: bool) -> None:
+    proxy = FakeProxy(ImageReady(id="", source="127.0.0.1:1/tutti/x", needed=MIB))
+    puller = new_puller(proxy)
+    puller.is_watched = lambda reference: is_watched and reference == PULL.image.reference
+    asyncio.run(puller.pull_image(PULL))
+    assert proxy.is_lingering is is_watched
 
 
 def test_podman_pulls_through_the_proxy() -> None:
