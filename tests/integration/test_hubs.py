@@ -13,6 +13,8 @@ from hub.store.engines.postgres import PostgresEngine
 from tests.support import hubs, real_hub, two_hubs
 from tests.support.real_hub import RealHub
 
+pytestmark = pytest.mark.long
+
 
 def roles(hub: RealHub) -> list[tuple[int, str, int]]:
     """Port, role and term of each hub."""
@@ -44,7 +46,6 @@ def test_leader_failures_lose_no_accepted_documents(tmp_path, postgresql):
         assert "Traceback" not in output, output
 
 
-@pytest.mark.long
 def test_hub_does_not_forward_to_its_own_previous_process(tmp_path, postgresql):
     """Its old connection may still hold the lock, and forwarding would loop."""
     url = postgresql.fresh()

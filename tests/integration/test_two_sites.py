@@ -9,6 +9,8 @@ from tests.support import container_network, labs, packet_capture
 from tests.support.labs import Lab, wait
 from tests.support.routers import routers
 
+pytestmark = pytest.mark.long
+
 SHOP = """
 name = "shop"
 
@@ -106,7 +108,6 @@ def test_services_without_fleet_reach_or_permission_stay_closed(lab: Lab) -> Non
         assert response(lab, node, "daily", "http://cache/") == ""
 
 
-@pytest.mark.long
 def test_relay_is_restarted_and_relearns_its_peers(lab: Lab) -> None:
     ours = f"$(ip netns pids {lab.name}-hub)"
     find = f"for p in {ours}; do grep -q hub[.]relay /proc/$p/cmdline && echo $p; done"
@@ -116,7 +117,6 @@ def test_relay_is_restarted_and_relearns_its_peers(lab: Lab) -> None:
     assert lab.run("hub", f"{find}; true") not in {"", before}
 
 
-@pytest.mark.long
 def test_neighbour_replaces_a_lost_site_gateway(lab: Lab) -> None:
     """The hub notices the loss and sends both sites the new gateway."""
     lab.lab("kill", "n4")

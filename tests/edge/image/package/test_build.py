@@ -142,6 +142,7 @@ def test_the_manual_has_no_pictures(installed):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_the_built_edgectl_uses_the_command_server(wheel, tmp_path, monkeypatch):
     """The benchmarks measure the entry point in pyproject.toml, so the package must use it."""
     monkeypatch.chdir(tmp_path)  # the path of a socket has a length limit
