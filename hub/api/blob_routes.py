@@ -36,7 +36,7 @@ UPLOAD_TIMEOUT = 600.0
 SEND_TIMEOUT = 120.0
 """Seconds after which a download ends if the client does not read."""
 DELTA_WAIT = 20.0
-"""Seconds that a download request waits for a delta, before the client is told to ask again."""
+"""Seconds that a download request waits for a delta, before the hub returns 202."""
 DOWNLOADS_MAX, CALLER_DOWNLOADS_MAX = 512, 8
 """Concurrent downloads, in total and per device or operator. Other requests must still fit."""
 BodyT = TypeVar("BodyT")
