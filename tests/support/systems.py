@@ -120,7 +120,8 @@ def prepare(folder: Path) -> Variants:
 def _cached_base(spec: recipe.ImageRecipe) -> Path:
     """Return a folder with the unpacked system, built again when the recipe changes."""
     names = ("packages", "exclude", "hooks/*", "tree/usr/lib/systemd/system-preset/*")
-    inputs = [path.read_bytes() for name in names for path in sorted(spec.common.glob(name))]
+    paths = (path for name in names for path in sorted(spec.common.glob(name)))
+    inputs = [path.read_bytes() for path in paths if path.is_file()]
     folder = CACHE / f"system-{hashlib.sha256(b''.join(inputs)).hexdigest()[:12]}"
     CACHE.mkdir(mode=0o700, parents=True, exist_ok=True)
     with folder.with_suffix(".lock").open("w") as lock:
