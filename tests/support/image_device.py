@@ -18,7 +18,7 @@ from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import QemuGuest
 from edge.image.releases import BuiltRelease
 from edge.lab.network import guests
-from tests.support import debian, firmware, labs, systems
+from tests.support import debian, firmware, labs, systems, upgrade_guide
 from tests.support.debian import Machine
 from tests.support.images import ignore_progress
 from tests.support.labs import Lab, wait
@@ -37,11 +37,7 @@ volumes = ["data:/data"]
 """
 DATA_FILE = "/var/lib/containers/storage/volumes/*data/_data/known"
 IDENTITY_FILES = "/var/lib/tutti-node/keys.json /var/lib/tutti-node/anchor"
-UPGRADE_FILE = """\
-[system.{name}]
-recipe = "{recipe}"
-ssh_key = "{key}.pub"
-
+ROLLOUT = """
 [rollout]
 waves = ["site={site}", "100%"]
 healthy_for = "5s"
@@ -93,13 +89,15 @@ class ImageDevice:
         firmware.wait_for_answer(f"http://{self.machine.address}:8080/")
 
     def upgrade(self, release: BuiltRelease, deadline: int = 600) -> None:
-        """Start `edgectl upgrade`, with ``release`` as the result of its build."""
-        fields = {"name": systems.NAME, "recipe": systems.RECIPE, "site": firmware.SITE}
-        text = UPGRADE_FILE.format(**fields, key=self.machine.key, deadline=deadline)
-        file = self.lab.manifest("upgrade", text)
+        """Start the guide's upgrade, with ``release`` as the result of its build."""
+        rollout = ROLLOUT.format(site=firmware.SITE, deadline=deadline)
+        self.lab.manifest("upgrade", upgrade_guide.block("upgrade-images", "toml") + rollout)
+        shutil.copy(self.machine.key.with_suffix(".pub"), self.lab.folder / "ops.pub")
+        (command,) = upgrade_guide.commands("upgrade-images")
         edgectl = (sys.executable, "-m", systems.__name__, release.folder)
         done = subprocess.run(
-            (*edgectl, "upgrade", file, "--yes", "--timeout", "1s"),
+            (*edgectl, *command, "--yes", "--timeout", "1s"),
+            cwd=self.lab.folder,
             env=self.lab.environment,
             check=False,
         )

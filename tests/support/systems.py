@@ -30,7 +30,7 @@ from tests.support.debian import CACHE
 from tests.support.images import ignore_progress
 from tests.support.labs import ROOT
 
-NAME, RECIPE = "shop", "debian-amd64"
+NAME = RECIPE = "debian-amd64"
 UNUSED_UNITS = (
     *("edge-console", "systemd-logind", "systemd-resolved", "systemd-timesyncd", "modprobe@drm"),
     *("modprobe@configfs", "modprobe@dm_mod", "modprobe@efi_pstore", "modprobe@fuse"),
