@@ -34,7 +34,7 @@ NAME = RECIPE = "debian-amd64"
 UNUSED_UNITS = (
     *("edge-console", "systemd-logind", "systemd-resolved", "systemd-timesyncd", "modprobe@drm"),
     *("modprobe@configfs", "modprobe@dm_mod", "modprobe@efi_pstore", "modprobe@fuse"),
-    *("modprobe@loop", "systemd-binfmt", "systemd-pstore", "systemd-update-utmp"),
+    *("systemd-binfmt", "systemd-pstore", "systemd-update-utmp"),
 )
 KERNEL_OPTIONS = " ".join(
     (
