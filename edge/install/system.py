@@ -228,7 +228,7 @@ def run_command(*argv: str, show_output: bool = False) -> str:
     result = _call(*argv, output=sys.stderr if show_output else None)
     if result.returncode:
         stderr = " ".join((result.stderr or "").split())[-MAX_ERROR_CHARS:]
-        reason = stderr or f"exit code {result.returncode}, see above"
+        reason = stderr or f"exit code {result.returncode}{', see above' if show_output else ''}"
         raise ConfigError(f"cannot run `{' '.join(argv)}`: {reason}")
     return result.stdout or ""
 

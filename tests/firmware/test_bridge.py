@@ -1,7 +1,7 @@
 """An image of Tutti 0.2.0 goes over the bridge, rolls back, and is upgraded twice.
 
-The tests run in order on one device with 512 MiB, and use the file and the commands of
-docs/guides/firmware.md. Every system is a real build.
+The tests run in order on one device with 512 MiB, and use the commands of the upgrade guide and
+the custom system of the firmware guide. Every system is a real build.
 """
 
 import fcntl
@@ -18,7 +18,7 @@ import pytest
 from edge.ctl.output.exits import ExitCode
 from edge.image import disk
 from edge.image.layout import fat, gpt
-from tests.support import debian, firmware, image_device, images, labs, systems
+from tests.support import debian, firmware, image_device, images, labs, systems, upgrade_guide
 from tests.support.image_device import DATA_FILE, IDENTITY_FILES, STORE, ImageDevice
 from tests.support.labs import ROOT, wait
 
@@ -67,10 +67,13 @@ class Till:
 
     def bridge(self, code: int) -> str:
         image = f"{self.device.lab.registry}/web:1"
-        return self.upgrade("--bridge", "--node", self.name, "--bridge-image", image, code=code)
+        (command,) = upgrade_guide.commands("devices-without-an-updater")
+        options = ("--recipes", "recipes", "--node", self.name, "--bridge-image", image)
+        return self.edgectl(*command, *options, code=code)
 
-    def upgrade(self, *words: str, code: int = 0) -> str:
-        return self.edgectl("upgrade", "upgrade.toml", "--recipes", "recipes", *words, code=code)
+    def upgrade(self, *words: str) -> str:
+        (command,) = upgrade_guide.commands("upgrade-images")
+        return self.edgectl(*command, "--recipes", "recipes", *words)
 
     def check_intact(self) -> None:
         """The workload serves with its data, and nothing of the bridge is left."""

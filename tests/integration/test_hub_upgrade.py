@@ -19,7 +19,7 @@ from edge.install.release_paths import COMMITTED_UNIT_DIR, HUB_RELEASES, HUB_TRI
 from hub.settings import DEFAULT_STATE_FOLDER as STATE
 from hub.store.database import SCHEMA_REVISION
 from tests.stock.device import Device
-from tests.support import packaged_fleet
+from tests.support import packaged_fleet, upgrade_guide
 from tests.support.firmware import SITE
 from tests.support.labs import ROOT
 
@@ -105,7 +105,8 @@ def await_end(hub: Device) -> None:
 
 
 def test_release_that_migrates_and_crashes_is_rolled_back_with_the_backup(hub: Device) -> None:
-    output = hub.run("edge-hub upgrade both.deb", code=1)
+    command = upgrade_guide.block("upgrade-the-hub", "sh").strip()
+    output = hub.run(f"cp both.deb {command.split()[-1]} && {command}", code=1)
     (kept,) = kept_databases(hub)
     assert kept in output
     assert running(hub) == "base"

@@ -4,6 +4,7 @@ The tests share two devices and run in order. ``d1`` is the first wave, and ``d2
 """
 
 import json
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -16,7 +17,7 @@ import pytest
 from edge.install.release_paths import COMMITTED_UNIT_DIR, NODE_RELEASES
 from tests.bench import http_probe
 from tests.stock.device import Device
-from tests.support import clients, packaged_fleet
+from tests.support import clients, packaged_fleet, upgrade_guide
 from tests.support.labs import Lab
 from tests.support.packaged_fleet import FAULTS, apt_install, edit_package
 
@@ -39,8 +40,6 @@ failover = "strict"
 lease = "60s"  # on a busy machine, a daemon restart outlasts the default
 """
 UPGRADE = """\
-packages = ["{deb}"]
-
 [rollout]
 waves = ["host=d1", "100%"]
 healthy_for = "{healthy_for}s"
@@ -64,9 +63,14 @@ class Fleet:
         return self.d1, self.d2
 
     def upgrade(self, deb: Path, *, healthy_for=4, deadline=120, code=0, timeout="10m") -> str:
-        file = self.lab.folder / "upgrade.toml"
-        file.write_text(UPGRADE.format(deb=deb, healthy_for=healthy_for, deadline=deadline))
-        return self.edgectl(str(file), "--yes", "--timeout", timeout, code=code)
+        """Run the guide's command with ``deb`` as its amd64 package, and with shorter waits."""
+        _, *options = upgrade_guide.commands("upgrade-packaged-devices")[-1]
+        for name in options[1::2]:
+            source = deb if name.endswith("amd64.deb") else self.deb.with_name("arm64.deb")
+            shutil.copy(source, self.lab.folder / name)
+        text = UPGRADE.format(healthy_for=healthy_for, deadline=deadline)
+        file = self.lab.manifest("upgrade", text)
+        return self.edgectl(file, *options, "--yes", "--timeout", timeout, code=code)
 
     def edgectl(self, *words: str, code: int = 0) -> str:
         done = self.lab.edgectl("upgrade", *words, code=None)
@@ -126,6 +130,7 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Return two devices that run the package of Tutti 0.2.0, and today's hub."""
     folder = tmp_path_factory.mktemp("lab")
     deb = packaged_fleet.build_package(folder)
+    edit_package(deb, "arm64", architecture="arm64")  # no device installs it
     with packaged_fleet.packaged_fleet(folder, 2) as (lab, devices):
         for device in devices:
             apt_install(device, packaged_fleet.released_package())
@@ -178,7 +183,9 @@ def test_a_bad_release_rolls_back_and_stops_at_the_first_wave(fleet: Fleet, faul
         assert fleet.variants() == before
     assert record(fleet.d1)["phase"] == "failed"
     assert record(fleet.d1)["reason"][:40] in output
-    assert "edge-node.service" in fleet.d1.run("cat /var/lib/tutti-upgrade/failure.log")
+    status, (*logs, _) = upgrade_guide.commands("after-a-rollback")
+    assert record(fleet.d1)["reason"][:40] in fleet.lab.edgectl(*status).stdout
+    assert "edge-node.service" in fleet.lab.edgectl(*logs, fleet.d1.name).stdout
     assert main_pid(fleet.d2) == untouched
     fleet.d1.wait(lambda: http_probe.is_responding(fleet.d1.address), "its container")
     assert fleet.d2.run(f"ls {NODE_RELEASES}") == folders

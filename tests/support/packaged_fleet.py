@@ -59,7 +59,9 @@ def released_package() -> Path:
     return cached
 
 
-def edit_package(deb: Path, name: str, lines: Mapping[str, str] = {}, depends: str = "") -> Path:
+def edit_package(
+    deb: Path, name: str, lines: Mapping[str, str] = {}, depends: str = "", architecture: str = ""
+) -> Path:
     """Return a copy of a package with lines added to its files, and with one more dependency.
 
     Its file ``node/variant`` or ``hub/variant`` holds ``name``.
@@ -74,8 +76,10 @@ def edit_package(deb: Path, name: str, lines: Mapping[str, str] = {}, depends: s
             old = (site / path).read_text() if (site / path).exists() else ""
             parts = (text, old) if path.endswith(".sh") else (old, text)  # a script ends in `exec`
             (site / path).write_text("\n".join((*parts, "")))
+        control = root / "DEBIAN/control"
+        if architecture:
+            control.write_text(control.read_text().replace(": amd64", f": {architecture}"))
         if depends:
-            control = root / "DEBIAN/control"
             control.write_text(control.read_text().replace("Depends: ", f"Depends: {depends}, "))
         pack = ("dpkg-deb", "--root-owner-group", "-Zzstd", "-z1", "--build", root, edited)
         subprocess.run(pack, check=True, stdout=subprocess.DEVNULL)

@@ -3,7 +3,6 @@
 import hashlib
 import itertools
 import json
-import re
 import time
 
 import pytest
@@ -21,11 +20,10 @@ from edge.documents import schemas
 from edge.documents.upgrades import ReleaseBlob, UpgradeStatus
 from edge.image import releases as images
 from edge.upgrades.releases import FEATURE, release_id
-from tests.support import blob_hub, builders, manual, offline_hub
+from tests.support import blob_hub, builders, offline_hub, upgrade_guide
 from tests.support.debs import write_deb
 
 pytestmark = pytest.mark.long
-GUIDE = "guides/upgrade.md"
 DEVICES = {name: builders.Device(name) for name in ("n1", "n2", "old")}
 
 
@@ -157,18 +155,11 @@ def test_the_commands_and_files_of_the_guide_work(operator, monkeypatch):
     monkeypatch.chdir(operator.folder)
     for each in ("amd64", "arm64"):
         write_deb(operator.folder / f"tutti-node_0.3.0_{each}.deb", Architecture=each)
-    (command,) = re.findall(
-        r"^edgectl (.*--package.*)",
-        manual.section(f"{GUIDE}#upgrade-packaged-devices"),
-        re.MULTILINE,
-    )
-    assert operator.run(*command.split(), "--timeout", "1ms") == 7
-    for command in re.findall(
-        r"^edgectl (.*)", manual.section(f"{GUIDE}#after-a-rollback"), re.MULTILINE
-    ):
-        assert operator.run(*command.split()) == 0
+    command = upgrade_guide.commands("upgrade-packaged-devices")[-1]
+    assert operator.run(*command, "--timeout", "1ms") == 7
+    assert operator.run(*upgrade_guide.commands("after-a-rollback")[0]) == 0
     operator.report("n1", architecture="arm64")
-    text = manual.section(f"{GUIDE}#the-upgrade-file").split("```")[1].removeprefix("toml")
+    text = upgrade_guide.block("the-upgrade-file", "toml")
     (operator.folder / "upgrade.toml").write_text(text.replace("site=lab", "site=home"))
     assert operator.run("upgrade", "upgrade.toml", "--yes", "--timeout", "1ms") == 7
     assert operator.signed.rollout.window.zone == "Europe/Berlin"
