@@ -38,9 +38,10 @@ pool = dnsmasq.DnsmasqPool()
 
 async def serve(extra):
     hosts = {{"till.example": "192.0.2.9", "a,b/": "x", extra: address}}
-    own = records.container_dns_args(tuple(names), hosts)
+    own = dnsmasq.upstream_args() + records.container_dns_args(tuple(names), hosts)
     record = (("{DEVICE_ADDRESS}",), ("_80._tcp",))
     lan = records.lan_dns_args({{f"{{e}}.shop.internal": record for e in ("web", extra)}})
+    lan = dnsmasq.upstream_args() + lan
     ports = await pool.sync_processes([own, lan])
     state = nft_table.NetworkState(
         endpoints=[web], dns_ports={{"web": ports[own]}}, lan_dns_port=ports[lan]
@@ -137,6 +138,20 @@ def test_restarts_and_new_names_lose_no_query_and_leak_no_process(network):
         assert dns.query(steady, "last") == SERVICE_ADDRESS
         assert dns.query(steady_lan, "last.shop.internal") == DEVICE_ADDRESS
     assert len(dns.server_pids(device.pid)) == len(servers) == 2
+
+
+def test_service_names_work_while_resolv_conf_links_into_a_missing_folder(tmp_path):
+    with small_network.create() as (device, container, _), ExitStack() as stack:
+        stack.callback(device.run, STOP_DNS_SCRIPT)
+        device.run(f"""cd {tmp_path}; mount -t tmpfs layers .; cd {tmp_path}; mkdir upper work
+            mount -t overlay -o lowerdir=/etc,upperdir=upper,workdir=work etc /etc
+            ln -sf {tmp_path}/resolve/resolv.conf /etc/resolv.conf""")
+        device.start(*RESOLVER)
+        assert run_daemon(device, "first").wait() == 0
+        assert lookup(container, "app") == SERVICE_ADDRESS
+        device.run(f"cd {tmp_path}; mkdir resolve; echo nameserver 127.0.0.53 >/etc/resolv.conf")
+        assert run_daemon(device, "first").wait() == 0
+        wait(lambda: lookup(container, "printer.lan"), "forwarding")
 
 
 def test_uninstall_stops_only_the_servers_of_its_own_device(network):

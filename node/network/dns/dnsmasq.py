@@ -140,6 +140,15 @@ class DnsmasqPool:
         raise OSError(f"no free port from {first} on")
 
 
+def upstream_args() -> DnsmasqArgs:
+    """Return the arguments without which dnsmasq would not start on this device.
+
+    It exits if /etc/resolv.conf links into a missing folder, as it does while systemd-resolved or
+    NetworkManager is not running. Service names must work without an upstream server.
+    """
+    return () if Path(os.path.realpath("/etc/resolv.conf")).parent.is_dir() else ("--no-resolv",)
+
+
 def _adopt_servers() -> dict[DnsmasqArgs, _Server]:
     """Return the servers that earlier daemons started in this network namespace, oldest first.
 

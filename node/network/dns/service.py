@@ -15,7 +15,7 @@ from node.desired.agent import Agent
 from node.device import facts
 from node.network import nft_table
 from node.network.dns import etc_files, records
-from node.network.dns.dnsmasq import DnsmasqPool
+from node.network.dns.dnsmasq import DnsmasqPool, upstream_args
 from node.network.dns.records import DnsmasqArgs, ServiceNames
 from node.network.nft_table import NetworkState
 from node.network.peers import LanDnsRecords
@@ -55,8 +55,10 @@ class DnsService:
         ``is_starting``. Call `stop_drained_servers` once the ports are in nftables.
         """
         self._names = {each.name: self._host_names(each, state) for each in state.endpoints}
+        upstream = upstream_args()
         configs = {
-            each.name: records.container_dns_args(
+            each.name: upstream
+            + records.container_dns_args(
                 *self._names[each.name],
                 is_internal=(each.deployment, each.workload) in state.internal,
             )
@@ -64,7 +66,7 @@ class DnsService:
             if each.address and each.name in self._names
         }
         conflict = "" if lan is None else await self._port_conflict(state)
-        lan_args = () if lan is None or conflict else records.lan_dns_args(lan)
+        lan_args = () if lan is None or conflict else upstream + records.lan_dns_args(lan)
         selected = lan_args and self._pool.select_lan_args(lan_args, is_starting=is_starting)
         self._is_lan_outdated, lan_args = selected != lan_args, selected
         ports = await self._pool.sync_processes({*configs.values(), lan_args} - {()})
