@@ -575,7 +575,7 @@ class _Daemon:
             from node.upgrade import reboot_call  # saves memory
 
             prober = self.reconciler.health_checks.prober
-            await reboot_call.serve(call, stream, exchange, self.failover, prober)
+            await reboot_call.serve(call, stream, self.upgrades, self.failover, prober)
 
         return RemoteCallServer(
             agent=self.agent,

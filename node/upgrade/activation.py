@@ -56,6 +56,10 @@ class UpgradeActivator(Struct):
             if self.status != before:
                 self.context.on_status_change()
 
+    def is_updater_busy(self) -> bool:
+        """Return whether the updater works on a request of the upgrade service."""
+        return self._service is not None and self._service.is_updater_busy
+
     @property
     def status(self) -> UpgradeStatus | None:
         """Return the status to report; None if the device has no updater."""

@@ -4,6 +4,7 @@ The client repeats the call with the same ID until the device is back. One ID re
 """
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Literal
 
@@ -18,6 +19,7 @@ from node.failover.service import FailoverService
 from node.reboot.coordinator import Coordinator
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream, run_in_background
+from node.upgrade.activation import UpgradeActivator
 from node.upgrade.exchange import Exchange
 from node.upgrade.messages import Request
 
@@ -26,17 +28,18 @@ RETRY_DELAY = 10.0
 """Seconds after a failed handover, so that the replicas settle."""
 UPDATER_TIMEOUT, SHUTDOWN_TIMEOUT = 30.0, 180.0
 """Seconds for the updater to take the request, and for systemd to stop this daemon."""
+UPDATER_BUSY = "an upgrade is being written to the disk"
 
 
 async def serve(
     call: RemoteCall,
     stream: CallStream,
-    exchange: Exchange,
+    upgrades: UpgradeActivator,
     failover: FailoverService,
     prober: Prober,
 ) -> None:
     """Send a line of progress every few seconds, until the device goes down or has recovered."""
-    request = call.decode_body(RebootRequest)
+    request, exchange = call.decode_body(RebootRequest), upgrades.context.exchange
     coordinator = Coordinator(
         failover=failover,
         prober=prober,
@@ -44,7 +47,7 @@ async def serve(
         request=request.id,
         is_forced=request.now,
     )
-    reboot = _Reboot(request, exchange, coordinator, stream, RebootProgress(state="waiting"))
+    reboot = Reboot(request, exchange, coordinator, stream, upgrades.is_updater_busy)
     record = exchange.read_record()
     if record is None:
         advice = "upgrade its edge-node package or its image, and see journalctl -u edge-upgrade"
@@ -55,12 +58,15 @@ async def serve(
     await reboot.follow()
 
 
-class _Reboot(Struct):
+class Reboot(Struct):
+    """The steps and the progress of one reboot call."""
+
     request: RebootRequest
     exchange: Exchange
     coordinator: Coordinator
     stream: CallStream
-    progress: RebootProgress
+    is_updater_busy: Callable[[], bool]
+    progress: RebootProgress = RebootProgress(state="waiting")
 
     @property
     def is_requested(self) -> bool:
@@ -72,6 +78,7 @@ class _Reboot(Struct):
         return f"{self.exchange.settings.run}/reboot-requested"
 
     async def send_periodically(self) -> None:
+        """Send the progress until cancelled."""
         while True:
             await self.stream.send(msgspec.json.encode(self.progress) + b"\n")
             await asyncio.sleep(POLL_INTERVAL)
@@ -85,10 +92,15 @@ class _Reboot(Struct):
             if record and record.phase in {"trial", "control"}:
                 raise ConfigError("cannot reboot during an upgrade; see edgectl upgrade status")
             blocker, delay = await self.coordinator.find_blocker(reboots=True), POLL_INTERVAL
+            if self.is_updater_busy():
+                blocker = UPDATER_BUSY
             if not blocker:
                 self._set_progress("preparing")
                 blocker = await self.coordinator.begin(reboots=True, seconds=REBOOT_DEADLINE)
                 delay = RETRY_DELAY
+            if not blocker and self.is_updater_busy():  # a download ended during the handover
+                self.coordinator.end()
+                blocker = UPDATER_BUSY
             if not blocker:
                 break
             self._set_progress("waiting", blocker)

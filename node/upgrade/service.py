@@ -53,6 +53,11 @@ class UpgradeService:
         inputs = self._inputs()
         self.status = decisions.build_status(inputs, decisions.next_step(inputs))
 
+    @property
+    def is_updater_busy(self) -> bool:
+        """Return whether the updater works on a request. It handles only one at a time."""
+        return self._is_asking
+
     async def run(self) -> None:
         """Run until cancelled."""
         async with asyncio.TaskGroup() as tasks:

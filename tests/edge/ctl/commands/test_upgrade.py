@@ -304,7 +304,9 @@ def test_without_arguments_the_hubs_package_must_have_edgectls_digest(operator, 
     served = write_deb(operator.folder / "hub/packages" / name, b"other")
     assert (operator.run("upgrade"), operator.signed) == (4, None)
     served.write_bytes(content)
-    assert (operator.run("upgrade", "--timeout", "1ms"), operator.signed.target) == (7, 1)
+    dry_run, upgrade, _ = upgrade_guide.commands("upgrade-packaged-devices")
+    assert (operator.run(*dry_run), operator.signed) == (0, None)
+    assert (operator.run(*upgrade, "--timeout", "1ms"), operator.signed.target) == (7, 1)
 
 
 def image(folder, content, **options):
