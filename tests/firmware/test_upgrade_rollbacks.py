@@ -44,7 +44,7 @@ def device(tmp_path_factory: pytest.TempPathFactory, variants: Variants) -> Iter
         second_wave(device).write_record(record)
         device.lab.lab("kill", "n1")
         device.lab.lab("boot", "n1")
-        wait(lambda: all(row["upgrade"] for row in device.lab.rows("get", "nodes")), "n1's status")
+        wait(lambda: not device.progress()["without_updater"], "n1 reports its system")
         yield device
 
 
