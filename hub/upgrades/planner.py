@@ -103,7 +103,9 @@ class _Planner:
             down += self._grant_attempts(down)
         images = (e.device for e in down if e.device.status.system != releases.PACKAGE_SYSTEM)
         return UpgradePlan(
-            progress=self._progress(wave, is_busy=bool(down)),
+            progress=self._progress(
+                self._reached_wave() if self.is_revert else wave, is_busy=bool(down)
+            ),
             permits={each.device.name: each.permit for each in self.entries if each.permit},
             witnesses=witnesses,
             rebooting=frozenset(each.name for each in images),
@@ -184,6 +186,10 @@ class _Planner:
         awaited = (each for each in self.unfinished if self._is_awaited(each) or _is_down(each))
         blocking = (e.wave for e in awaited if e.wave == 0 or e.attempt or not e.hold)
         return max(wave, min(blocking, default=self.last_wave))
+
+    def _reached_wave(self) -> int:
+        """Return how far an upgrade had come. Its revert ignores waves, but opens none."""
+        return max((e.wave for e in self.entries if e.has_tried or not e.is_finished), default=0)
 
     def _permit_preparation(self, wave: int) -> dict[str, str]:
         """Give a permit to each device of an open wave; return the witness that each one needs."""

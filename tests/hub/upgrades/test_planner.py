@@ -65,6 +65,7 @@ def test_early_failure_reverts_unless_the_last_wave_has_committed() -> None:
     reverting = plan(*fleet, device("n3", "pending"), rollout=THREE_WAVES)
     assert reverting.permits == {"n1": UpgradePermit(1, is_revert=True)}
     assert reverting.witnesses == {"n1": "n2"}
+    assert [each.is_open for each in reverting.progress.waves] == [True, True, False]
     halted = plan(*fleet, device("n3", "committed"), rollout=THREE_WAVES)
     assert (halted.progress.phase, halted.permits) == ("halted", {})
 
