@@ -11,7 +11,7 @@ class Part:
     """Steps that run one after another, independently of the other parts."""
 
     minutes: int
-    """An estimate for two idle cores. Split a part that takes more than 30."""
+    """An estimate for two idle cores. Split a part that takes more than 30, if it can be."""
     summary: str
     steps: tuple[str, ...]
 
@@ -147,7 +147,7 @@ PARTS = {
         "upgrades from earlier releases, and installation with pip",
         integration("upgrade upgrade_loop device_downgrade install pip distribution"),
     ),
-    "image-bridge": Part(30, "upgrades of an image of 0.2.0", firmware("bridge")),
+    "image-bridge": Part(45, "upgrades of an image of 0.2.0", firmware("bridge")),
     "package-upgrades": Part(
         25, "`edgectl upgrade` of packaged devices under systemd", integration("package_upgrades")
     ),
@@ -177,20 +177,20 @@ PARTS = {
     ),
     "image-cuts": Part(30, "a power cut at each upgrade step", firmware("upgrade_power_cuts")),
     "image-random-1": Part(
-        30,
+        35,
         "power cuts at random moments of an upgrade",
         firmware_half("upgrade_random_cuts", "odd", has_word=True),
     ),
     "image-random-2": Part(
-        30, "the same at other moments", firmware_half("upgrade_random_cuts", "odd", has_word=False)
+        35, "the same at other moments", firmware_half("upgrade_random_cuts", "odd", has_word=False)
     ),
     "image-rollback": Part(
-        30,
+        45,
         "systems that crash, hang or cannot start containers",
         firmware_half("upgrade_rollbacks", "network", has_word=False),
     ),
     "image-offline": Part(
-        20,
+        25,
         "a system that loses the network",
         firmware_half("upgrade_rollbacks", "network", has_word=True),
     ),
