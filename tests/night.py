@@ -11,7 +11,7 @@ class Part:
     """Steps that run one after another, independently of the other parts."""
 
     minutes: int
-    """An estimate for two idle cores. Split a part that takes more than 30, if it can be."""
+    """An estimate for two idle cores. Split a part that takes more than 30."""
     summary: str
     steps: tuple[str, ...]
 
@@ -28,10 +28,15 @@ def firmware(names: str) -> tuple[str]:
     return (f"_firmware {' '.join(files)}",)
 
 
-def firmware_half(name: str, word: str, *, has_word: bool) -> tuple[str]:
-    """Return the step that runs the tests of a file in tests/firmware with or without a word."""
-    selection = word if has_word else f"\"'not {word}'\""
-    return (f"{firmware(name)[0]} -k {selection}",)
+def firmware_with(name: str, word: str) -> tuple[str]:
+    """Return the step that runs the tests of a file in tests/firmware whose names have a word."""
+    return (f"{firmware(name)[0]} -k {word}",)
+
+
+def firmware_without(name: str, *words: str) -> tuple[str]:
+    """Return the step that runs the tests which `firmware_with` leaves for these words."""
+    selection = " and ".join(f"not {word}" for word in words)
+    return firmware_with(name, f"\"'{selection}'\"")
 
 
 def stock(release: int, wanted: str) -> tuple[str]:
@@ -43,6 +48,7 @@ def stock(release: int, wanted: str) -> tuple[str]:
 
 
 STOCK_SYSTEM, STOCK_NETWORK = "apparmor compose hub sandbox uninstall", "firewalls tunnel"
+RANDOM_CUTS = "upgrade_random_cuts"
 STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} shipping soak"
 
 PARTS = {
@@ -147,7 +153,8 @@ PARTS = {
         "upgrades from earlier releases, and installation with pip",
         integration("upgrade upgrade_loop device_downgrade install pip distribution"),
     ),
-    "image-bridge": Part(45, "upgrades of an image of 0.2.0", firmware("bridge")),
+    "image-bridge": Part(30, "upgrades of an image of 0.2.0", firmware_without("bridge", "failed")),
+    "image-bridge-back": Part(22, "a rollback to that image", firmware_with("bridge", "failed")),
     "package-upgrades": Part(
         25, "`edgectl upgrade` of packaged devices under systemd", integration("package_upgrades")
     ),
@@ -177,22 +184,22 @@ PARTS = {
     ),
     "image-cuts": Part(30, "a power cut at each upgrade step", firmware("upgrade_power_cuts")),
     "image-random-1": Part(
-        35,
-        "power cuts at random moments of an upgrade",
-        firmware_half("upgrade_random_cuts", "odd", has_word=True),
+        28, "power cuts at random moments of an upgrade", firmware_with(RANDOM_CUTS, "first")
     ),
-    "image-random-2": Part(
-        35, "the same at other moments", firmware_half("upgrade_random_cuts", "odd", has_word=False)
+    "image-random-2": Part(28, "the same at other moments", firmware_with(RANDOM_CUTS, "second")),
+    "image-random-3": Part(
+        28, "the same at other moments", firmware_without(RANDOM_CUTS, "first", "second")
     ),
     "image-rollback": Part(
-        45,
+        28,
         "systems that crash, hang or cannot start containers",
-        firmware_half("upgrade_rollbacks", "network", has_word=False),
+        firmware_without("upgrade_rollbacks", "network", "healthy"),
     ),
     "image-offline": Part(
-        25,
-        "a system that loses the network",
-        firmware_half("upgrade_rollbacks", "network", has_word=True),
+        25, "a system that loses the network", firmware_with("upgrade_rollbacks", "network")
+    ),
+    "image-abort": Part(
+        20, "a healthy system, and its abort", firmware_with("upgrade_rollbacks", "healthy")
     ),
     "image-devices": Part(30, "faults on booted images", firmware("image")),
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards")),

@@ -91,15 +91,17 @@ def test_every_step_is_a_recipe_and_its_files_exist(step):
 def runs_all_tests_of(step: str, file: Path) -> bool:
     """Whether a step runs pytest on a file, with no filter by marker.
 
-    A filter by name counts only if another step runs the remaining tests.
+    A filter by name counts only if it selects all the tests that the other steps leave.
     """
     arguments = arguments_of(step)
     if "pytest" not in arguments or "-m" in arguments:
         return False
     if "-k" in arguments:
         name = arguments[arguments.index("-k") + 1]
-        opposite = [f"not {each}" if each == name else each for each in arguments]
-        if opposite not in map(arguments_of, NIGHT_STEPS):
+        words = [each.removeprefix("not ") for each in name.split(" and ")]
+        others = [[word if each == name else each for each in arguments] for word in words]
+        steps = list(map(arguments_of, NIGHT_STEPS))
+        if not name.startswith("not ") or any(each not in steps for each in others):
             return False
     paths = [each for each in arguments if each.startswith("tests/")] or ["tests"]
     ignored = [e.partition("=")[2] for e in arguments if e.startswith("--ignore=")]

@@ -16,6 +16,8 @@ from tests.support import image_device, seeds, systems
 from tests.support.image_device import UPGRADE_TIMEOUT, ImageDevice
 
 CUTS = 20
+PARTS = ("first", "second", "third")
+"""The night run selects its parts by these words."""
 MAX_SECONDS_BETWEEN_COPIES = 15.0
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
@@ -52,7 +54,7 @@ def cuts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cuts]:
         yield Cuts(device, data, moments.sample(disks, CUTS))
 
 
-@pytest.mark.parametrize("number", range(CUTS), ids=lambda n: f"{n}-{'odd' if n % 2 else 'even'}")
+@pytest.mark.parametrize("number", range(CUTS), ids=lambda n: f"{n}-{PARTS[n % len(PARTS)]}")
 def test_device_recovers_without_the_hub(cuts: Cuts, number: int) -> None:
     lab, disk = cuts.original.lab, cuts.disks[number]
     device = image_device.plug_in(lab, lab.folder / "card.img", cuts.original.machine.key, disk)

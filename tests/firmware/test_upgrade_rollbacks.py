@@ -94,7 +94,7 @@ def test_healthy_system_opens_the_second_wave_and_outlives_the_boot_watchdog(
     assert device.inspect() == ("healthy", data)
 
 
-def test_abort_returns_to_the_previous_system(device: ImageDevice, data: str) -> None:
+def test_abort_replaces_the_healthy_system(device: ImageDevice, data: str) -> None:
     device.lab.edgectl("upgrade", "abort", "--yes", "--timeout", "20m")
     assert device.inspect() == ("first", data)
     assert device.run("ls /efi/loader/entries").split() == ["tutti-a.conf", "tutti-b.conf"]
