@@ -1,14 +1,18 @@
 """Alerts, metrics and dashboard rows during an upgrade, from the reports of devices."""
 
+import time
 from typing import Any
 
 import pytest
 from msgspec.structs import replace
 
+from edge.api.upgrades import UpgradeDeviceRow, UpgradeProgress
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
+from edge.model import Busy
+from edge.rollout.shapes import Window
 from edge.upgrades import releases
-from hub.alerts import lifecycle, rules
+from hub.alerts import lifecycle, rules, upgrade_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.lifecycle import AlertState
 from hub.alerts.models import Alert
@@ -21,6 +25,7 @@ from hub.integrations import metrics
 from hub.integrations.exposition import MetricsPage
 from hub.store.state import HubState
 from hub.upgrades.attempts import BOOT_MARGIN
+from hub.upgrades.models import UpgradePlan
 from tests.hub.alerts.test_device_rules import N1, N2, disconnect, hub, received_report
 from tests.hub.integrations.test_metrics import samples
 from tests.support import builders
@@ -72,6 +77,35 @@ def test_failure_alert_names_the_command_for_the_log() -> None:
 
 def test_briefly_blocked_device_raises_no_alert() -> None:
     assert not alerts((upgrading("blocked"), 0), (upgrading("blocked"), 60))
+
+
+def test_device_that_is_kept_waiting_raises_an_alert_after_an_hour() -> None:
+    waiting = upgrading("waiting")
+    assert not alerts((waiting, 0), (waiting, 3599))
+    assert "the cause" in alerts((waiting, 0), (waiting, 3600))["upgrade-stuck"].text
+
+
+def test_busy_probe_may_use_its_limit_before_the_alert() -> None:
+    waiting = upgrading("waiting")
+    (deployment,) = waiting.ledger.deployments.values()
+    busy = replace(deployment.workloads[0], busy=Busy(tcp=":80", at_most=7200))
+    waiting.ledger.deployments[deployment.name] = replace(deployment, workloads=(busy,))
+    assert not alerts((waiting, 0), (waiting, 7200))
+    assert "upgrade-stuck" in alerts((waiting, 0), (waiting, 10800))
+
+
+def test_waiting_for_the_maintenance_window_raises_no_alert() -> None:
+    window = Window(opens=f"0 {(time.gmtime(NOW).tm_hour + 12) % 24} * * *", lasts=7200)
+    waiting = upgrading("waiting", rollout=builders.rollout(window=window))
+    assert not alerts((waiting, 0), (waiting, 7200))
+
+
+@pytest.mark.parametrize(("rebooting", "count"), [({"n1"}, 1), ({"n2"}, 0)])
+def test_ready_device_counts_as_kept_waiting_only_on_its_turn(rebooting, count) -> None:
+    row = UpgradeDeviceRow(name="n1", state="ready", reason="moving the gateway")
+    plan = UpgradePlan(progress=UpgradeProgress(devices=(row,)), rebooting=frozenset(rebooting))
+    inputs = AlertInput(view=upgrading("ready").view(NOW), now=NOW, upgrade=plan)
+    assert len(list(upgrade_rules.check_upgrades(inputs))) == count
 
 
 def test_device_under_a_permit_raises_no_alert_until_its_deadline() -> None:
