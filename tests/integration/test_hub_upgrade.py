@@ -19,7 +19,7 @@ from edge.install.release_paths import COMMITTED_UNIT_DIR, HUB_RELEASES, HUB_TRI
 from hub.settings import DEFAULT_STATE_FOLDER as STATE
 from hub.store.database import SCHEMA_REVISION
 from tests.stock.device import Device
-from tests.support import packaged_fleet, upgrade_guide
+from tests.support import packaged_fleet, postgres, upgrade_guide
 from tests.support.firmware import SITE
 from tests.support.labs import ROOT
 
@@ -153,6 +153,37 @@ def test_full_disk_changes_nothing(hub: Device) -> None:
     output = hub.run(f"unshare -m sh -c '{full} && edge-hub upgrade crashes.deb'", code=1)
     assert "Traceback" not in output
     assert hub.run("systemctl show --value -p MainPID edge-hub") == pid
+
+
+@pytest.fixture(scope="module")
+def database(hub: Device, tmp_path_factory: pytest.TempPathFactory) -> Iterator[postgres.Server]:
+    """Move the hub's data to PostgreSQL."""
+    with postgres.server(tmp_path_factory.mktemp("postgres"), hub.lab.layout.host_address) as made:
+        hub.run(f"systemctl stop edge-hub && edge-hub move-database {made.fresh()}")
+        hub.run("systemctl start edge-hub")
+        assert running(hub) == "good"
+        yield made
+
+
+@pytest.mark.usefixtures("database")
+def test_with_postgresql_a_release_that_crashes_is_rolled_back(hub: Device) -> None:
+    hub.run("edge-hub upgrade crashes.deb", code=1)
+    assert running(hub) == "good"
+
+
+def test_the_guide_undoes_a_failed_release_that_has_migrated_postgresql(
+    hub: Device, database: postgres.Server
+) -> None:
+    hub.run(f"mkdir -p {STATE}/blobs && touch {STATE}/blobs/marker")
+    hub.run("edge-hub upgrade both.deb", code=1)
+    # It stays, because the old release cannot read the database.
+    assert hub.run(f"cat {HUB_RELEASES}/current/{build.SITE_PACKAGES}/hub/variant") == "both"
+    go_back = upgrade_guide.block("with-postgresql", "sh").replace("URL", database.fresh())
+    hub.run(f"set -e; systemctl stop edge-hub; cp base.deb old.deb\n{go_back}")
+    assert running(hub) == "base"
+    assert hub.succeeds(f"test -e {STATE}/blobs/marker")
+    hub.run("edge-hub upgrade good.deb")
+    assert running(hub) == "good"
 
 
 def test_apt_takes_over_again_and_purges_everything(hub: Device) -> None:

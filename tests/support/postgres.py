@@ -1,4 +1,4 @@
-"""A real PostgreSQL server on loopback, with a fresh database per test."""
+"""A real PostgreSQL server on loopback or in a lab, with a fresh database per test."""
 
 import secrets
 import shutil
@@ -26,16 +26,17 @@ class Server:
 
     folder: Path
     port: int
+    address: str = HERE
 
     def url(self, name: str = "postgres") -> str:
         """Return the administrator's URL for a database."""
-        return postgresql.database_url(self.folder, HERE, self.port, name, ADMINISTRATOR)
+        return postgresql.database_url(self.folder, self.address, self.port, name, ADMINISTRATOR)
 
     def fresh(self, more: str = "") -> str:
         """Create an empty database; return the URL for its unprivileged owner."""
         name = f"d{secrets.token_hex(6)}"
         execute_sql(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
-        return postgresql.database_url(self.folder, HERE, self.port, name)
+        return postgresql.database_url(self.folder, self.address, self.port, name)
 
 
 def execute_sql(url: str, *statements: str) -> list[tuple[Any, ...]]:
@@ -67,10 +68,10 @@ def running(words: tuple[str, ...], log: Path, url: str) -> Iterator[None]:
 
 
 @contextmanager
-def server(folder: Path) -> Iterator[Server]:
+def server(folder: Path, address: str = HERE) -> Iterator[Server]:
     """Yield a new server, and delete its data afterwards."""
-    made = Server(folder, free_port())
-    words = postgresql.server_command(folder, HERE, made.port)
+    made = Server(folder, free_port(), address)
+    words = postgresql.server_command(folder, address, made.port)
     try:
         with running(words, folder / "log", made.url()):
             yield made
