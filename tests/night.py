@@ -206,7 +206,7 @@ PARTS = {
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards")),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",)),
     "image-pi": Part(
-        20, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi"))
+        30, "building the Raspberry Pi image", ("_emulation", *firmware("raspberry_pi"))
     ),
 }
 
