@@ -158,7 +158,8 @@ def test_full_disk_changes_nothing(hub: Device) -> None:
 @pytest.fixture(scope="module")
 def database(hub: Device, tmp_path_factory: pytest.TempPathFactory) -> Iterator[postgres.Server]:
     """Move the hub's data to PostgreSQL."""
-    with postgres.server(tmp_path_factory.mktemp("postgres"), hub.lab.layout.host_address) as made:
+    address = hub.machine.lab.layout.host_address
+    with postgres.server(tmp_path_factory.mktemp("postgres"), address) as made:
         hub.run(f"systemctl stop edge-hub && edge-hub move-database {made.fresh()}")
         hub.run("systemctl start edge-hub")
         assert running(hub) == "good"
