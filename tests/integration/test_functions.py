@@ -140,6 +140,8 @@ IPV6_PREFIX = "2001:db8::"
 POST = "curl --silent --globoff --max-time 20 --data-binary hello {} || echo $?"
 REFUSED = "7"
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def lab(lab_pool, tmp_path_factory) -> Iterator[Lab]:
@@ -198,7 +200,6 @@ def test_each_message_starts_a_run_in_order_without_the_hub(lab: Lab) -> None:
     wait(lambda: lab.rows_or_none("ps"), "the hub to be back")
 
 
-@pytest.mark.long
 def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None:
     """Neither by the service's address, nor after `accepts` was withdrawn."""
 
@@ -217,7 +218,6 @@ def test_function_cannot_subscribe_to_a_broker_it_may_not_call(lab: Lab) -> None
     lab.edgectl("deploy", lab.manifest("site", SITE), "--yes")
 
 
-@pytest.mark.long
 def test_function_logs_in_with_a_secret_and_runs_a_retained_message_once(lab: Lab) -> None:
     def status() -> dict[str, str]:
         rows = lab.rows_or_none("ps", "door")
@@ -246,7 +246,6 @@ def test_function_logs_in_with_a_secret_and_runs_a_retained_message_once(lab: La
     lab.edgectl("delete", "door")
 
 
-@pytest.mark.long
 def test_function_reads_the_request_of_a_chunked_webhook(lab: Lab) -> None:
     lab.edgectl("deploy", lab.manifest("webhook", WEBHOOK))
     url = f"http://{lab.address(lab.rows('ps', 'webhook')[0]['node'])}:8098/push?id=7"
@@ -254,7 +253,6 @@ def test_function_reads_the_request_of_a_chunked_webhook(lab: Lab) -> None:
     assert wait(lambda: lab.run("hub", curl), "the port") == "PUT /push id=7 hi x-signature: abc"
 
 
-@pytest.mark.long
 def test_manuals_webhook_rejects_a_bad_signature_without_failing(lab: Lab) -> None:
     """A failed run gives 500. The requests overlap, so a response must outlive the next start."""
     manual = (Path(__file__).parents[2] / "docs/guides/jobs.md").read_text()
@@ -321,7 +319,6 @@ def test_allowed_caller_starts_a_function_by_name(lab: Lab) -> None:
     assert len(lab.rows("net", "ping", "tills/till", "own")) == 2
 
 
-@pytest.mark.long
 def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
     """This holds for every address and port, and while the nftables rules are flushed."""
     home = homes["own"]
@@ -353,7 +350,6 @@ def test_other_callers_are_refused(lab: Lab, homes: dict[str, str]) -> None:
     wait(lambda: container_network.run(*ask) == "own", "the rules to be back")
 
 
-@pytest.mark.long
 def test_function_signed_by_an_older_release_keeps_its_port(lab: Lab) -> None:
     """It closes at the next deploy, unless the line that `plan` suggests is added."""
     ask = POST.format(f"{lab.address('n1')}:8097")

@@ -26,6 +26,8 @@ table inet nowhere {{
 TIMEOUT = 180.0
 """Seconds: half a minute to detect the dead connection, plus retries."""
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def lab(lab_pool) -> Iterator[Lab]:
@@ -42,7 +44,6 @@ def state(lab: Lab, name: str) -> str:
     return next(states, "")
 
 
-@pytest.mark.long
 def test_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> None:
     """It must first notice that its direct connection is dead."""
     wait(lambda: state(lab, "n2") != "ready", "n2 to be missed", within=TIMEOUT)
@@ -67,7 +68,6 @@ def test_restarted_device_reports_and_deploys_through_a_neighbour(lab: Lab) -> N
     assert lab.fetch("n2", port=8081).startswith("web 1 on ")
 
 
-@pytest.mark.long
 def test_new_device_enrols_through_a_neighbour(lab: Lab) -> None:
     """The token names the neighbour as its hub."""
     manual_node.end_daemon(lab, "n2")

@@ -24,6 +24,8 @@ WANTS = f"{UNITS}/multi-user.target.wants"
 JOIN = "/root/join.toml"
 LOCAL_RULES, OWN_RULE = "/etc/apparmor.d/local/mosquitto", "/srv/mqtt/** r,\n"
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(scope="module")
 def root(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Root]:
@@ -135,7 +137,6 @@ def test_install_fails_if_podman_cannot_start_containers(root: Root) -> None:
     root.run("rm", path)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("call", "value", "problem"),
     [
