@@ -76,7 +76,9 @@ class Replica(Struct, frozen=True, kw_only=True):
     is_blue: bool = False
     """Whether this is the old (blue) replica of a blue-green rollout, kept until the switch."""
     pause_reason: str = ""
-    """The message for users if the replica is paused outside its active hours, or ""."""
+    """The message for users if the replica is paused, or ""."""
+    awaits_reboot: bool = False
+    """Whether the pause is for a reboot. Unlike one outside active hours, it is an outage."""
     attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()

@@ -159,7 +159,7 @@ def stop_for_reboot(replicas: Iterable[Replica], slots: frozenset[str]) -> Itera
         elif each.workload.run:
             yield replace(each, waits_for=reason)
         else:
-            yield replace(each, pause_reason=reason)
+            yield replace(each, pause_reason=reason, awaits_reboot=True)
 
 
 def with_secret_versions(replica: Replica, versions: Mapping[str, int]) -> Replica:

@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from node.containers.actions import Create, ProvideSecrets, Pull, Remove, Start, Stop, WipeSecrets
 from node.containers.replica import Replica
+from node.desired import desired_replicas
 from node.device.disk_space import FreeSpace
 from node.reconcile import backoff, outcome, planner
 from tests.support.planning import Device, kinds, ready, running
@@ -398,6 +399,15 @@ def test_port_conflict_names_the_other_replica():
     plan = device.plan([a_replica(workload=workload), second])
     assert plan.actions == ()
     assert "8080/tcp is in use by web/web.1" in plan.statuses[1].reason
+
+
+def test_replica_that_is_stopped_for_a_reboot_is_not_healthy():
+    device = ready(a_replica())
+    stopped = list(desired_replicas.stop_for_reboot([a_replica()], frozenset({a_replica().slot})))
+    assert kinds(device.plan(stopped)) == [Stop]
+    (status,) = device.settle(stopped).statuses
+    assert (status.state, status.healthy) == ("waiting", False)
+    assert kinds(device.plan([a_replica()])) == [Start]
 
 
 def test_paused_replica_is_stopped_and_resumes_without_backoff():
