@@ -43,7 +43,7 @@ def check_workloads(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             site=min(sites) if len(sites) == 1 else "",
             text=problem.summary,
             advice=problem.advice,
-            delay=_delay(problem),
+            delay=_delay(problem, snapshot.now),
             only_sustains=not problem.is_confirmed or sites <= snapshot.maintenance_sites,
         )
 
@@ -85,8 +85,15 @@ def _mark_crashing(row: ReplicaRow, snapshot: AlertInput) -> ReplicaRow:
     return row
 
 
-def _delay(problem: WorkloadProblem) -> float:
+def _delay(problem: WorkloadProblem, now: float) -> float:
     if problem.kind == "job-failed":
         return 0.0
-    is_new = all(e.state == "pulling" and e.revision == e.term == 1 for e in problem.replicas)
+    is_new = all(_is_starting_first(each, now) for each in problem.replicas)
     return FIRST_PULL_ALERT_DELAY if is_new else OUTAGE_ALERT_DELAY
+
+
+def _is_starting_first(row: ReplicaRow, now: float) -> bool:
+    """Return whether a new deployment's replica pulls its image, or has only just got it."""
+    is_fresh = not row.restarts and now - row.since <= OUTAGE_ALERT_DELAY
+    is_starting = row.state == "pulling" or (row.state == "starting" and is_fresh)
+    return is_starting and row.revision == row.term == 1

@@ -85,6 +85,22 @@ def test_one_healthy_replica_is_enough() -> None:
     assert alerts(fleet({}, replicas=2)) == []
 
 
+@pytest.mark.parametrize(
+    ("status", "delay"),
+    [
+        ({"state": "pulling", "since": NOW - 300}, 600),
+        ({"state": "starting", "since": NOW - 5}, 600),
+        ({"state": "starting", "since": NOW - 60}, 30),
+        ({"state": "starting", "since": NOW - 5, "restarts": 1}, 30),
+        ({"state": "starting", "since": NOW - 5, "term": 2}, 30),
+    ],
+)
+def test_new_deployment_has_time_to_start_after_a_slow_pull(status, delay) -> None:
+    view = fleet({**status, "healthy": False}).view(NOW)
+    problems = rules.evaluate_alert_rules(AlertInput(view=view, now=NOW))
+    assert [each.delay for each in problems if each.kind == "workload-down"] == [delay]
+
+
 def test_workload_is_not_down_while_its_old_revision_runs() -> None:
     state = fleet({"state": "pulling", "healthy": False, "old_running": True})
     assert alerts(state) == []
