@@ -22,7 +22,7 @@ class UpgradeState(StrEnum):
     VERIFYING = "verifying"
     """The new release runs, and has not yet passed the health gate."""
     ROLLING_BACK = "rolling-back"
-    """An attempt has failed, and the old release is checking whether the new one is to blame."""
+    """An attempt has failed. The old release is starting, or checks which one is to blame."""
     COMMITTED = "committed"
     FAILED = "failed"
     """It rolled back, and will not try again."""

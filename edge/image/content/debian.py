@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from edge.errors import ImageError
-from edge.image.content import custom_files, payload, recipe, sbom, tools
+from edge.image.content import accounts, custom_files, payload, recipe, sbom, tools
 from edge.image.content.parts import BuildOptions, ImageParts
 from edge.image.content.recipe import ImageRecipe
 
@@ -71,6 +71,8 @@ def build_image_files(
         ImageError: a tool is missing or failed; includes its last output.
     """
     _install(spec, options, folder, report)
+    if not any((folder / "custom/etc" / name).exists() for name in ("passwd", "group")):
+        accounts.stabilise_ids(folder / "root.tar")
     _compress_root(spec, folder, report)
 
 
