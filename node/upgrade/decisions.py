@@ -61,7 +61,9 @@ def next_step(inputs: UpgradeInput) -> Step:
         return Step(UpgradeState.UNAFFECTED, reason if upgrade else "")
     is_started = record.target == upgrade.target
     if is_started and record.phase == "failed":
-        return Step(UpgradeState.FAILED, record.reason, is_revert=record.is_revert)
+        is_back = not (record.candidate and is_rolling_back(record))
+        state = UpgradeState.FAILED if is_back else UpgradeState.ROLLING_BACK
+        return Step(state, record.reason, is_revert=record.is_revert)
     if (is_started and record.is_revert) or _must_revert(inputs, upgrade):
         return _revert_step(inputs, upgrade, release)
     return _install_step(inputs, upgrade, release)

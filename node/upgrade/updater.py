@@ -181,7 +181,8 @@ class Updater(Struct, kw_only=True):
                 return None
             problem = regression or problem
             if now >= ends_at:
-                return problem
+                limit = f"progress_deadline ({record.deadline:g} s) has passed"
+                return replace(problem, text=f"{problem.text}, and {limit}")
             self._poll()
 
     def _run_control(self) -> None:

@@ -49,6 +49,8 @@ def inputs(record: dict, **changes) -> UpgradeInput:
         (STAGED, {"upgrade": a.upgrade(3, target=2, action="pause")}, "pending", ""),
         (STAGED, ABORT, "reverted", ""),
         ({"target": 2, "phase": "failed"}, {}, "failed", ""),
+        (COMMITTED | {"phase": "failed", "candidate": release_id(NEW)}, {}, "rolling-back", ""),
+        ({"target": 2, "phase": "failed", "candidate": release_id(NEW)}, {}, "failed", ""),
         (COMMITTED, {}, "committed", ""),
         (COMMITTED | {"running": None}, {}, "unaffected", ""),
         (COMMITTED, ABORT, "downloading", "stage"),
