@@ -94,7 +94,7 @@ def left_out_reason(node: NodeRow, offered: Sequence[Release]) -> str:
     root = releases.find_blob(release, releases.ROOT_BLOB)
     if root and 0 < status.capacity < root.size:
         sizes = f"{format_size(root.size)}, and its slot holds {format_size(status.capacity)}"
-        return f"the root file system has {sizes}"
+        return f"the root file system has {sizes}; remove packages or files"
     return ""
 
 
