@@ -1,80 +1,76 @@
-"""A site of three image devices takes a new system while clients use a service on each of them."""
+"""An image device takes a new system while clients use its site's service, and no request fails.
 
-import itertools
+Its two neighbours are lab devices. Three emulated devices on two cores stall for so long that they
+take each other for dead.
+"""
+
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 
 import pytest
 
 from tests.bench import http_probe
 from tests.support import firmware, image_device, systems
+from tests.support.labs import Lab, wait
 
-WEB = f"""\
+WEB = """\
 name = "web"
 
 [workload.web]
 image = "REGISTRY/web:1"
-sites = ["{firmware.SITE}"]
 replicas = 2
 failover = "available"
 ports = ["8080:80"]
 publish = "site"
+health = { tcp = ":80", every = "2s", fail_after = 10 }
 """
+NEIGHBOURS = ("n1", "n2")
 REQUEST_TIMEOUT = 20.0
-"""Seconds. Three emulated devices share two cores."""
-PAUSE = 0.5  # seconds between the requests to one device
+"""Seconds. A neighbour may forward a request to the emulated device."""
+PAUSE = 0.2  # seconds between the requests to one device
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
 
-@dataclass(frozen=True, order=True)
-class Request:
-    sent_at: float
-    is_answered: bool
-
-
-def send_requests(address: str, done: threading.Event) -> list[Request]:
-    requests: list[Request] = []
+def send_requests(address: str, done: threading.Event) -> tuple[int, list[str]]:
+    """Return the number of requests, and the times of those that failed."""
+    count, failed = 0, []
     while not done.wait(PAUSE):
-        sent_at = time.monotonic()
-        is_answered = http_probe.is_responding(address, patience=REQUEST_TIMEOUT)
-        if requests and requests[-1].is_answered != is_answered:
-            print(f"{address} {'answers again' if is_answered else 'stops answering'}")
-        requests.append(Request(sent_at, is_answered))
-    return requests
+        count += 1
+        if not http_probe.is_responding(address, patience=REQUEST_TIMEOUT):
+            failed.append(time.strftime("%T"))
+            print(f"{address} did not answer")
+    return count, failed
 
 
-def find_outages(requests: list[Request]) -> list[tuple[float, float]]:
-    """Return when the first and the last request of each run of failed ones was sent."""
-    runs = itertools.groupby(requests, lambda request: request.is_answered)
-    failed = (list(run) for is_answered, run in runs if not is_answered)
-    return [(run[0].sent_at, run[-1].sent_at) for run in failed]
+def healthy_on(lab: Lab) -> set[str]:
+    return {row["node"] for row in lab.rows("ps") if row["healthy"]}
 
 
-def test_only_the_rebooting_device_misses_requests(tmp_path) -> None:
+def test_upgrade_of_a_replicas_device_fails_no_request(tmp_path) -> None:
     variants = systems.prepare(tmp_path / "systems")
     old, new = variants.build("old"), variants.build("new")
-    with image_device.enrolled_site(tmp_path, variants, old, 3) as devices:
-        lab, done = devices[0].lab, threading.Event()
+    with image_device.enrolled(tmp_path, variants, old, len(NEIGHBOURS)) as device:
+        lab, done = device.lab, threading.Event()
+        (name,) = {row["name"] for row in firmware.members(lab)} - set(NEIGHBOURS)
+        lab.edgectl("node", "cordon", "n2")
         lab.edgectl("deploy", lab.manifest("web", WEB), "--yes", "--timeout", "10m")
-        for device in devices:
-            device.wait_until_serving()
+        lab.edgectl("node", "uncordon", "n2")
+        wait(lambda: all(map(lab.fetch, NEIGHBOURS)), "the neighbours serve the port", within=300)
+        assert healthy_on(lab) == {name, "n1"}
         with ThreadPoolExecutor() as pool:
-            clients = [pool.submit(send_requests, each.machine.address, done) for each in devices]
+            clients = [pool.submit(send_requests, lab.address(each), done) for each in NEIGHBOURS]
             try:
-                devices[0].upgrade(new)
-                lab.edgectl("upgrade", "watch", "--timeout", "45m")
+                device.upgrade(new)
+                lab.edgectl("upgrade", "watch", "--timeout", "30m")
+                device.wait_until_serving()
             finally:
                 done.set()
-        assert [device.run(f"cat {systems.VARIANT_FILE}") for device in devices] == ["new"] * 3
-        replicas = lab.rows("ps")
-    requests = [client.result() for client in clients]
-    print("answered:", [sum(request.is_answered for request in each) for each in requests])
-    outages = [find_outages(each) for each in requests]
-    assert [len(each) for each in outages] == [1, 1, 1], outages
-    for (_, ended), (began, _) in itertools.pairwise(sorted(each for (each,) in outages)):
-        assert ended < began
-    assert all(each[-1].is_answered for each in requests)
-    assert len({row["node"] for row in replicas if row["healthy"]}) == 2
+                print(lab.edgectl("events", "--since", "1h").stdout)
+        assert device.run(f"cat {systems.VARIANT_FILE}") == "new"
+        assert len(healthy_on(lab)) == 2
+    for count, failed in (client.result() for client in clients):
+        print(f"{count} requests")
+        assert count > 100
+        assert failed == []

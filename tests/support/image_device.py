@@ -121,11 +121,11 @@ class ImageDevice:
         return wait(result, "the upgrade has ended", within=UPGRADE_TIMEOUT, every=5)
 
 
-def write_card(lab: Lab, variants: Variants, release: BuiltRelease, uses: int) -> Path:
+def write_card(lab: Lab, variants: Variants, release: BuiltRelease) -> Path:
     """Return a disk image that has ``release`` in its first slot, and joins the lab."""
     firmware.write_network(lab, lab.folder)
     card = ConfigPartitionFiles(
-        join=lab.edgectl("token", "create", "--site", firmware.SITE, "--uses", str(uses)).stdout,
+        join=lab.edgectl("token", "create", "--site", firmware.SITE).stdout,
         network=(lab.folder / "network.toml").read_text(),
     )
     parts = replace(variants.parts(release.folder), release=release.release)
@@ -133,48 +133,39 @@ def write_card(lab: Lab, variants: Variants, release: BuiltRelease, uses: int) -
     return lab.folder / "card.img"
 
 
-def plug_in(
-    lab: Lab, image: Path, key: Path, folder: Path | None = None, number: int = 1
-) -> ImageDevice:
-    """Attach a powered-off device to port ``number`` of the lab's switch; ``key`` is its SSH key.
+def plug_in(lab: Lab, image: Path, key: Path, folder: Path | None = None) -> ImageDevice:
+    """Attach a powered-off device to the lab's switch; ``key`` is its SSH key.
 
     ``folder`` holds its disk, if that is not a new copy of ``image``.
     """
-    port, serial = guests.attach_vm_to_switch(lab.layout, number), f"S{number}"
+    port = guests.attach_vm_to_switch(lab.layout, 1)
     hardware = VmHardware(
-        architecture="amd64", serial=serial, mac=port.mac, tap=port.tap, extra_args=debian.PROCESSOR
+        architecture="amd64", serial="S1", mac=port.mac, tap=port.tap, extra_args=debian.PROCESSOR
     )
-    guest = QemuGuest(image, folder or lab.folder / f"guest{number}", hardware, port.nsenter_prefix)
-    control_socket = lab.layout.run / f"ssh-{number}"
-    return ImageDevice(lab, Machine(serial, guest, port.address, key, control_socket))
+    guest = QemuGuest(image, folder or lab.folder / "guest", hardware, port.nsenter_prefix)
+    return ImageDevice(lab, Machine("S1", guest, port.address, key, lab.layout.run / "ssh-1"))
 
 
 @contextmanager
-def enrolled_site(
-    folder: Path, variants: Variants, release: BuiltRelease, count: int
-) -> Iterator[list[ImageDevice]]:
-    """Yield devices that run ``release`` and have joined a new lab, which has one other device."""
-    with labs.lab(folder, "--nodes", "1") as lab:
-        card = write_card(lab, variants, release, uses=count)
-        devices = [plug_in(lab, card, variants.key, number=n) for n in range(1, count + 1)]
+def enrolled(
+    folder: Path, variants: Variants, release: BuiltRelease, neighbours: int = 0
+) -> Iterator[ImageDevice]:
+    """Yield a device that runs ``release`` and has joined a new lab.
+
+    The lab has ``neighbours`` devices at the same site, or else one at another site.
+    """
+    devices = ("--site", f"{firmware.SITE}:{neighbours}") if neighbours else ("--nodes", "1")
+    with labs.lab(folder, *devices) as lab:
+        device = plug_in(lab, write_card(lab, variants, release), variants.key)
+        device.machine.start()
         try:
-            for device in devices:
-                device.machine.start()
             wait(
-                lambda: len(firmware.members(lab)) == count,
+                lambda: len(firmware.members(lab)) > neighbours,
                 "enrolment",
                 within=firmware.JOINS_WITHIN,
                 every=5,
             )
-            yield devices
+            yield device
         finally:
-            for device in devices:
-                print(device.machine.guest.console()[-3000:])
-                device.machine.cut_power()
-
-
-@contextmanager
-def enrolled(folder: Path, variants: Variants, release: BuiltRelease) -> Iterator[ImageDevice]:
-    """Yield the only device of an `enrolled_site`."""
-    with enrolled_site(folder, variants, release, 1) as (device,):
-        yield device
+            print(device.machine.guest.console()[-3000:])
+            device.machine.cut_power()

@@ -47,7 +47,9 @@ KERNEL_OPTIONS = " ".join(
 USED_DRIVERS = ("block", "char", "firmware", "net", "virtio", "watchdog")
 UNUSED = (
     *("usr/share/perl", "usr/lib/*/perl", "usr/lib/*/gconv", "usr/lib/udev/hwdb.*"),
-    *("usr/lib/modules/*/kernel/sound", "usr/lib/modules/*/kernel/drivers/net/*/"),
+    "usr/lib/modules/*/kernel/sound",
+    # Of the network drivers in folders, only WireGuard stays.
+    *(f"usr/lib/modules/*/kernel/drivers/net/{each}/" for each in ("[!w]*", "w[!i]*", "wireless")),
     *("usr/lib/modules/*/kernel/arch/x86/kvm", "usr/lib/modules/*/kernel/net/wireless"),
     *("usr/lib/udev/rules.d/[67]?-[!pn]*", "usr/lib/systemd/system-generators/systemd-[!fd]*"),
 )
