@@ -201,7 +201,7 @@ PARTS = {
     "image-abort": Part(
         20, "a healthy system, and its abort", firmware_with("upgrade_rollbacks", "healthy")
     ),
-    "image-site": Part(20, "a new system at a site, under requests", firmware("upgrade_site")),
+    "image-site": Part(15, "a new system at a site, under requests", firmware("upgrade_site")),
     "image-devices": Part(30, "faults on booted images", firmware("image")),
     "image-boards": Part(20, "Wi-Fi and USB on a booted image", firmware("boards")),
     "image-arm64": Part(20, "the arm64 image, emulated", ("image-test-arm64",)),
