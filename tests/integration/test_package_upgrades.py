@@ -16,6 +16,7 @@ import pytest
 
 from edge.install.release_paths import COMMITTED_UNIT_DIR, NODE_RELEASES
 from tests.bench import http_probe
+from tests.bench import http_probe
 from tests.stock.device import Device
 from tests.support import clients, packaged_fleet, upgrade_guide
 from tests.support.labs import Lab
@@ -246,8 +247,13 @@ def test_apt_takes_over_again(fleet: Fleet) -> None:
         apt_install(fleet.d1, fleet.deb)
         fleet.wait_for_state(fleet.d1, "unaffected")
         assert variant(fleet.d1) == BASE
-        apt_install(fleet.d2, packaged_fleet.released_package())
-        assert variant(fleet.d2) == BASE
+    # The daemon of 0.2.0 closes published ports for a moment when it starts.
+    containers = fleet.containers()
+    apt_install(fleet.d2, packaged_fleet.released_package())
+    assert variant(fleet.d2) == BASE
+    fleet.d2.wait(lambda: http_probe.is_responding(fleet.d2.address), "an answer")
+    assert fleet.containers() == containers
+    with fleet.undisturbed():
         apt_install(fleet.d2, fleet.deb)
         fleet.wait_for_updaters()
         fleet.upgrade(edit_package(fleet.deb, "again"))
@@ -281,7 +287,7 @@ def pip_install(device: Device, folder: Path) -> None:
 def test_a_pip_installation_upgrades_and_takes_over_again(fleet: Fleet) -> None:
     device = fleet.d1
     pip_install(device, fleet.lab.folder)
-    device.join()
+    device.join(is_replacement=True)
     fleet.wait_for_updaters()
     fleet.upgrade(edit_package(fleet.deb, "pip"))
     device.run("edge-node install --yes")  # nothing was installed since, so nothing changes

@@ -68,14 +68,15 @@ class Device:
         except AssertionError as error:
             raise AssertionError(f"{error}\n{self.run('journalctl -n 40 -o short')}") from None
 
-    def join(self, dist: Path | None = None) -> None:
+    def join(self, dist: Path | None = None, *, is_replacement: bool = False) -> None:
         """Run the join command and wait until the device is ready.
 
         With ``dist``, the command first installs the package from the hub.
         """
         token = ("token", "create", "--site", SITE, "--label", f"host={self.name}")
         options = ("--print-join-command", *(("--packages", str(dist)) if dist else ()))
-        command = self.lab.edgectl(*token, *options).stdout.strip()
+        replaces = ("--replaces", self.name) if is_replacement else ()
+        command = self.lab.edgectl(*token, *replaces, *options).stdout.strip()
         print(self.run(f"{command} || [ $? = {STILL_STARTING} ]"))
         self.wait_until_ready()
 
