@@ -106,9 +106,10 @@ def create(  # noqa: PLR0913 - one parameter for each option
         fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
         replaced = _revoke_replaced(fleet, replaces, is_yes=yes) if replaces else None
         if replaced is not None:
-            site, uses = site or replaced.site, 1
+            site = site or replaced.site
         if site is None:
-            raise click.UsageError("Missing option '--site'.")
+            advice = f" {replaces} is already revoked, so repeat its site and labels."
+            raise click.UsageError(f"Missing option '--site'.{advice if replaces else ''}")
         new_labels = approval.parse_labels(labels) or (replaced.labels if replaced else {})
         seed = secrets.token_bytes(sealing.SEED_BYTES)
         now = fleet.now()
@@ -117,7 +118,7 @@ def create(  # noqa: PLR0913 - one parameter for each option
             id=f"v-{secrets.token_hex(TOKEN_ID_BYTES)}",
             key=sealing.SigningKey(seed).public,
             site=site,
-            uses=uses,
+            uses=1 if replaces else uses,
             opens_at=now - TOKEN_BACKDATE_SECONDS,
             closes_at=now + expires,
             issued_at=now,
@@ -140,12 +141,17 @@ def create(  # noqa: PLR0913 - one parameter for each option
         join_file_output.print_join_file(text, voucher.id)
 
 
-def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher:
-    """Revoke the device that is being replaced, and return the record of its site and labels."""
+def _revoke_replaced(fleet: Fleet, name: str, *, is_yes: bool) -> Node | Voucher | None:
+    """Revoke the device that is being replaced, and return the record of its site and labels.
+
+    A device that was revoked earlier has no record that can be verified.
+    """
     ledger = fleet.ledger
     device = ledger.names.get(name, "")
     document = ledger.word_on(device)
     if document is None:
+        if any((row.name, row.state) == (name, "revoked") for row in fleet.hub.nodes()):
+            return None
         raise not_found(f"cannot find node {name!r}; see `edgectl get nodes`")
     if not ledger.is_revoked(device):
         if not is_yes:
