@@ -16,7 +16,6 @@ import pytest
 
 from edge.install.release_paths import COMMITTED_UNIT_DIR, NODE_RELEASES
 from tests.bench import http_probe
-from tests.bench import http_probe
 from tests.stock.device import Device
 from tests.support import clients, packaged_fleet, upgrade_guide
 from tests.support.labs import Lab
