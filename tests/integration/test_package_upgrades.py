@@ -121,6 +121,13 @@ def variant(device: Device) -> str:
     return device.run(f"cat {file} 2>/dev/null || echo {BASE}")
 
 
+def reports_healthy_replicas(device: Device) -> bool:
+    """Return whether the daemon that runs now has found all of its replicas healthy."""
+    status = json.loads(device.run("edge-node status -o json || echo {}"))
+    is_current = str(status.get("pid")) == main_pid(device)
+    return is_current and {each["healthy"] for each in status["replicas"]} == {True}
+
+
 def record(device: Device) -> dict:
     return json.loads((device.machine.root / "var/lib/tutti-upgrade/record.json").read_text())
 
@@ -246,10 +253,12 @@ def test_apt_takes_over_again(fleet: Fleet) -> None:
         apt_install(fleet.d1, fleet.deb)
         fleet.wait_for_state(fleet.d1, "unaffected")
         assert variant(fleet.d1) == BASE
-    # The daemon of 0.2.0 closes published ports for a moment when it starts.
+    # The daemon of 0.2.0 closes published ports for a moment, after it has told systemd that it
+    # is ready. An answer therefore counts only once that daemon has seen its replica.
     containers = fleet.containers()
     apt_install(fleet.d2, packaged_fleet.released_package())
     assert variant(fleet.d2) == BASE
+    fleet.d2.wait(lambda: reports_healthy_replicas(fleet.d2), "the old daemon's status")
     fleet.d2.wait(lambda: http_probe.is_responding(fleet.d2.address), "an answer")
     assert fleet.containers() == containers
     with fleet.undisturbed():
