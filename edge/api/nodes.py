@@ -11,6 +11,7 @@ from msgspec import Meta, Struct
 from edge.api import doc
 from edge.api.upgrades import UpgradeStatusRow
 from edge.model import Facts, Port, VolumeStatus
+from edge.model.replication import CopyStatus, DataStatus
 from edge.names import Counter
 
 NODE_STATES = (
@@ -43,6 +44,16 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
 
 class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
     """A volume on a device; ``slot`` is the ID of the replica that used it last."""
+
+
+class CopyStatusRow(CopyStatus, frozen=True, forbid_unknown_fields=False):
+    """A standby's copy; ``age`` is in seconds, and null until the first sync is complete."""
+
+
+class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
+    """The state on a device of some volumes that are replicated or moved as one unit."""
+
+    copies: Annotated[tuple[CopyStatusRow, ...], Meta(max_length=8)] = ()
 
 
 class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
@@ -89,6 +100,10 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = None
     features: Annotated[tuple[str, ...], doc("optional features that the device supports")] = ()
     upgrade: Annotated[UpgradeStatusRow | None, doc("null if the device has no updater")] = None
+    data: Annotated[
+        tuple[DataStatusRow, ...] | None,
+        doc("replicated and moving volumes; null if the device is too old to move any"),
+    ] = None
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

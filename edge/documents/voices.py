@@ -8,6 +8,7 @@ from edge import model
 from edge.documents.base import Document, Id, SecretName, Subject
 from edge.documents.upgrades import UpgradePermit, UpgradeStatus
 from edge.model import Since
+from edge.model.replication import DataStatus
 from edge.names import Counter, HostText, KeyText, Name, Seconds, ServiceName, Short, SlotName
 
 FAILOVER_PLAN_DEVICES_MAX_V1 = 100
@@ -78,6 +79,8 @@ class Report(Document, frozen=True, tag="report"):
     """
     upgrade: Annotated[UpgradeStatus | None, Since(10)] = None
     """The running release and the progress of an upgrade; None if the device has no updater."""
+    data: Annotated[tuple[DataStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX), Since(10)] = ()
+    """The volumes that the device replicates, moves or has a copy of."""
 
     @property
     def stream(self) -> str:

@@ -16,6 +16,7 @@ from msgspec import Meta
 
 from edge.model.folders import MAX_MOUNTS, Folder, Mount, Permissions, archive_reference
 from edge.model.jobs import JobStatus
+from edge.model.replication import Replicate
 from edge.model.value import Since as Since
 from edge.model.value import Value as Value
 from edge.names import (
@@ -428,6 +429,7 @@ class Workload(Value, frozen=True):
     seeds: Annotated[dict[Name, Folder], Meta(max_length=64), Since(11)] = {}
     """Volume name → its initial contents, whichever workload of the deployment creates it."""
     busy: Annotated[Busy | None, Since(11)] = None
+    replicate: Annotated[Replicate | None, Since(11)] = None
 
     @property
     def images(self) -> tuple[Image, ...]:

@@ -5,7 +5,8 @@
    revision never evicts another workload.
 3. Per-device (`every`) workloads are placed, then per-site ones, then numbered replicas
    are spread out. A replica goes where its data is (`edge.placement.locality`). With
-   ``failover = "none"`` it goes nowhere else, and a drain does not move it.
+   ``failover = "none"`` or ``replicate`` it goes nowhere else. On a drained device it stays until
+   the device has moved its data (`edge.placement.data_moves`).
 4. Jobs that share a volume with a service are placed last, next to that service.
 5. Unschedulable replicas are explained against the resulting state of the fleet.
 
@@ -30,7 +31,7 @@ from edge.names import (
     site_slot,
     workload_of,
 )
-from edge.placement import colocation, filters, locality, slot_kinds, volumes
+from edge.placement import colocation, data_moves, filters, locality, slot_kinds, volumes
 from edge.placement.colocation import Request
 from edge.placement.filters import Ask
 from edge.placement.locality import VolumeIndex
@@ -286,11 +287,31 @@ def _keep_in_place(fleet: _Fleet, groups: list[_Group]) -> None:
         if (name := fleet.previous_node(slot, group.ask)) and name in nodes
         for ask in [_with_previous(fleet, group.ask, slot, name)]
     ]
+    handed_over: list[tuple[Slot, NodeName, NodeName, Ask]] = []
     for _, slot, name, ask in sorted(staying, key=lambda each: each[:2]):
-        if fleet.nodes[name].scheduling == "drained" and _holds_data(fleet, ask, slot):
+        node = fleet.nodes[name]
+        if node.scheduling == "drained" and _holds_data(fleet, ask, slot):
             ask = _tied(ask)  # noqa: PLW2901 - the same request, now tied
-        if not _is_moved(fleet, ask, slot, name) and not fleet.reason(ask, name):
+        if node.data and (target := data_moves.handover_target(node.data, slot)):
+            handed_over.append((slot, name, target, ask))
+        elif not _is_moved(fleet, ask, slot, name) and not fleet.reason(ask, name):
             fleet.place(slot, ask, name)
+    for slot, name, target, ask in handed_over:  # last, so that they evict nothing
+        _follow_handover(fleet, ask, slot, name, target)
+
+
+def _follow_handover(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName, target: NodeName) -> None:
+    """Place a replica on the device that got its data, or keep it if that device cannot run it.
+
+    The target may be drained, because a failed move returns the data.
+    """
+    fresh = _tied(fleet.groups[ask.deployment, ask.workload.name].ask)
+    is_neighbour = target in fleet.nodes and fleet.nodes[target].site == fleet.nodes[name].site
+    is_movable = is_neighbour and not slot_kinds.is_per_device(ask.workload)
+    if is_movable and not fleet.reason(fresh, target):
+        fleet.place(slot, fresh, target)
+    elif not fleet.reason(_tied(ask), name):
+        fleet.place(slot, ask, name)
 
 
 def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
@@ -303,14 +324,22 @@ def _is_moved(fleet: _Fleet, ask: Ask, slot: Slot, name: NodeName) -> bool:
 
 
 def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
-    """Return whether a drain would separate a ``failover = "none"`` replica from its data."""
-    if ask.workload.failover != "none" or slot_kinds.is_per_device(ask.workload):
-        return False
+    """Return whether a replica stays on a drained device for as long as its data is there."""
     name = fleet.previous_node(slot, ask)
-    if name is None or volumes.may_leave_data_behind(fleet.nodes[name]):
+    if name is None or slot_kinds.is_per_device(ask.workload):
+        return False
+    node = fleet.nodes[name]
+    if volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node):
         return False
     members = colocation.colocated_replicas(ask, slot)
-    return any(volumes.data_on_node(fleet.nodes[name], s, e.workload) for s, e in members)
+    return any(volumes.data_on_node(node, s, e.workload) for s, e in members)
+
+
+def _needs_its_data(ask: Ask, node: NodeView) -> bool:
+    """Return whether a replica with data on a device must not start elsewhere without it."""
+    is_replicated = any(each.workload.replicate for each in (ask, *ask.beside))
+    is_moved = data_moves.is_moved_by_device(node, ask.workload)
+    return ask.workload.failover == "none" or is_replicated or is_moved
 
 
 def _tied(ask: Ask) -> Ask:
@@ -381,8 +410,10 @@ def _fill_among(
 def _place_at_data(
     fleet: _Fleet, ask: Ask, slot: Slot, location: locality.ReplicaDataLocation
 ) -> None:
-    name, is_fixed = location.node, ask.workload.failover == "none"
-    if location.is_renamed and is_fixed:
+    name, node = location.node, fleet.nodes[location.node]
+    is_fixed = location.is_handed_over or _needs_its_data(ask, node)
+    is_moving = location.is_handed_over or data_moves.is_moved_by_device(node, ask.workload)
+    if is_moving or (location.is_renamed and is_fixed):
         ask = _tied(ask)
     why = fleet.reason(ask, name)
     if why is None:

@@ -67,6 +67,8 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
+        if any(slot in each.slots and each.role == "primary" for each in node.data or ()):
+            continue  # the device moves or replicates this data
         if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
             left.append(
                 LeftBehindVolume(volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on)

@@ -5,9 +5,10 @@ wins:
 
 1. the device that `edgectl volumes reattach` named;
 2. the device of a renamed workload that mounted the same volume until now;
-3. the device that the replica ran on last;
-4. a device with a volume that this replica used earlier;
-5. a device with a volume of that name that no replica of this workload used.
+3. the device that the replica ran on last, or the one to which that device handed its data;
+4. a device with a replicated copy;
+5. a device with a volume that this replica used earlier;
+6. a device with a volume of that name that no replica of this workload used.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 
 from edge.model import VolumeStatus, Workload
 from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
-from edge.placement import colocation, filters, volumes
+from edge.placement import colocation, data_moves, filters, volumes
 from edge.placement.filters import Ask
 from edge.placement.views import Held, NodeView
 
@@ -39,6 +40,8 @@ class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
     """Whether the replica must run there; False if the data is stale or another replica's."""
     is_renamed: bool = False
     """Whether the replica already runs on that device under its workload's previous name."""
+    is_handed_over: bool = False
+    """Whether the replica's last device has just moved the data there."""
 
 
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
@@ -49,8 +52,8 @@ def with_replica_move_request(workload: Workload, slot: str, node: str, revision
 
 def without_move_requests(workload: Workload) -> Workload:
     """Return a workload without its replica move markers, so that no move is repeated."""
-    labels = workload.prefer.items()
-    others = {key: value for key, value in labels if not key.startswith(REPLICA_MOVE_LABEL_PREFIX)}
+    prefixes = (REPLICA_MOVE_LABEL_PREFIX, data_moves.MOVE_LABEL_PREFIX)
+    others = {key: value for key, value in workload.prefer.items() if not key.startswith(prefixes)}
     return replace(workload, prefer=others)
 
 
@@ -81,7 +84,11 @@ class VolumeIndex:
         self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
+        self._copies: dict[str, list[NodeName]] = {}
         for name, node in nodes.items():
+            for data in node.data or ():
+                for replica in data.slots if data.role in {"primary", "copy"} else ():
+                    self._copies.setdefault(replica, []).append(name)
             for volume in node.volumes or ():
                 self._used_by.setdefault(volume.slot, []).append(name)
                 self._named.setdefault((name, volume.deployment), []).append(volume)
@@ -144,8 +151,13 @@ class VolumeIndex:
             held = self._current.get(member)
             name = held.node if held else self._last.get(member)
             node = self._nodes.get(name) if name else None
+            if node is not None and (target := data_moves.handover_target(node.data, member)):
+                yield ReplicaDataLocation(node=target, is_handed_over=True)
             if node is not None and volumes.data_on_node(node, member, workload):
                 yield ReplicaDataLocation(node=node.name)
+        for member, workload in members:
+            for name in self._copies.get(member, ()) if workload.replicate else ():
+                yield ReplicaDataLocation(node=name)
         for member, workload in members:
             for name in self._used_by.get(member, ()):
                 stored = self._nodes[name].volumes or ()

@@ -12,6 +12,7 @@ from typing import Literal
 import msgspec
 
 from edge.model import Facts, Port, VolumeStatus, Workload
+from edge.model.replication import DataStatus
 from edge.names import FACT_PREFIX, NodeName, SiteName, Slot
 from edge.placement import ports
 from edge.units import GIB, MIB
@@ -64,6 +65,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Replicas that last ran on this device and are now unassigned."""
     features: tuple[str, ...] = ()
     """The optional features that the device supports; only `edgectl` fills this in."""
+    data: tuple[DataStatus, ...] | None = None
+    """The device's replicated or moving volumes; None if it is too old to move any."""
 
     @property
     def is_known(self) -> bool:

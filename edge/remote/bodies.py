@@ -103,6 +103,13 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Whether the archive has an entry for `.`, with the top folder's owner and mode."""
 
 
+class PromoteVolumeRequest(VolumeRequest, frozen=True):
+    """Make this device's version of a replicated volume the original, however old it is."""
+
+    allow_empty: bool = False
+    """Whether the workload may start with empty volumes if the device has no data for it."""
+
+
 class ImageRequest(Value, frozen=True):
     """Send an image's index, or the pack of one of its layers."""
 
@@ -126,6 +133,10 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """The volume's size in bytes, or None if it was not measured."""
     used_by: tuple[SlotName, ...] = ()
     """The replicas on this device that mount the volume, whether running or not."""
+    is_copy: bool = False
+    """Whether this is a standby's copy. The device may also have a volume of the same name."""
+    age: Seconds | None = None
+    """For a copy: the seconds since its snapshot; None if it is incomplete."""
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):

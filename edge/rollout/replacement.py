@@ -56,6 +56,7 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         sites=(),
         health=None,
         busy=None,
+        replicate=None,
         takers=0,
         serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
         aliases=(),

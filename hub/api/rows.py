@@ -11,12 +11,13 @@
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from msgspec import structs
+from msgspec import convert, structs, to_builtins
 
 from edge import placement, secret_rotation
 from edge.api import deployments
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import (
+    DataStatusRow,
     FactsRow,
     JobRow,
     NeighbourRow,
@@ -28,6 +29,7 @@ from edge.api.nodes import (
 from edge.api.upgrades import UpgradeStatusRow
 from edge.documents import compatible, schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
+from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced
 from edge.text_utils import join_truncated
@@ -116,7 +118,14 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         former_slots=tuple(view.former_slots.get(device.name, ())),
         features=schemas.reported_features(report.schemas) if report else (),
         upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,
+        data=_data_rows(device.data),
     )
+
+
+def _data_rows(data: tuple[DataStatus, ...] | None) -> tuple[DataStatusRow, ...] | None:
+    if not data:
+        return None if data is None else ()
+    return convert(to_builtins(data), tuple[DataStatusRow, ...])
 
 
 def _volumes(device: DeviceStatus) -> tuple[VolumeStatusRow, ...] | None:

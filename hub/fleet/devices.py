@@ -18,6 +18,7 @@ from msgspec import Struct, field
 
 from edge.documents import Member, Report, Scheduling, schemas
 from edge.model import Facts, Neighbour, VolumeStatus
+from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
 from edge.trust import Ledger
@@ -70,6 +71,9 @@ class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
     at: float
 
 
+_REPLICATION_CAPABILITY = schemas.FEATURE_PREFIX + REPLICATION_FEATURE
+
+
 class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     """The current status of one device in the fleet."""
 
@@ -116,6 +120,12 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     def volumes(self) -> tuple[VolumeStatus, ...] | None:
         """Return the volumes in the device's last report; None if it does not report them."""
         return self.latest.report.volumes if self.latest else None
+
+    @property
+    def data(self) -> tuple[DataStatus, ...] | None:
+        """Return the replicated and moving volumes; None if the device cannot move any."""
+        report = self.latest.report if self.latest else None
+        return report.data if report and _REPLICATION_CAPABILITY in report.schemas else None
 
     @property
     def agent_version(self) -> str:
@@ -251,6 +261,7 @@ def to_scheduler_node(
         sealed=secrets,
         schema=status.schema,
         volumes=status.volumes,
+        data=status.data,
         former_slots=tuple(former_slots),
     )
     facts = status.latest.facts if status.latest else None

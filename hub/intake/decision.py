@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from edge import documents, envelope, placement
 from edge.documents import Assignment, Beacon, Deployment, Document, Report
 from edge.names import NodeName, Slot
-from edge.placement import NodeView, Placement, Unplaced, left_behind, replica_counts
+from edge.placement import NodeView, Placement, Unplaced, data_moves, left_behind, replica_counts
 from edge.placement.left_behind import LeftBehindVolume
 from edge.sealing import SigningKey
 from edge.trust import Ledger
@@ -313,6 +313,12 @@ def _place(
         for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]
+
+    def term_of(slot: Slot) -> int:
+        owner = state.slot_owners.get(slot)
+        return owner.term if owner else 0
+
+    views = [data_moves.without_old_handovers(each, term_of) for each in views]
     if snapshot.exported:
         nodes = {e.name for e in snapshot.statuses.values() if e.device in snapshot.exported}
         views = [replace(each, reporting=True) if each.name in nodes else each for each in views]

@@ -25,7 +25,7 @@ from edge.documents import Assignment, Deployment, Voters
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
 from edge.names import NodeName, Slot, deployment_of
-from edge.placement import volumes
+from edge.placement import data_moves, volumes
 from hub.fleet.devices import DeviceStatus
 from hub.placement import colocation, fencing, moves, offline_sites
 from hub.placement.colocation import TakenOverReplicas
@@ -239,6 +239,9 @@ def _may_leave(
     spec = moves.find_replica_spec(desired.deployments, slot)
     is_staged = place.deployment in desired.rolling
     if slot in desired.places and moves.may_job_move_to_shared_volume(spec, slot, node):
+        return True
+    target = data_moves.handover_target(node.data, slot) if node else None
+    if target and target == desired.places.get(slot):
         return True
     if moves.is_move_back_to_data_requested(spec, place, desired.places.get(slot)):
         return True

@@ -5,6 +5,7 @@
   The hub then adopts the higher term (`hub.placement.takeovers`).
 - The hub moves the replica itself if no online neighbour that holds the site failover plan passes
   the placement filters, or if the hand-over times out.
+- A replica whose device moves its data is left to the scheduler (`edge.placement.data_moves`).
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,7 +15,7 @@ from msgspec import Struct
 from edge import placement
 from edge.documents import Deployment, Plan, schemas
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import Load, volumes
+from edge.placement import Load, colocation, data_moves, volumes
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
@@ -75,6 +76,11 @@ def _has_successor(
     if not is_planned or spec is None or not moves.can_fail_over(spec[1], slot):
         return False
     ask = placement.ask(*spec, schemas.required_schema(spec[0]))
+    source = devices.to_scheduler_node(holder, frozenset())
+    members = colocation.colocated_replicas(ask, slot)
+    has_data = any(volumes.data_on_node(source, each, e.workload) for each, e in members)
+    if has_data and data_moves.is_moved_by_device(source, spec[1]):
+        return False
     for neighbour in _neighbours(inputs, holder):
         secrets = inputs.sealed.get(neighbour.device, frozenset())
         view = devices.to_scheduler_node(neighbour, secrets)

@@ -3,7 +3,8 @@
 - A replica leaves a device only for a cause that an operator signed: its removal, a newer revision,
   changed labels or sites, a drain or a revocation. The device would not stop it for any other
   reason, so moving it would create two copies. In a rollout, a newer revision alone is not a cause.
-  A job also moves to follow the service that it shares a volume with.
+  A job also moves to follow the service that it shares a volume with, and any replica moves to the
+  device to which its own device has handed its data.
 - A drained device keeps an ``available`` replica until the new owner reports healthy, so draining
   causes no outage. Other replicas move at once, because two copies may be worse than none.
 """
@@ -15,7 +16,15 @@ from msgspec import Struct, field
 from edge.documents import Deployment
 from edge.model import ReplicaPlace, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
-from edge.placement import colocation, eligible, locality, replica_counts, slot_kinds, volumes
+from edge.placement import (
+    colocation,
+    data_moves,
+    eligible,
+    locality,
+    replica_counts,
+    slot_kinds,
+    volumes,
+)
 from edge.placement.replica_counts import ReplicaCounts
 from hub.fleet.devices import DeviceStatus
 
@@ -57,6 +66,17 @@ def find_replica_spec(deployments: Mapping[str, Deployment], slot: Slot) -> Work
 def can_fail_over(workload: Workload, slot: str) -> bool:
     """Return whether a replica may fail over to another device without the hub."""
     return workload.failover != "none" and "@" not in slot
+
+
+def is_data_sent_to_neighbours(spec: WorkloadSpec, slot: str, node: DeviceStatus) -> bool:
+    """Return whether a replica's data may be replicated or moved to a device of the same site."""
+    deployment, workload = spec
+    if "@" in slot or node.data is None:
+        return False
+    return data_moves.drain_moves_data(node.scheduling, node.labels, workload) or any(
+        each.replicate or (each.prefer and data_moves.has_move_request(each))
+        for each in deployment.workloads
+    )
 
 
 def may_replica_leave_device(
@@ -139,6 +159,8 @@ def stays_until_replaced(
         return False
     if spec is None or "@" in place.slot:
         return False
+    if any(place.slot in each.slots and each.move for each in node.data or ()):
+        return False  # it has stopped, because its data has moved
     deployment, workload = spec
     is_same = deployment.version == place.version
     if workload.failover != "available" or not (is_same or is_staged):

@@ -2,7 +2,8 @@
 
 - A replica can fail over if it is not bound to a device and its ``failover`` is not ``none``. It
   appears once, in the plan of its owner's site, even during a hand-over. Replicas that other
-  devices call are listed too, so that they know the owner.
+  devices call are listed too, so that they know the owner. So are those whose data is replicated or
+  moved, so that the neighbours get their deployment.
 - Members are the approved devices that have reported at least once. The plan has what is needed to
   check their eligibility, and nothing volatile: no free disk space, and only the ports and host
   devices that some replica needs.
@@ -210,9 +211,10 @@ def _movable(inputs: FailoverPlanInput) -> dict[str, list[_Movable]]:
         spec = _spec_for(inputs, place)
         if spec is None:
             continue
-        if not (moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])):
-            continue
         holder = inputs.statuses[name]
+        is_shared = moves.can_fail_over(spec[1], slot) or is_forwarded_by_peers(spec[1])
+        if not (is_shared or moves.is_data_sent_to_neighbours(spec, slot, holder)):
+            continue
         entry = PlanSlot(
             slot=slot, node=name, device=holder.device, version=place.version, term=place.term
         )

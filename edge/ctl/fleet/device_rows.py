@@ -133,6 +133,7 @@ def _view(row: NodeRow, device: approval.EnrolledDevice | None, held: Iterable[s
         trouble=row.trouble,
         ports=facts.ports if facts else (),
         volumes=row.volumes,
+        data=row.data,
         former_slots=tuple(map(Slot, row.former_slots or ())),
         # According to the documents or to the hub.
         sealed=frozenset((*held, *row.sealed)),

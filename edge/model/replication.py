@@ -1,0 +1,61 @@
+"""The settings of volume replication, and the status of replicated or moving data."""
+
+from typing import Annotated, Literal
+
+from msgspec import Meta
+
+from edge.model.value import Value
+from edge.names import Counter, Name, Seconds, Short, SlotName, Text
+
+REPLICATION_FEATURE = "replication"
+"""Reported by a device that can replicate and move volumes."""
+MIN_SYNC_INTERVAL, MAX_SYNC_INTERVAL = 10.0, 86_400.0
+MAX_COPIES = 2
+MAX_UNIT_VOLUMES, MAX_UNIT_REPLICAS = 128, 128
+
+MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
+"""The step of a planned move. The target reports ``starting``, and the source all others."""
+
+
+class Replicate(Value, frozen=True):
+    """Keeps crash-consistent copies of a workload's volumes on other devices of its site."""
+
+    every: Annotated[float, Meta(ge=MIN_SYNC_INTERVAL, le=MAX_SYNC_INTERVAL)] = 60.0
+    """Seconds between two syncs."""
+    copies: Annotated[int, Meta(ge=1, le=MAX_COPIES)] = 1
+    failover_after: Annotated[float, Meta(ge=0, le=86_400)] = 60.0
+    """Seconds for which a standby waits for a lost device, because a takeover loses data."""
+    max_lag: Annotated[float, Meta(ge=MIN_SYNC_INTERVAL, le=365 * 86_400)] = 600.0
+    """A copy that lacks more seconds than this starts only if an operator promotes it."""
+
+
+class CopyStatus(Value, frozen=True):
+    """A standby's copy, as seen by the device that has the original."""
+
+    node: Name
+    age: Seconds | None = None
+    """Seconds from the copy's snapshot to the report; None until the first sync is complete."""
+
+
+class DataStatus(Value, frozen=True):
+    """The state on one device of some volumes that are replicated or moved as one unit."""
+
+    slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
+    """The replicas that use the volumes; all belong to one deployment."""
+    role: Literal["primary", "copy", "none", "unknown"]
+    """Whether the device has the original, a complete copy, or neither."""
+    copies: Annotated[tuple[CopyStatus, ...], Meta(max_length=8)] = ()
+    """For the original of a replicated workload: its standbys."""
+    is_behind: bool = False
+    """For the original: whether a required copy is missing or older than ``max_lag``."""
+    problem: Text = ""
+    """Why the last sync or the move failed, or ""."""
+    move: MoveState = ""
+    target: Short = ""
+    """The name of the device that the data moves to, or ""."""
+    request: Counter = 0
+    """What asked for the move: the version of the drain's document, or the revision."""
+    hand_to: Short = ""
+    """The device that the hub should assign the replicas to, because it has their data."""
+    term: Counter = 0
+    """The highest takeover counter of the replicas here, so that an old `hand_to` is ignored."""

@@ -1,0 +1,122 @@
+"""Planned moves of replicas with their data, and which replicas' data is replicated as one unit.
+
+An operator requests a move with a signed label. The source device copies the data, stops the
+replicas and reports where it has handed them (`DataStatus.hand_to`). Until then the scheduler keeps
+them on the source. Labels are used because older devices reject documents with unknown fields.
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+
+from msgspec.structs import replace
+
+from edge.model import Workload
+from edge.model.replication import DataStatus, Replicate
+from edge.names import LABEL_MAX, NodeName, Slot, parts_of
+from edge.placement import colocation, volumes
+from edge.placement.colocation import Request
+from edge.placement.views import NodeView
+
+DRAIN_MOVE_DATA_LABEL = "tutti.move-data"
+"""The device label with which `edgectl node drain` requests that data moves too."""
+MOVE_ALL, MOVE_WITHOUT_FAILOVER = "all", "no-failover"
+"""Its values. The second is for sites with older devices, which take over replicas at once."""
+MOVE_LABEL_PREFIX = "tutti.move-data."
+"""The prefix of the `Workload.prefer` labels with which `edgectl move` names a target."""
+MAX_DIVERGED_VOLUMES = 2
+"""A device with this many diverged versions of a volume is no standby for that volume."""
+_DIVERGED_SUFFIX = re.compile(r"-diverged-[1-9][0-9]{0,3}\Z")
+
+
+def drain_moves_data(scheduling: str, labels: Mapping[str, str], workload: Workload) -> bool:
+    """Return whether a device is drained, and its replicas of a workload take their data along."""
+    mode = labels.get(DRAIN_MOVE_DATA_LABEL) if scheduling == "drained" else None
+    return mode == MOVE_ALL or (mode == MOVE_WITHOUT_FAILOVER and workload.failover == "none")
+
+
+def is_moved_by_device(node: NodeView, workload: Workload) -> bool:
+    """Return whether a drained device is online, and moves a workload's data by itself."""
+    is_able = node.reporting and node.data is not None
+    return is_able and drain_moves_data(node.scheduling, node.labels, workload)
+
+
+def with_move_request(workload: Workload, slot: str, node: str, term: int) -> Workload:
+    """Return a workload that asks for one replica and its data to move to ``node``.
+
+    ``term`` is the replica's current takeover counter. The move raises it, which ends the request.
+    """
+    label = f"{MOVE_LABEL_PREFIX}{term}.{parts_of(slot)[2]}"
+    return replace(workload, prefer={**workload.prefer, label: node})
+
+
+def has_move_request(workload: Workload) -> bool:
+    """Return whether `edgectl move` has named a target for any replica of a workload."""
+    return any(key.startswith(MOVE_LABEL_PREFIX) for key in workload.prefer)
+
+
+def move_request(workload: Workload, slot: str) -> tuple[NodeName, int] | None:
+    """Return the target and the takeover counter of a replica's `edgectl move`, if it has one."""
+    for key, node in sorted(workload.prefer.items()):
+        term, _, replica = key.removeprefix(MOVE_LABEL_PREFIX).partition(".")
+        if key.startswith(MOVE_LABEL_PREFIX) and term.isdecimal() and replica == parts_of(slot)[2]:
+            return NodeName(node), int(term)
+    return None
+
+
+def handover_target(data: Iterable[DataStatus] | None, slot: str) -> NodeName | None:
+    """Return the device to which a device reports having handed a replica's data, if any."""
+    targets = (each.hand_to for each in data or () if each.hand_to and slot in each.slots)
+    return next(map(NodeName, targets), None)
+
+
+def without_old_handovers(node: NodeView, term_of: Callable[[Slot], int]) -> NodeView:
+    """Drop the handovers that a device reported before their replicas last changed device."""
+    if not any(each.hand_to for each in node.data or ()):
+        return node
+    data = (
+        each
+        if each.term >= min(term_of(Slot(s)) for s in each.slots)
+        else replace(each, hand_to="")
+        for each in node.data or ()
+    )
+    return replace(node, data=tuple(data))
+
+
+def replication_settings(deployment: Request, workload: Workload) -> Replicate | None:
+    """Return how a workload's volumes are replicated; a `together` group shares the settings."""
+    group = colocation.colocated_workloads(deployment, workload)
+    return next((each.replicate for each in group if each.replicate), None)
+
+
+def replicated_workloads(deployment: Request, workload: Workload) -> tuple[Workload, ...]:
+    """Return the workloads whose data is replicated as one unit with that of ``workload``.
+
+    These are its `together` group, or else itself and the jobs that share a volume with it.
+    """
+    if deployment.together:
+        return colocation.colocated_workloads(deployment, workload)
+    others = (each for each in deployment.workloads if each.name != workload.name)
+    return (workload, *(e for e in others if volumes.services_sharing_volume((workload,), e)))
+
+
+def host_folders(workloads: Iterable[Workload]) -> tuple[str, ...]:
+    """Return the host paths that these workloads write to, which cannot move."""
+    sources = {source for each in workloads for source in volumes.writable_mount_sources(each)}
+    return tuple(sorted(source for source in sources if source.startswith("/")))
+
+
+def diverged_volume_name(volume: str, number: int) -> str:
+    """Return the name under which the losing side of a split keeps a volume."""
+    suffix = f"-diverged-{number}"
+    return volume[: LABEL_MAX - len(suffix)].rstrip("-") + suffix
+
+
+def is_diverged_volume(volume: str) -> bool:
+    """Return whether a volume's name has the form of `diverged_volume_name`."""
+    return _DIVERGED_SUFFIX.search(volume) is not None
+
+
+def diverged_versions(volume: str, stored: Iterable[str]) -> tuple[str, ...]:
+    """Return those of a deployment's ``stored`` volumes that are diverged versions of one."""
+    numbered = ((e, int(e.rpartition("-")[2])) for e in stored if is_diverged_volume(e))
+    return tuple(sorted(e for e, number in numbered if e == diverged_volume_name(volume, number)))
