@@ -148,13 +148,7 @@ class VolumeIndex:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
         for member, workload in members:
-            held = self._current.get(member)
-            name = held.node if held else self._last.get(member)
-            node = self._nodes.get(name) if name else None
-            if node is not None and (target := data_moves.handover_target(node.data, member)):
-                yield ReplicaDataLocation(node=target, is_handed_over=True)
-            if node is not None and volumes.data_on_node(node, member, workload):
-                yield ReplicaDataLocation(node=node.name)
+            yield from self._last_device(member, workload)
         for member, workload in members:
             for name in self._copies.get(member, ()) if workload.replicate else ():
                 yield ReplicaDataLocation(node=name)
@@ -163,6 +157,16 @@ class VolumeIndex:
                 stored = self._nodes[name].volumes or ()
                 if any(volumes.replica_mounts_volume(each, member, workload) for each in stored):
                     yield ReplicaDataLocation(node=name)
+
+    def _last_device(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
+        held = self._current.get(slot)
+        name = held.node if held else self._last.get(slot)
+        if (node := self._nodes.get(name) if name else None) is None:
+            return
+        if target := data_moves.handover_target(node.data, slot):
+            yield ReplicaDataLocation(node=target, is_handed_over=True)
+        if volumes.data_on_node(node, slot, workload):
+            yield ReplicaDataLocation(node=node.name)
 
     def _renamed(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
         sources = {volume.source for volume in workload.volumes}

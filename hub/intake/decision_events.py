@@ -120,6 +120,8 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
         latest = state.reports.get(state.ledger.names.get(old, ""))
         if spec is None or latest is None:
             continue
+        if any(slot in each.slots for each in latest.report.data):
+            continue  # the devices move or replicate this data
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
         if data := volumes.data_on_node(node, slot, spec[1]):
             text = f"replica moved to {new}; its data in {join_truncated(data)} stays on {old}"
