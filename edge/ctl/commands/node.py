@@ -1,26 +1,29 @@
 """`edgectl node`: approves, labels, cordons, drains, reboots and revokes devices."""
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping, Sequence
 
 import click
 
 from edge import trust
+from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.deploy import evictions, watch
-from edge.ctl.fleet import approval, device_rows
+from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.rollout import drain_status
+from edge.ctl.rollout import drain_status, move_checks, move_progress
+from edge.ctl.rollout.move_checks import DrainPlan, PlacementSnapshot
+from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
+from edge.placement import data_moves
 from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
 
-DRAIN_TIMEOUT = 120.0
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
@@ -105,51 +108,66 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @node_names_argument
 @click.option("--wait", is_flag=True, help="Wait until all replicas have left the devices.")
 @click.option(
-    "--timeout", type=DURATION_PARAM, default=DRAIN_TIMEOUT, help="Time limit for --wait."
+    "--timeout",
+    type=DURATION_PARAM,
+    help="Time limit for --wait. The default is 2m, and does not apply while data is moving.",
 )
 @click.option(
     "--leave-data",
     is_flag=True,
-    help='Also move replicas with failover = "none", leaving their data behind.',
+    help="Move all replicas without their data, which stays on the devices.",
 )
 @global_options
 def drain(
-    opts: GlobalOptions, names: tuple[str, ...], *, wait: bool, timeout: float, leave_data: bool
+    opts: GlobalOptions,
+    names: tuple[str, ...],
+    *,
+    wait: bool,
+    timeout: float | None,
+    leave_data: bool,
 ) -> None:
     """Move replicas off devices, and mark the devices unschedulable.
 
-    What happens to a replica depends on its failover setting. With "available", it runs until its
-    replacement is healthy. With "strict", it stops before it starts elsewhere. With "none" and data
-    on the device, it keeps running there, and --wait exits with 6. On a timeout, --wait exits with
-    7.
+    A replica with data moves with it to another device of the site: the data is copied, the replica
+    stops, the last changes are copied, and the replica starts there. If that is impossible or
+    fails, the replica keeps running where it is, and --wait exits with 6. Drain the device again to
+    retry. On a timeout, --wait exits with 7.
+
+    A replica without data follows its failover setting. With "available", it runs until its
+    replacement is healthy. Otherwise it stops before it starts elsewhere.
     """
-    drained = frozenset(names)
     with open_fleet(opts.context) as fleet:
-        fleet.sync_trust()
+        devices = _find(fleet, names)
         fleet.fetch("deployment/")
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
-        deployments = fleet.ledger.deployments
-        current = device_rows.current_replica_assignments(rows, deployments.values())
-        views = device_rows.scheduler_views(node_rows, fleet.ledger)
-        views = drain_status.simulate_drain(views, drained, leave_data=leave_data)
-        staying = drain_status.replicas_staying_after_drain(views, current, deployments, drained)
-        if staying and any(row.former_slots is None for row in node_rows):
-            problem = f"this older hub would move {join_truncated(staying)} without its data"
+        snapshot = move_checks.take_snapshot(node_rows, rows, fleet.ledger)
+        modes = {e: "" if leave_data else move_checks.drain_mode(snapshot, e) for e in names}
+        plan = move_checks.plan_drain(snapshot, modes, leave_data=leave_data)
+        if plan.staying and any(row.former_slots is None for row in node_rows):
+            problem = f"this older hub would move {join_truncated(plan.staying)} without its data"
             advice = f"upgrade the hub, or {LEAVE_DATA_HINT}"
             raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot drain: {problem}; {advice}")
-        _set_scheduling(fleet, names, "drained", leave_data=leave_data)
-        data = drain_status.volumes_by_replica(views, current)
-        for line in drain_status.describe_drain(rows, drained, deployments, data, staying):
-            terminal.print_message(f"  {line}")
+        versions = _submit_drain(fleet, devices, node_rows, modes, leave_data=leave_data)
+        _describe_drain(snapshot, rows, modes, plan)
+        staying, subject = plan.staying, ", ".join(modes)
         if wait:
-            watch.wait_until_drained(fleet.hub, drained, timeout, staying)
+            tracker = MoveTracker(
+                requests=versions,
+                moving={*plan.moving},
+                jobs={slot for slot, held in snapshot.current.items() if held.workload.run},
+                staying=plan.staying,
+                unconfirmed=plan.unconfirmed,
+                old_failures=move_progress.failed_moves(node_rows, names),
+            )
+            staying = watch.wait_until_moved(fleet.hub, tracker, f"the drain of {subject}", timeout)
+    if staying and wait:
+        problem = f"{subject} still runs {move_progress.format_problems(staying)}"
+        message = f"cannot finish draining: {problem}; {LEAVE_DATA_HINT}"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
     if staying:
-        problem = f"{', '.join(names)} still runs {join_truncated(staying)}; {LEAVE_DATA_HINT}"
-        if wait:
-            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot finish draining: {problem}")
-        terminal.print_message(problem)
+        terminal.print_message(f"{subject} still runs {join_truncated(staying)}; {LEAVE_DATA_HINT}")
     elif wait:
-        terminal.print_message(f"{', '.join(names)}: drained")
+        terminal.print_message(f"{subject}: drained")
 
 
 @node.command()
@@ -205,19 +223,69 @@ def revoke(opts: GlobalOptions, names: tuple[str, ...], *, yes: bool) -> None:
         terminal.print_message(f"the revoked device held the login for {each}: {advice}")
 
 
-def _set_scheduling(
-    fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling, *, leave_data: bool = False
-) -> None:
+def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling) -> None:
     documents = []
     for device in _find(fleet, names):
-        document = _next_document(fleet, device)
-        document = approval.with_scheduling_state(document, scheduling, leave_data=leave_data)
-        old = device.node
-        if old and (old.scheduling, old.labels) == (scheduling, document.labels):
+        document = approval.with_scheduling_state(_next_document(fleet, device), scheduling)
+        if _is_unchanged(device, document):
             terminal.print_message(f"{device.name} is {scheduling} already")
         else:
             documents.append(document)
-    _submit(fleet, documents, lambda _: "draining" if scheduling == "drained" else scheduling)
+    _submit(fleet, documents, lambda _: scheduling)
+
+
+def _submit_drain(
+    fleet: Fleet,
+    devices: Collection[EnrolledDevice],
+    rows: Sequence[NodeRow],
+    modes: Mapping[str, str],
+    *,
+    leave_data: bool,
+) -> dict[str, int]:
+    """Mark devices as drained; return the version of each one's document that says so.
+
+    A device retries a failed move only for a newer version, so it gets one even if it is drained.
+    """
+    documents, versions = [], {}
+    for device in devices:
+        mode = modes[device.name]
+        document = approval.with_scheduling_state(
+            _next_document(fleet, device), "drained", leave_data=leave_data, move_data=mode
+        )
+        is_retry = bool(mode and move_progress.failed_moves(rows, (device.name,)))
+        if device.node and _is_unchanged(device, document) and not is_retry:
+            terminal.print_message(f"{device.name} is drained already")
+            document = device.node
+        else:
+            documents.append(document)
+        versions[device.name] = document.version
+    _submit(fleet, documents, lambda _: "draining")
+    return versions
+
+
+def _is_unchanged(device: EnrolledDevice, new: Node) -> bool:
+    old = device.node
+    return old is not None and (old.scheduling, old.labels) == (new.scheduling, new.labels)
+
+
+def _describe_drain(
+    fleet: PlacementSnapshot, rows: Sequence[ReplicaRow], modes: Mapping[str, str], plan: DrainPlan
+) -> None:
+    data = drain_status.volumes_by_replica(fleet.nodes.values(), fleet.current)
+    outcomes = {**dict.fromkeys(plan.moving, ""), **plan.staying}
+    deployments = fleet.ledger.deployments
+    for line in drain_status.describe_drain(rows, frozenset(modes), deployments, data, outcomes):
+        terminal.print_message(f"  {line}")
+    leaving = {
+        fleet.current[slot].node for slot in fleet.current.keys() - outcomes if data.get(slot)
+    }
+    for name in sorted(leaving & modes.keys()):
+        source = fleet.nodes[name]
+        if modes[name] == data_moves.MOVE_WITHOUT_FAILOVER:
+            outdated = join_truncated(move_checks.outdated_devices(fleet, source.site))
+            advice = f"to move it with them, first upgrade edge-node on {outdated}"
+            problem = f"replicas that can fail over leave their data on {name}"
+            terminal.print_message(f"  warning: {problem}; {advice}")
 
 
 def _find(fleet: Fleet, names: tuple[str, ...]) -> tuple[EnrolledDevice, ...]:

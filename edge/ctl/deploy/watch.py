@@ -1,11 +1,11 @@
-"""Watches a deploy, deletion or drain by long polling until it finishes.
+"""Watches a deploy, deletion, drain or move by long polling until it finishes.
 
 The operation does not depend on the watcher. An interrupted watch prints how to resume
 it.
 """
 
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -17,6 +17,7 @@ from edge.ctl.output import live, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.output.live import PlainTextProgressView, RolloutProgressView
 from edge.ctl.rollout import all_at_once, drain_status, outcome, rollout_text, stability
+from edge.ctl.rollout.move_progress import MoveProgress, MoveTracker
 from edge.ctl.rollout.stability import StabilityTracker
 from edge.documents import Deployment
 from edge.errors import RequestError, Unreachable
@@ -249,21 +250,37 @@ def wait_until_scaled_down(
     raise timed_out(f"revision {version} of {name}", timeout, lines)
 
 
-def wait_until_drained(
-    hub: HubClient, nodes: frozenset[str], timeout: float, staying: Collection[str] = ()
-) -> None:
-    """Wait until the online drained devices run only the replicas listed in ``staying``."""
-    log, deadline = PlainTextProgressView(), time.monotonic() + timeout
+def wait_until_moved(
+    hub: HubClient, tracker: MoveTracker, subject: str, timeout: float | None
+) -> Mapping[str, str]:
+    """Wait until a drain or a move has ended; return why each replica stays that did not move.
+
+    Without a ``timeout``, the default limit restarts for as long as a device is moving data. A
+    large volume can take hours, and the devices limit each step themselves.
+    """
+    began = time.monotonic()
+
+    def ask(_etag: str, _wait: float) -> tuple[MoveProgress, str]:
+        # In this order, a replica is never seen on its target before its move is seen.
+        replicas = hub.replicas()
+        nodes = hub.nodes() if tracker.moving or tracker.unconfirmed else ()
+        return tracker.review(nodes, replicas, time.monotonic() - began), ""
+
+    limit = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
+    poller, log, deadline = LongPoller(ask, None), PlainTextProgressView(), began + limit
     lines: tuple[str, ...] = ()
     while time.monotonic() < deadline:
-        rows = hub.replicas()
-        slots = {row.slot for row in drain_status.remaining_replicas(rows, nodes)} - {*staying}
-        if not slots:
-            return
-        lines = drain_status.format_replicas(drain_status.rows_for_replicas(rows, slots))
+        progress = poller.poll(0.0)
+        if progress is None:
+            continue
+        if progress.is_finished:
+            return progress.problems
+        if progress.is_active and timeout is None:
+            deadline = time.monotonic() + limit
+        lines = progress.lines
         log.show((), lines)
         time.sleep(RETRY_INTERVAL)
-    raise timed_out(f"the drain of {', '.join(sorted(nodes))}", timeout, lines)
+    raise timed_out(subject, limit, lines)
 
 
 def _is_done(rollout: RolloutView, version: int) -> bool:

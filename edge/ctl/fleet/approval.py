@@ -82,18 +82,32 @@ def build_device_approval(device: EnrolledDevice, version: int, scope: str, now:
     )
 
 
-def with_scheduling_state(node: Node, scheduling: Scheduling, *, leave_data: bool = False) -> Node:
+def with_scheduling_state(
+    node: Node, scheduling: Scheduling, *, leave_data: bool = False, move_data: str = ""
+) -> Node:
     """Return a device's signed settings with a new scheduling state, such as cordoned.
 
-    ``leave_data`` lets a drain move replicas away from their volumes. It applies until the state
-    changes again.
+    ``leave_data`` lets a drain move replicas away from their volumes. Otherwise ``move_data`` says
+    which replicas take their volumes along. Both apply until the state changes again.
     """
+    labels = with_drain_labels(node.labels, leave_data=leave_data, move_data=move_data)
+    return replace(node, scheduling=scheduling, labels=labels)
+
+
+def with_drain_labels(
+    labels: Mapping[str, str], *, leave_data: bool, move_data: str
+) -> dict[str, str]:
+    """Return a device's labels, with those that say what a drain does with data replaced."""
+    from edge.placement.data_moves import DRAIN_MOVE_DATA_LABEL
     from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 
-    labels = {key: value for key, value in node.labels.items() if key != DRAIN_LEAVE_DATA_LABEL}
+    reserved = {DRAIN_LEAVE_DATA_LABEL, DRAIN_MOVE_DATA_LABEL}
+    result = {key: value for key, value in labels.items() if key not in reserved}
     if leave_data:
-        labels[DRAIN_LEAVE_DATA_LABEL] = "true"
-    return replace(node, scheduling=scheduling, labels=labels)
+        result[DRAIN_LEAVE_DATA_LABEL] = "true"
+    elif move_data:
+        result[DRAIN_MOVE_DATA_LABEL] = move_data
+    return result
 
 
 def with_label_changes(node: Node, changes: Iterable[str]) -> Node:

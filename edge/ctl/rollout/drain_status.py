@@ -4,13 +4,14 @@ The hub and the devices do the work (`hub.placement.moves`, `node.failover.state
 this module only reports on it.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 
 from msgspec.structs import replace
 
 from edge import placement
 from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet import approval
 from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of
@@ -23,6 +24,7 @@ DRAIN_MESSAGES: Mapping[Failover, str] = {
     "none": "stops here and is rescheduled by the hub",
 }
 NO_VOLUMES: Mapping[str, Sequence[str]] = MappingProxyType({})
+NO_OUTCOMES: Mapping[str, str] = MappingProxyType({})
 PER_DEVICE_DRAIN_MESSAGE = "stops here and is not replaced: its workload runs once per device"
 
 
@@ -31,11 +33,12 @@ def describe_drain(
     names: frozenset[str],
     deployments: Mapping[str, Deployment],
     data: Mapping[str, Sequence[str]] = NO_VOLUMES,
-    staying: Collection[str] = (),
+    outcomes: Mapping[str, str] = NO_OUTCOMES,
 ) -> tuple[str, ...]:
     """Describe what happens to each replica on the drained devices.
 
-    ``data`` maps replica IDs to their volumes. ``staying`` lists the replicas that do not move.
+    ``data`` maps replica IDs to their volumes. ``outcomes`` has the replicas that keep their data:
+    why one stays, or "" if it moves with its data.
     """
     notes = []
     for row in rows:
@@ -43,9 +46,12 @@ def describe_drain(
             continue
         subject = f"{row.deployment}/{row.replica} on {row.node}"
         stored = join_truncated(data.get(row.slot, ()))
-        if row.slot in staying:
-            why = f"it has data in volume {stored}" if stored else "a co-located replica has data"
-            notes.append(f"{row.deployment}/{row.replica} stays on {row.node}: {why}")
+        if why := outcomes.get(row.slot):
+            notes.append(f"{row.deployment}/{row.replica} stays on {row.node} with its data: {why}")
+            continue
+        if row.slot in outcomes:
+            what = f"its data in {stored}" if stored else "a co-located replica that has data"
+            notes.append(f"{subject} moves with {what}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
         if stored:
@@ -54,15 +60,18 @@ def describe_drain(
 
 
 def simulate_drain(
-    nodes: Iterable[NodeView], names: frozenset[str], *, leave_data: bool
+    nodes: Iterable[NodeView], modes: Mapping[str, str], *, leave_data: bool
 ) -> tuple[NodeView, ...]:
-    """Return the fleet as it will be once these devices are drained."""
+    """Return the fleet as it will be once the devices in ``modes`` are drained.
+
+    ``modes`` has each device's value for the label that makes it move data, or "".
+    """
     result = []
     for node in nodes:
-        labels = {k: v for k, v in node.labels.items() if k != volumes.DRAIN_LEAVE_DATA_LABEL}
-        labels |= {volumes.DRAIN_LEAVE_DATA_LABEL: "true"} if leave_data else {}
+        mode = modes.get(node.name, "")
+        labels = approval.with_drain_labels(node.labels, leave_data=leave_data, move_data=mode)
         drained = replace(node, scheduling="drained", labels=labels)
-        result.append(drained if node.name in names else node)
+        result.append(drained if node.name in modes else node)
     return tuple(result)
 
 
@@ -84,7 +93,7 @@ def replicas_staying_after_drain(
     deployments: Mapping[str, Deployment],
     names: frozenset[str],
 ) -> tuple[Slot, ...]:
-    """Return the replicas that stay on drained devices because their data is stored there."""
+    """Return the replicas that stay on drained devices for as long as their data is there."""
     on_drained = {slot: held for slot, held in current.items() if held.node in names}
     counts = replica_counts.count_replicas(current)
     sized = [

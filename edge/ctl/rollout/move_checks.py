@@ -1,0 +1,231 @@
+"""Predicts whether replicas can move to another device with their data, and if not, why.
+
+The source device makes the decision. These checks let `edgectl` explain a refusal beforehand.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import placement
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.fleet import device_rows
+from edge.ctl.rollout import drain_status
+from edge.documents import Deployment, schemas
+from edge.model import Workload
+from edge.names import NodeName, Slot, deployment_of, slot_order
+from edge.placement import Held, Load, NodeView, colocation, data_moves, slot_kinds, volumes
+from edge.text_utils import join_truncated
+from edge.trust import Ledger
+from edge.trust.secrets import withheld
+
+
+class PlacementSnapshot(Struct, frozen=True, kw_only=True):
+    """The devices, the replicas' assignments and the verified documents before a move."""
+
+    nodes: Mapping[str, NodeView]
+    current: Mapping[Slot, Held]
+    ledger: Ledger
+
+    def deployment(self, slot: str) -> Deployment:
+        """Return the newest revision of a replica's deployment."""
+        return self.ledger.deployments[deployment_of(slot)]
+
+    def workloads(self, slots: Iterable[Slot]) -> tuple[Workload, ...]:
+        """Return the workload of each of these replicas."""
+        return tuple(self.current[slot].workload for slot in slots)
+
+
+class DrainPlan(Struct, frozen=True, kw_only=True):
+    """What a drain is expected to do with the replicas that have data."""
+
+    moving: frozenset[str] = frozenset()
+    """The replicas that move with their data."""
+    staying: Mapping[str, str] = {}
+    """Replica ID → why it stays on its device."""
+    unconfirmed: frozenset[str] = frozenset()
+    """The staying replicas whose device will try a move, and report its own reason."""
+
+
+def take_snapshot(
+    nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+) -> PlacementSnapshot:
+    """Combine the hub's status lists with the documents that this machine verified."""
+    views = device_rows.scheduler_views(nodes, ledger)
+    current = device_rows.current_replica_assignments(replicas, ledger.deployments.values())
+    return PlacementSnapshot(nodes={v.name: v for v in views}, current=current, ledger=ledger)
+
+
+def outdated_devices(fleet: PlacementSnapshot, site: str) -> tuple[str, ...]:
+    """Return the devices of a site that are too old to move data."""
+    return tuple(e.name for e in fleet.nodes.values() if e.site == site and e.data is None)
+
+
+def drain_mode(fleet: PlacementSnapshot, name: str) -> str:
+    """Return a device's value for `DRAIN_MOVE_DATA_LABEL`, or "" if it cannot move data."""
+    node = fleet.nodes.get(name)
+    if node is None or node.data is None:
+        return ""
+    is_mixed = bool(outdated_devices(fleet, node.site))
+    return data_moves.MOVE_WITHOUT_FAILOVER if is_mixed else data_moves.MOVE_ALL
+
+
+def plan_drain(
+    fleet: PlacementSnapshot, modes: Mapping[str, str], *, leave_data: bool
+) -> DrainPlan:
+    """Predict a drain; ``modes`` has the `drain_mode` of each drained device."""
+    views = drain_status.simulate_drain(fleet.nodes.values(), modes, leave_data=leave_data)
+    fleet = replace(fleet, nodes={view.name: view for view in views})
+    deployments, drained = fleet.ledger.deployments, frozenset(modes)
+    tied = drain_status.replicas_staying_after_drain(views, fleet.current, deployments, drained)
+    staying, unconfirmed = {}, set()
+    for slot in tied:
+        source, unit = fleet.nodes[fleet.current[slot].node], replicas_sharing_data(fleet, slot)
+        is_tried = any(data_moves.is_moved_by_device(source, e) for e in fleet.workloads(unit))
+        if not is_tried:
+            staying[str(slot)] = _why_not_tried(fleet, source)
+        elif why := immovable_reason(fleet, unit) or _missing_target_reason(fleet, unit):
+            staying[slot] = why
+            unconfirmed.add(str(slot))
+    reported = (e for name in modes if name in fleet.nodes for e in fleet.nodes[name].data or ())
+    handed_over = {slot for each in reported if each.hand_to for slot in each.slots}
+    moving = frozenset({*tied, *handed_over} - staying.keys())
+    return DrainPlan(moving=moving, staying=staying, unconfirmed=frozenset(unconfirmed))
+
+
+def replicas_moving_with(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:
+    """Return a replica, and its `together` group or the jobs that share its volumes."""
+    deployment, workload = fleet.deployment(slot), fleet.current[slot].workload
+    others = [each for each in _replicas_beside(fleet, slot) if each != slot]
+    if deployment.together:
+        return (slot, *others)
+    jobs = data_moves.replicated_workloads(deployment, workload)[1:]
+    followers = [job for job in jobs if not slot_kinds.is_per_device(job)]
+    return (slot, *(each for each in others if fleet.current[each].workload in followers))
+
+
+def replicas_sharing_data(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:
+    """Return a replica, and all on its device that it is tied to by `together` or by volumes."""
+    unit, beside = list(replicas_moving_with(fleet, slot)), _replicas_beside(fleet, slot)
+    for member in unit:  # grows during the loop
+        mounted = volumes.named_volumes(fleet.current[member].workload)
+        unit += [
+            each
+            for each in beside
+            if each not in unit and mounted & volumes.named_volumes(fleet.current[each].workload)
+        ]
+    return tuple(unit)
+
+
+def has_data(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> bool:
+    """Return whether replicas have data on their device, even if it has not reported it yet."""
+    source = fleet.nodes[fleet.current[unit[0]].node]
+    return any(
+        volumes.writable_mount_sources(workload) or volumes.data_on_node(source, slot, workload)
+        for slot, workload in zip(unit, fleet.workloads(unit), strict=True)
+    )
+
+
+def device_problem(fleet: PlacementSnapshot, node: NodeView) -> str | None:
+    """Return why a device cannot send or receive data now, or None."""
+    if not node.reporting:
+        return f"{node.name} is offline"
+    if node.data is not None:
+        return None
+    if any(each.data is not None for each in fleet.nodes.values()):
+        return f"edge-node on {node.name} is too old to move data; upgrade it"
+    return f"the hub or edge-node on {node.name} is too old to move data; upgrade both"
+
+
+def immovable_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
+    """Return why these replicas cannot take their data to any other device, or None."""
+    for slot, workload in zip(unit, fleet.workloads(unit), strict=True):
+        is_self = slot == unit[0]
+        if slot_kinds.is_per_device(workload):
+            subject = "its workload" if is_self else f"it shares a volume with {slot}, which"
+            return f"{subject} runs once per device"
+        if folders := data_moves.host_folders((workload,)):
+            subject = "it" if is_self else f"it can move only with {slot}, which"
+            return f"{subject} writes to the host folder {join_truncated(folders)}"
+    if others := [each for each in replicas_sharing_data(fleet, unit[0]) if each not in unit]:
+        return f"it shares a volume with {join_truncated(others)}, which would stay"
+    return None
+
+
+def target_problem(fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeView) -> str | None:
+    """Return why a device cannot receive these replicas and their data, or None.
+
+    Secrets are not checked, because `edgectl move` can send them.
+    """
+    name, deployment = target.name, fleet.deployment(unit[0])
+    source = fleet.nodes[fleet.current[unit[0]].node]
+    if target.site != source.site:
+        return f"{name} is at site {target.site}, and a move stays within site {source.site}"
+    if target.scheduling != "active":
+        return f"{name} is {target.scheduling}; run `edgectl node uncordon {name}`"
+    if problem := device_problem(fleet, target):
+        return problem
+    if withheld(fleet.ledger, f"{deployment.name}/", fleet.ledger.names.get(name, "")):
+        return f"{name} is not approved to receive data; run `edgectl node approve {name}`"
+    mounted = {volume for e in fleet.workloads(unit) for volume in volumes.named_volumes(e)}
+    for slot in _replicas_on(fleet, name, deployment.name):
+        if shared := sorted(mounted & volumes.named_volumes(fleet.current[slot].workload)):
+            return f"{slot} on {name} already uses a volume named {join_truncated(shared)}"
+    with_secrets = replace(target, sealed=target.sealed | _secrets(fleet, unit))
+    why = _scheduling_problem(fleet, unit, with_secrets)
+    return f"{name} cannot run it: {why}" if why else None
+
+
+def _scheduling_problem(
+    fleet: PlacementSnapshot, unit: Sequence[Slot], target: NodeView
+) -> str | None:
+    load, deployment = Load(), fleet.deployment(unit[0])
+    for slot, held in fleet.current.items():
+        if held.node == target.name:
+            load.add(slot, held.workload)
+    needs = schemas.required_schema(deployment)
+    for slot in unit[:1] if deployment.together else unit:
+        workload = fleet.current[slot].workload
+        ask = colocation.ask(deployment, workload, needs, colocation.replica_number(slot))
+        if why := placement.reason(ask, target, load):
+            return why
+        load.add(slot, workload)
+    return None
+
+
+def _missing_target_reason(fleet: PlacementSnapshot, unit: Sequence[Slot]) -> str | None:
+    """Return why no other device of their site can receive these replicas, or None if one can."""
+    source = fleet.nodes[fleet.current[unit[0]].node]
+    problems = []
+    for node in fleet.nodes.values():
+        if node.site != source.site or node.name == source.name:
+            continue
+        problem = target_problem(fleet, unit, node)
+        if problem is None and _secrets(fleet, unit) <= node.sealed:
+            return None
+        advice = f"`edgectl move {unit[0]} --to {node.name}` sends them"
+        problems.append(problem or f"{node.name} lacks its secrets; {advice}")
+    if not problems:
+        return f"site {source.site} has no other device"
+    return f"no other device at its site can take it ({join_truncated(problems, separator='; ')})"
+
+
+def _why_not_tried(fleet: PlacementSnapshot, source: NodeView) -> str:
+    outdated = join_truncated(outdated_devices(fleet, source.site))
+    mixed = f"it can fail over, so its data moves only after you upgrade edge-node on {outdated}"
+    return device_problem(fleet, source) or mixed
+
+
+def _secrets(fleet: PlacementSnapshot, unit: Collection[Slot]) -> frozenset[str]:
+    pairs = zip(unit, fleet.workloads(unit), strict=True)
+    return frozenset(f"{deployment_of(slot)}/{name}" for slot, e in pairs for name in e.secrets)
+
+
+def _replicas_beside(fleet: PlacementSnapshot, slot: Slot) -> list[Slot]:
+    return _replicas_on(fleet, fleet.current[slot].node, deployment_of(slot))
+
+
+def _replicas_on(fleet: PlacementSnapshot, node: NodeName, deployment: str) -> list[Slot]:
+    slots = (slot for slot, held in fleet.current.items() if held.node == node)
+    return sorted((slot for slot in slots if deployment_of(slot) == deployment), key=slot_order)

@@ -1,0 +1,131 @@
+"""Follows a drain or a move in the hub's status lists, and decides when it has ended."""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct, field
+
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.rollout import drain_status
+from edge.model.replication import DataStatus
+from edge.names import replica_of
+from edge.text_utils import join_truncated
+
+REFUSAL_TIMEOUT = 10.0
+"""Seconds to wait for a device to confirm a predicted refusal with its own reason."""
+STEP_MESSAGES = {
+    "copying": "copying data from {node} to {target}",
+    "stopping": "stopping on {node} to copy the last changes",
+    "handed-over": "data handed over to {target}",
+    "starting": "starting on {node}",
+}
+
+
+class MoveProgress(Struct, frozen=True, kw_only=True):
+    """The state of a drain or a move at one time."""
+
+    is_finished: bool
+    """Whether every replica has either moved, or is known to stay."""
+    is_active: bool
+    """Whether an online device is working on a move."""
+    lines: tuple[str, ...]
+    problems: Mapping[str, str]
+    """Replica ID → why it stays on its device."""
+
+
+class MoveTracker(Struct, kw_only=True):
+    """The replicas that a command waits for."""
+
+    requests: Mapping[str, int]
+    """Source device → the version of the drain's document, or the revision, that asked it."""
+    moving: set[str] = field(default_factory=set)
+    """The replicas that must become healthy on another device."""
+    target: str = ""
+    """The device that they must reach. "" is a drain, which waits for the other replicas too."""
+    jobs: Collection[str] = ()
+    """The replicas that only have to be assigned, because they do not run all the time."""
+    staying: Mapping[str, str] = field(default_factory=dict)
+    """Replica ID → the predicted reason why it stays."""
+    unconfirmed: Collection[str] = ()
+    """The staying replicas for which the device is expected to report a reason."""
+    old_failures: Collection[DataStatus] = ()
+    """The failures from before the request.
+
+    Their `request` alone does not identify them: drains and revisions are numbered separately.
+    """
+
+    def review(
+        self, nodes: Iterable[NodeRow], replicas: Sequence[ReplicaRow], elapsed: float
+    ) -> MoveProgress:
+        """Return the progress, ``elapsed`` seconds after the request."""
+        reported = [(row.name, e) for row in nodes if row.reporting for e in row.data or ()]
+        steps = [(name, each) for name, each in reported if is_in_progress(each)]
+        if not self.target:
+            self.moving.update(s for name, e in steps if name in self.requests for s in e.slots)
+            self.moving &= {row.slot for row in replicas}  # it may have been deleted
+        steps = [(name, each) for name, each in steps if self.moving.intersection(each.slots)]
+        active = {slot for _, each in steps for slot in each.slots}
+        drained = frozenset(() if self.target else self.requests)
+        remaining = {row.slot for row in drain_status.remaining_replicas(replicas, drained)}
+        failures = self._failures(reported, self.moving | remaining)
+        staying = {
+            slot: why
+            for slot, why in self.staying.items()
+            if slot in remaining and slot not in self.moving
+        }
+        awaited = {*self.unconfirmed} if elapsed < REFUSAL_TIMEOUT else set()
+        pending = remaining | (self.moving - self._arrived(replicas))
+        pending = (pending - (staying.keys() - awaited) - failures.keys()) | active
+        rows = drain_status.rows_for_replicas(replicas, pending - active - staying.keys())
+        return MoveProgress(
+            is_finished=not pending,
+            is_active=bool(active),
+            lines=(*(_format_step(*each) for each in steps), *drain_status.format_replicas(rows)),
+            problems=staying | failures,
+        )
+
+    def _failures(
+        self, reported: Iterable[tuple[str, DataStatus]], slots: Collection[str]
+    ) -> dict[str, str]:
+        """Return replica ID → problem, for the moves that failed since the request."""
+        return {
+            slot: status.problem or "the device gave no reason"
+            for name, status in reported
+            if status.move == "failed" and name in self.requests
+            if status.request >= self.requests[name] and status not in self.old_failures
+            for slot in status.slots
+            if slot in slots
+        }
+
+    def _arrived(self, replicas: Iterable[ReplicaRow]) -> set[str]:
+        return {
+            row.slot
+            for row in replicas
+            if row.wanted and row.node not in self.requests and self.target in {"", row.node}
+            if row.healthy or row.slot in self.jobs
+        }
+
+
+def is_in_progress(status: DataStatus) -> bool:
+    """Return whether a device is working on a move of these volumes."""
+    return status.move not in {"", "failed"}
+
+
+def failed_moves(nodes: Iterable[NodeRow], names: Collection[str]) -> tuple[DataStatus, ...]:
+    """Return the failed moves that the named devices report."""
+    reported = (each for row in nodes if row.name in names for each in row.data or ())
+    return tuple(each for each in reported if each.move == "failed")
+
+
+def format_problems(problems: Mapping[str, str]) -> str:
+    """List the replicas that stay, each group of them with its reason."""
+    slots_by_reason: dict[str, list[str]] = {}
+    for slot, why in sorted(problems.items()):
+        slots_by_reason.setdefault(why, []).append(slot)
+    groups = (f"{join_truncated(slots)}: {why}" for why, slots in slots_by_reason.items())
+    return join_truncated(groups, separator="; ")
+
+
+def _format_step(node: str, status: DataStatus) -> str:
+    step = STEP_MESSAGES.get(status.move, "moving")
+    text = step.format(node=node, target=status.target or "another device")
+    return f"{join_truncated(map(replica_of, status.slots))}: {text}"

@@ -1,0 +1,104 @@
+"""When a drain or a move has ended, and how long edgectl waits for it."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from edge.api.nodes import DataStatusRow, NodeRow
+from edge.ctl.deploy import watch
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout.move_progress import REFUSAL_TIMEOUT, MoveTracker
+from tests.edge.ctl.rollout.test_drain_status import row
+
+DB, OTHER = "shop/db.1", "shop/cache.1"
+
+
+def status(move, slot=DB, **changes):
+    return DataStatusRow(slots=(slot,), role="primary", move=move, **{"request": 5, **changes})
+
+
+def node(name, *data, **changes):
+    return NodeRow(name=name, id=name, site="home", labels={}, state="ready", data=data, **changes)
+
+
+def drain(**changes):
+    return MoveTracker(**{"requests": {"n1": 5}, "moving": {DB}, **changes})
+
+
+@pytest.mark.parametrize(
+    ("nodes", "replica", "is_finished"),
+    [
+        ([], row(DB), False),
+        ([], row(DB, "n2", healthy=False), False),
+        ([node("n2", status("starting"))], row(DB, "n2"), False),
+        ([node("n1", status("handed-over"))], row(DB, "n2"), False),
+        ([node("n1", status("handed-over"), reporting=False)], row(DB, "n2"), True),
+        ([node("n1"), node("n2", status(""))], row(DB, "n2"), True),
+    ],
+)
+def test_a_move_ends_when_the_replica_is_healthy_and_no_device_reports_it(
+    nodes, replica, is_finished
+):
+    progress = drain().review(nodes, [replica], 0)
+    assert (progress.is_finished, progress.problems) == (is_finished, {})
+
+
+def test_a_job_only_has_to_be_assigned():
+    assert drain(jobs=[DB]).review([], [row(DB, "n2", healthy=False)], 0).is_finished
+
+
+def test_a_move_waits_only_for_its_own_replicas_and_target():
+    tracker, nodes = drain(target="n2"), [node("n1", status("copying", OTHER))]
+    assert not tracker.review(nodes, [row(DB, "n3"), row(OTHER)], 0).is_finished
+    assert tracker.review(nodes, [row(DB, "n2"), row(OTHER)], 0).is_finished
+
+
+def test_a_failure_lets_the_other_replicas_finish():
+    tracker, failed = drain(moving={DB, OTHER}), status("failed", problem="disk full")
+    busy = [node("n1", failed, status("copying", OTHER))]
+    assert not tracker.review(busy, [row(DB), row(OTHER)], 0).is_finished
+    progress = tracker.review([node("n1", failed)], [row(DB), row(OTHER, "n2")], 0)
+    assert (progress.is_finished, progress.problems) == (True, {DB: "disk full"})
+
+
+def test_the_failure_of_an_earlier_request_is_ignored():
+    """An `edgectl move` in revision 9 may precede a drain with version 5."""
+    older, other_kind = status("failed", request=4), status("failed", request=9)
+    for failure in (older, other_kind):
+        progress = drain(old_failures=[other_kind]).review([node("n1", failure)], [row(DB)], 0)
+        assert (progress.is_finished, progress.problems) == (False, {})
+
+
+def test_a_predicted_refusal_gives_way_to_the_devices_report():
+    def review(elapsed, *data):
+        tracker = drain(moving=set(), staying={DB: "predicted"}, unconfirmed=[DB])
+        progress = tracker.review([node("n1", *data)], [row(DB)], elapsed)
+        return progress.problems if progress.is_finished else None
+
+    assert review(0) is None
+    assert review(REFUSAL_TIMEOUT) == {DB: "predicted"}
+    assert review(0, status("failed", problem="reported")) == {DB: "reported"}
+    assert review(REFUSAL_TIMEOUT, status("copying")) is None
+
+
+@pytest.mark.parametrize(
+    ("move", "timeout", "is_timed_out"),
+    [("copying", None, False), ("copying", 300.0, True), ("", None, True)],
+)
+def test_only_an_explicit_timeout_ends_the_wait_for_an_active_move(
+    monkeypatch, move, timeout, is_timed_out
+):
+    slept = []
+    monkeypatch.setattr(
+        watch, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
+    )
+    hub = SimpleNamespace(
+        replicas=lambda: [row(DB, "n1" if sum(slept) < 600 else "n2")],
+        nodes=lambda: [node("n1", status(move if sum(slept) < 600 else ""))],
+    )
+    if is_timed_out:
+        with pytest.raises(CommandExit) as raised:
+            watch.wait_until_moved(hub, drain(), "the drain", timeout)
+        assert raised.value.code == ExitCode.TIMED_OUT
+    else:
+        assert watch.wait_until_moved(hub, drain(), "the drain", timeout) == {}
