@@ -10,15 +10,10 @@ from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import archive, call_client, targets, volumes
+from edge.ctl.remote import archive, backups, call_client, targets, volumes
 from edge.ctl.remote.stream import DeviceStream
 from edge.remote import bodies
-from edge.remote.bodies import (
-    CopyDestinationInfo,
-    CopyVolumeRequest,
-    RestoreVolumeRequest,
-    VolumeRequest,
-)
+from edge.remote.bodies import CopyDestinationInfo, CopyVolumeRequest
 
 FOLDER_CONTENTS_SUFFIXES = ("/.", "/./")
 """A source path with one of these endings copies only the folder's contents, as in `docker cp`."""
@@ -68,7 +63,8 @@ def cp(  # noqa: PLR0913 - one for each option
     Folders are copied recursively, and FOLDER/. copies only the contents. If TARGET is a folder,
     the copy is placed inside it. A file appears only once it is complete.
 
-    A plain copy does not keep owners. To back up a volume, use --archive.
+    A plain copy does not keep owners. To keep them, use --archive. To back up a volume that is in
+    use, run `edgectl volumes backup`.
     """
     start, end = _parse_remote(source), _parse_remote(target)
     if (start is None) == (end is None):
@@ -84,9 +80,9 @@ def cp(  # noqa: PLR0913 - one for each option
             raise CommandExit(ExitCode.USAGE, f"{problem}: write volume/DEPLOYMENT/VOLUME@NODE:/")
     with open_fleet(opts.context) as fleet:
         if is_archive and start is not None:
-            _save_volume(fleet, start[0], Path(target))
+            backups.save_volume(fleet, start[0], Path(target))
         elif is_archive and end is not None:
-            _restore_volume(fleet, Path(source), end[0], exclude, merge=merge)
+            backups.restore_volume(fleet, Path(source), end[0], exclude, merge=merge)
         elif start is not None:
             _download(fleet, *start, Path(target))
         elif end is not None:
@@ -110,55 +106,10 @@ def _is_volume(name: str) -> bool:
     )  # no workload has two
 
 
-def _locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
-    """Return a volume and its device, which is looked up if the name does not include it."""
-    volume, node = volumes.parse_reference(name)
-    if not node:
-        node = volumes.find_volume(volumes.list_volumes(fleet, (), has_sizes=False), volume).node
-    return volume, node
-
-
-def _save_volume(fleet: Fleet, name: str, target: Path) -> None:
-    volume, node = _locate_volume(fleet, name)
-    rows = volumes.list_volumes(fleet, (node,), has_sizes=False).volumes
-    if target.is_dir():
-        target /= f"{volume.deployment}-{volume.volume}.tar"
-    with call_client.open_call(fleet, node, "volume-save", volume) as stream:
-        archive.save(stream, target)
-    if any(
-        (e.deployment, e.volume) == (volume.deployment, volume.volume) and e.used_by for e in rows
-    ):
-        problem = f"{volume.title} is in use, so its files may be from different moments"
-        terminal.print_message(f"warning: {problem}; stop a database before you save it")
-    terminal.print_message(f"saved {volume.title} on {node} to {target}")
-
-
-def _restore_volume(
-    fleet: Fleet, source: Path, name: str, exclude: tuple[str, ...], *, merge: bool
-) -> None:
-    names = ["."] if source.is_dir() else archive.require_complete_tar(source)
-    volume, node = _locate_volume(fleet, name)
-    request = RestoreVolumeRequest(
-        deployment=volume.deployment,
-        volume=volume.volume,
-        merge=merge,
-        has_top_folder=any(posixpath.normpath(name) == "." for name in names),
-    )
-    with call_client.open_call(fleet, node, "volume-restore", request) as stream:
-        if source.is_dir():
-            for skipped in archive.pack(source, ".", stream, exclude, keeps_owners=True):
-                terminal.print_message(f"skipped {skipped}")
-        else:
-            archive.send_file(source, stream)
-        stream.send_eof()
-        stream.wait_for_end()
-    terminal.print_message(f"restored {volume.title} on {node} from {source}")
-
-
 def _call(fleet: Fleet, name: str, path: str, *, is_in: bool) -> tuple[DeviceStream, str]:
     """Start a copy to or from a device; return its byte stream and a name to show in messages."""
     if _is_volume(name):
-        volume, node = _locate_volume(fleet, name)
+        volume, node = volumes.locate_volume(fleet, name)
         copy = CopyVolumeRequest(deployment=volume.deployment, volume=volume.volume, path=path)
         call = "volume-in" if is_in else "volume-out"
         return call_client.open_call(fleet, node, call, copy), f"{volume.title} on {node}"

@@ -1,4 +1,4 @@
-"""Packs local files into a tar stream and unpacks one, for `edgectl cp`.
+"""Packs local files into a tar stream and unpacks one, for `edgectl cp` and backups.
 
 An archive from a container is untrusted: it is extracted below one path, never through
 a symlink, and each file is renamed into place only when it is complete.
@@ -9,7 +9,8 @@ import posixpath
 import shutil
 import tarfile
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from tarfile import PAX_FORMAT, TarInfo
 from typing import IO, Protocol, cast
@@ -55,6 +56,32 @@ class StreamFile:
         content = b"".join(parts)
         self._buffer = content[size:]
         return content[:size]
+
+
+class _ForwardingStream:
+    """Passes a stream's bytes to ``write`` as they are read, except for the zeros at the end.
+
+    A tar archive ends with zeros, so the output stays incomplete until `flush_zeros` is called.
+    """
+
+    def __init__(self, stream: ByteStream, write: Callable[[bytes], object]) -> None:
+        self._stream, self._write = stream, write
+        self.send = stream.send
+        self.received = self.written = 0
+
+    def take(self) -> bytes | None:
+        chunk = self._stream.take()
+        if content := (chunk or b"").rstrip(b"\0"):
+            self.flush_zeros()
+            self._write(content)
+            self.written += len(content)
+        self.received += len(chunk or b"")
+        return chunk
+
+    def flush_zeros(self) -> None:
+        while size := min(self.received - self.written, BLOCK_SIZE):
+            self._write(bytes(size))
+            self.written += size
 
 
 def pack(
@@ -105,10 +132,34 @@ def unpack(stream: ByteStream, target: Path) -> Iterator[str]:
         raise ConfigError(problem) from error
 
 
+def receive(stream: ByteStream, write: Callable[[bytes], object]) -> None:
+    """Pass an archive to ``write``; raise if it is incomplete or the remote call fails.
+
+    The end marker is written only on success, so that a failed backup cannot be restored.
+    """
+    problem = "cannot save the volume: the archive from the device is incomplete"
+    forwarder = _ForwardingStream(stream, write)
+    file = cast("IO[bytes]", StreamFile(forwarder))
+    try:
+        with tarfile.open(fileobj=file, mode="r|", bufsize=BLOCK_SIZE) as archive:
+            archive.getmembers()
+            end = archive.offset
+    except tarfile.TarError as error:
+        raise WireError(f"{problem} ({error})") from error
+    while forwarder.take() is not None:
+        pass
+    if forwarder.written > end or forwarder.received < end + len(END_MARKER):
+        raise WireError(problem)
+    forwarder.flush_zeros()
+
+
 def save(stream: ByteStream, target: Path) -> None:
     """Write the stream to a private file, which appears only if the archive is complete."""
     try:
-        _write_atomically(cast("IO[bytes]", StreamFile(stream)), target, ARCHIVE_MODE)
+        if target.exists() and not target.is_file():  # the rename would replace a pipe or device
+            raise ConfigError(f"cannot write {target}: it is not a regular file")
+        with _open_atomically(target, ARCHIVE_MODE) as file:
+            receive(stream, file.write)
     except OSError as error:
         raise ConfigError(f"cannot write {target}: {error.strerror or error}") from error
 
@@ -129,7 +180,7 @@ def require_complete_tar(source: Path) -> list[str]:
         raise ConfigError(f"cannot read {source}: {error.strerror or error}") from error
     if not is_complete:
         problem = f"cannot restore {source}: it is not a complete, uncompressed tar archive"
-        raise ConfigError(f"{problem}; use a file that `edgectl cp --archive` saved")
+        raise ConfigError(f"{problem}; use a file that `edgectl volumes backup` saved")
     return names
 
 
@@ -219,11 +270,17 @@ def _stays_inside(destination: str, link: Path) -> bool:
 
 
 def _write_atomically(content: IO[bytes], path: Path, mode: int) -> None:
-    """Write a temporary file, sync it and rename it into place."""
+    with _open_atomically(path, mode) as file:
+        shutil.copyfileobj(content, file)
+
+
+@contextmanager
+def _open_atomically(path: Path, mode: int) -> Iterator[IO[bytes]]:
+    """Yield a temporary file; unless the block fails, sync it and rename it into place."""
     descriptor, name = tempfile.mkstemp(prefix=".tutti-cp-", dir=path.parent)
     try:
         with os.fdopen(descriptor, "wb") as file:
-            shutil.copyfileobj(content, file)
+            yield file
             os.fchmod(file.fileno(), mode & 0o777)
             file.flush()
             os.fsync(file.fileno())

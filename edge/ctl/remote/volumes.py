@@ -14,6 +14,7 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
+from edge.placement import data_moves
 from edge.placement.left_behind import LeftBehindVolume, unused_image_volumes
 from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.text_utils import join_truncated
@@ -37,10 +38,18 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     size: int | None
     """The volume's size in bytes, or None if it was not measured."""
     state: str
-    """``in-use``, ``unused``, ``left-behind`` (replica moved) or ``orphaned`` (no deployment)."""
+    """``in-use``, ``unused``, ``left-behind`` (replica moved), ``orphaned`` (no deployment),
+    ``copy`` (on a standby) or ``diverged`` (replaced by another device's data).
+    """
     used_by: tuple[str, ...]
     scope: str
     """The permission scope that owns the volume. Unrestricted operators also have access."""
+    age: float | None = None
+    """Seconds since a copy's snapshot; None for an incomplete copy and for other volumes."""
+
+    @property
+    def is_copy(self) -> bool:
+        return self.state == "copy"
 
     @property
     def name(self) -> str:
@@ -131,27 +140,65 @@ def merge_device_volume_lists(
             errors[node] = f"cannot parse the response: {error}"
         else:
             rows += [_row(each, node, ledger) for each in volumes]
-    rows.sort(key=lambda each: each.name)
+    rows.sort(key=lambda each: (each.name, each.is_copy))
     return FleetVolumes(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
 
 
 def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
-    idle = "unused" if volume.deployment in ledger.deployments else "orphaned"
     return VolumeRow(
         deployment=volume.deployment,
         volume=volume.volume,
         node=node,
         size=volume.size,
-        state="in-use" if volume.used_by else idle,
+        state=_state(volume, ledger),
         used_by=volume.used_by,
         scope=ledger.owner(f"deployment/{volume.deployment}") or "",
+        age=volume.age,
     )
 
 
-def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
-    """Return the named volume; raise unless it is certain that exactly one device has it."""
+def _state(volume: ListedVolume, ledger: Ledger) -> str:
+    if volume.is_copy:
+        return "copy"
+    if volume.used_by:
+        return "in-use"
+    if data_moves.is_diverged_volume(volume.volume):
+        return "diverged"
+    return "unused" if volume.deployment in ledger.deployments else "orphaned"
+
+
+def rows_for_volume(rows: Iterable[VolumeRow], wanted: VolumeRequest) -> list[VolumeRow]:
+    """Return the volumes and copies that have this name."""
     key = (wanted.deployment, wanted.volume)
-    rows = [each for each in listing.volumes if (each.deployment, each.volume) == key]
+    return [each for each in rows if (each.deployment, each.volume) == key]
+
+
+def locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
+    """Return a volume to read or write and its device; raise if the device has only a copy.
+
+    A name that includes the device may be that of a volume that does not exist yet.
+    """
+    volume, node = parse_reference(name)
+    if not node:
+        rows = [find_volume(list_volumes(fleet, (), has_sizes=False), volume)]
+    elif any(row.name == node and row.data for row in fleet.hub.nodes()):
+        rows = rows_for_volume(list_volumes(fleet, (node,), has_sizes=False).volumes, volume)
+    else:
+        rows = []  # the device has no copies, so a remote call is saved
+    if rows and all(each.is_copy for each in rows):
+        problem = f"cannot read or write {rows[0].name}: it is a standby's copy"
+        advice = f"use the original, or first run `edgectl volumes promote {rows[0].name}`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    return volume, node or rows[0].node
+
+
+def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
+    """Return the named volume; raise unless it is certain that exactly one device has it.
+
+    Copies count only if no device has the volume itself.
+    """
+    rows = rows_for_volume(listing.volumes, wanted)
+    rows = [each for each in rows if not each.is_copy] or rows
     errors = (f"{node}: {why}" for node, why in listing.unheard.items())
     unlisted = join_truncated(errors, separator="; ")
     if not rows and unlisted:
@@ -180,5 +227,12 @@ def format_volumes(listing: FleetVolumes) -> str:
     rows = []
     for row in listing.volumes:
         name, size = f"{row.deployment}/{row.volume}", format_volume_size(row)
-        rows.append((name, row.node, size, row.state, join_truncated(row.used_by), row.scope))
-    return tables.format_table(("VOLUME", "NODE", "SIZE", "STATE", "USED BY", "SCOPE"), rows)
+        used_by = join_truncated(row.used_by)
+        rows.append((name, row.node, size, row.state, _format_age(row), used_by, row.scope))
+    return tables.format_table(("VOLUME", "NODE", "SIZE", "STATE", "AGE", "USED BY", "SCOPE"), rows)
+
+
+def _format_age(row: VolumeRow) -> str:
+    if row.age is None:
+        return "incomplete" if row.is_copy else ""
+    return tables.format_age(1.0, 1.0 + row.age)  # a time of 0 would mean "never"

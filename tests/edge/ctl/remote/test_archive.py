@@ -174,10 +174,53 @@ def test_interrupted_save_keeps_the_previous_archive(tmp_path):
             return super().take()
 
     path = tmp_path / "saved.tar"
-    archive.save(LoopbackStream(b"first"), path)
+    path.write_bytes(b"first")
     with pytest.raises(WireError):
         archive.save(Broken(bytes(100_000)), path)
     assert [(e.name, e.read_bytes()) for e in tmp_path.iterdir()] == [("saved.tar", b"first")]
+
+
+def chunked(content):
+    """Return a stream that begins with empty keepalive chunks."""
+    stream = LoopbackStream()
+    stream.waiting += [b"", b"", *(content[at : at + 700] for at in range(0, len(content), 700))]
+    return stream
+
+
+def test_save_keeps_every_byte_including_runs_of_zeros(tmp_path):
+    (tmp_path / "data").write_bytes(bytes(50_000) + b"x" + bytes(50_000))
+    archive.pack(tmp_path / "data", "data", sent := LoopbackStream())
+    archive.save(chunked(whole := b"".join(sent.waiting)), tmp_path / "saved.tar")
+    assert (tmp_path / "saved.tar").read_bytes() == whole
+
+
+@pytest.mark.parametrize("length", [0, 300, 512, 1024, 1536, 2048, 2560])
+def test_truncated_archive_is_not_saved_even_if_the_call_succeeds(tmp_path, length):
+    whole = packed(("a", tarfile.REGTYPE, ""), ("b", tarfile.REGTYPE, "")).take()
+    with pytest.raises(WireError):
+        archive.save(chunked(whole[:length]), tmp_path / "saved.tar")
+    assert not list(tmp_path.iterdir())
+
+
+def test_output_of_a_call_that_fails_at_its_end_cannot_be_restored(tmp_path):
+    class Failing(LoopbackStream):
+        def take(self):
+            if not self.waiting:
+                raise WireError("the snapshot failed")
+            return super().take()
+
+    path = tmp_path / "stdout"
+    with path.open("wb") as file, pytest.raises(WireError):
+        archive.receive(Failing(packed(("a", tarfile.REGTYPE, "")).take()), file.write)
+    with pytest.raises(ConfigError):
+        archive.require_complete_tar(path)
+
+
+def test_save_does_not_replace_a_pipe(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(ConfigError):
+        archive.save(packed(), tmp_path / "pipe")
+    assert (tmp_path / "pipe").is_fifo()
 
 
 def test_excluded_names_are_left_out_at_any_depth(tmp_path):

@@ -53,3 +53,28 @@ def test_find_volume_does_not_guess_the_device(listing, message):
     """An offline device may have the newest data."""
     with pytest.raises(CommandExit, match=message):
         volumes.find_volume(listing, DATA)
+
+
+VOLUME = {"deployment": "shop", "volume": "data"}
+COPY = {**VOLUME, "is_copy": True, "age": 41.0}
+
+
+def test_lists_copies_with_their_age_and_diverged_volumes():
+    diverged = {**VOLUME, "volume": "data-diverged-1"}
+    listing = listing_from({"n1": {"volumes": [diverged]}, "n2": {"volumes": [COPY]}})
+    assert [(row.state, row.age) for row in listing.volumes] == [("diverged", None), ("copy", 41)]
+    assert "41s" in volumes.format_volumes(listing).split()
+
+
+@pytest.mark.parametrize(
+    ("on_n1", "on_n2", "expected"),
+    [
+        ([COPY], [VOLUME], ("n2", False)),
+        ([COPY, VOLUME], [], ("n1", False)),
+        ([], [COPY], ("n2", True)),
+    ],
+)
+def test_find_volume_prefers_a_volume_to_a_copy(on_n1, on_n2, expected):
+    listing = listing_from({"n1": {"volumes": on_n1}, "n2": {"volumes": on_n2}})
+    row = volumes.find_volume(listing, DATA)
+    assert (row.node, row.is_copy) == expected
