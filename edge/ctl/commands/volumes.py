@@ -1,6 +1,7 @@
-"""`edgectl volumes`: lists, removes and reattaches volumes on devices."""
+"""`edgectl volumes`: lists, backs up, restores, removes, reattaches and promotes volumes."""
 
 import sys
+from pathlib import Path
 
 import click
 
@@ -8,7 +9,8 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import call_client, volumes
+from edge.ctl.remote import backups, call_client, volumes
+from edge.remote.bodies import PromoteVolumeRequest
 from edge.text_utils import join_truncated
 
 
@@ -18,7 +20,8 @@ from edge.text_utils import join_truncated
 def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """List volumes, including those of deleted deployments.
 
-    Use `edgectl cp` to back them up or restore them.
+    A replicated volume has a copy on each standby device, and AGE is the time since the copy's
+    snapshot. A diverged volume has data that another device's version replaced.
     """
     context = click.get_current_context()
     if context.invoked_subcommand:
@@ -38,7 +41,10 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @global_options
 def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
-    """Delete an unused volume and its data from one device."""
+    """Delete an unused volume and its data from one device.
+
+    This also deletes a diverged volume, or a copy if the device has no volume of that name.
+    """
     wanted, node = volumes.parse_reference(name)
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=not yes)
@@ -47,14 +53,83 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             problem = f"cannot remove {row.name}: it is in use by {join_truncated(row.used_by)}"
             advice = f"take the volume out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+        title = f"the copy {row.name}" if row.is_copy else row.name
         if not yes:
-            what = f"{row.name} ({volumes.format_volume_size(row)})"
+            what = f"{title} ({volumes.format_volume_size(row)})"
             if not sys.stdin.isatty():
                 raise CommandExit(ExitCode.FAILURE, f"cannot remove {what}: confirm with --yes")
             click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
         with call_client.open_call(fleet, row.node, "volume-remove", wanted) as stream:
             stream.take()
-    terminal.print_message(f"removed {row.name}")
+    terminal.print_message(f"removed {title}")
+
+
+@manage_volumes.command()
+@click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
+@click.argument("file")
+@global_options
+def backup(opts: GlobalOptions, name: str, file: str) -> None:
+    """Save a consistent snapshot of a volume as a tar file, with owners, modes and links.
+
+    Containers that use the volume are paused briefly. The archive has what a power cut would have
+    left at that moment. FILE appears, or replaces an older file, only once it is complete.
+
+    If FILE is -, the archive goes to stdout, and is complete only if the command exits with 0.
+    """
+    if file == "-" and sys.stdout.isatty():
+        raise click.UsageError("cannot write an archive to a terminal; redirect stdout")
+    with open_fleet(opts.context) as fleet:
+        backups.back_up_volume(fleet, name, None if file == "-" else Path(file))
+
+
+@manage_volumes.command()
+@click.argument("file")
+@click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
+@click.option(
+    "--merge", is_flag=True, help="Restore into a volume that has files and is not in use."
+)
+@global_options
+def restore(opts: GlobalOptions, file: str, name: str, *, merge: bool) -> None:
+    """Restore a volume from a backup, with owners, modes and links.
+
+    The volume must be empty, unless you pass --merge. With @NODE, a missing volume is created.
+    """
+    with open_fleet(opts.context) as fleet:
+        backups.restore_volume(fleet, Path(file), name, merge=merge)
+
+
+@manage_volumes.command()
+@click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
+@click.option("--empty", is_flag=True, help="Start with empty volumes if the device has no copy.")
+@click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@global_options
+def promote(
+    opts: GlobalOptions, name: str, *, empty: bool, timeout: float | None, yes: bool
+) -> None:
+    """Start a replicated workload from one device's copy, however old the copy is.
+
+    The workload's other volumes are promoted too. Data written since the copy was made is missing:
+    it stays on the previous device as a diverged volume. With failover = "none", this deploys a new
+    revision. Exits with 7 if the replica does not become healthy in time.
+    """
+    from edge.ctl.commands import volumes_promote
+
+    wanted, node = volumes.parse_reference(name)
+    if not node:
+        raise click.UsageError(f"name the device too: {wanted.deployment}/{wanted.volume}@NODE")
+    request = PromoteVolumeRequest(
+        deployment=wanted.deployment, volume=wanted.volume, allow_empty=empty
+    )
+    with open_fleet(opts.context) as fleet:
+        prepared = volumes_promote.prepare_promotion(fleet, request, node)
+        for note in prepared.notes:
+            terminal.print_message(note)
+        if not yes:
+            if not sys.stdin.isatty():
+                raise CommandExit(ExitCode.FAILURE, f"cannot promote {name}: confirm with --yes")
+            click.confirm(f"Promote {name}?", abort=True, err=True)
+        volumes_promote.promote(fleet, prepared, timeout)
 
 
 @manage_volumes.command()

@@ -1,8 +1,10 @@
-"""Prepares a revision that moves a replica back to the device that has its volume.
+"""Prepares a revision that moves a replica to another device, such as the one with its volume.
 
 A device stops running a replica only on an operator's signed instruction. So the current revision
 is signed again, unchanged except for that one move.
 """
+
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
@@ -11,8 +13,10 @@ from edge.ctl.deploy import planner
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.names import deployment_of, workload_of
-from edge.placement import Load, locality
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.model import Workload
+from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import Load, data_moves, locality
 from edge.placement.left_behind import LeftBehindVolume
 
 
@@ -22,47 +26,103 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> Prepared
     Raises `CommandExit` if the replica would not move.
     """
     name = deployment_of(volume.slot)
-    current = opened.ledger.deployments[name]
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
-    rows = planner.fetch_fleet_state(opened, name, current.workloads)
+    rows = planner.fetch_fleet_state(opened, name, opened.ledger.deployments[name].workloads)
     problem = f"cannot reattach {volume.name}"
-    if any(r.deployment == name and 0 < r.wanted < current.version for r in rows.replicas):
-        state = f"revision {current.version} does not run everywhere yet"
-        advice = f"see `edgectl rollout status {name}`"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
+    return prepare_reassignment(opened, rows, volume.slot, volume.node, problem)
+
+
+def prepare_reassignment(
+    opened: Fleet, rows: FleetStatus, slot: str, node: str, problem: str
+) -> PreparedDeploy:
+    """Return an unsigned revision that assigns a replica to ``node``, and copies no data.
+
+    If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
+    """
+    current = opened.ledger.deployments[deployment_of(slot)]
+    _require_no_rollout(rows, current.name, current.version, problem)
     revision = opened.store.next_document_version(current.stream)
-    workloads = tuple(
-        locality.with_replica_move_request(workload, volume.slot, volume.node, revision)
-        if workload.name == workload_of(volume.slot)
-        else workload
-        for workload in map(locality.without_move_requests, current.workloads)
-    )
-    request = DeployRequest(
-        name=name,
-        workloads=workloads,
-        together=current.together,
-        # Without a revision to fall back to, it applies at once instead of in waves.
-        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
-    )
-    draft = planner.prepare_deploy(opened, request, rows, is_dry=False)
+
+    def add_request(workload: Workload) -> Workload:
+        if workload.name != workload_of(slot):
+            return workload
+        return locality.with_replica_move_request(workload, slot, node, revision)
+
+    slots = [row.slot for row in rows.replicas if row.deployment == current.name]
+    rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
+    draft = _prepare_revision(opened, rows, current.name, add_request)
     places = {change.slot: change.node for change in draft.plan.changes}
-    if places.get(volume.slot) != volume.node:
-        why = _refusal(draft, volume)
-        state = f"{volume.slot} cannot run on {volume.node}: {why}"
+    if places.get(Slot(slot)) != node:
+        state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; nothing was changed")
     return draft
 
 
-def _refusal(draft: PreparedDeploy, volume: LeftBehindVolume) -> str:
-    """Return why a replica cannot be scheduled on the device that holds its volume."""
+def prepare_data_move(
+    opened: Fleet, rows: FleetStatus, unit: Sequence[str], node: str
+) -> PreparedDeploy:
+    """Return an unsigned revision that asks a device to move replicas and their data to ``node``.
+
+    ``unit`` is a `together` group, or a service followed by the jobs that share its volumes.
+    """
+    current = opened.ledger.deployments[deployment_of(unit[0])]
+    problem = f"cannot move {unit[0]} to {node}"
+    _require_no_rollout(rows, current.name, current.version, problem)
+    terms = {row.slot: row.term for row in rows.replicas if row.wanted}
+
+    def add_requests(workload: Workload) -> Workload:
+        for slot in unit if current.together else unit[:1]:
+            if workload.name == workload_of(slot):
+                workload = data_moves.with_move_request(workload, slot, node, terms[slot])
+        return workload
+
+    rows = _with_secret_recipient(rows, unit, node)
+    draft = _prepare_revision(opened, rows, current.name, add_requests)
+    for secret, denied in sorted(draft.secret_changes.denied.items()):
+        if node in denied:
+            state = f"{node} cannot receive secret {secret}: {denied[node]}"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}")
+    return draft
+
+
+def _require_no_rollout(rows: FleetStatus, name: str, revision: int, problem: str) -> None:
+    if any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
+        state = f"revision {revision} does not run everywhere yet"
+        advice = f"see `edgectl rollout status {name}`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
+
+
+def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -> FleetStatus:
+    """List replicas on ``node`` too, unassigned, so that their secrets are encrypted for it."""
+    arriving = (replace(row, node=node, wanted=0) for row in rows.replicas if row.slot in slots)
+    return replace(rows, replicas=(*rows.replicas, *arriving))
+
+
+def _prepare_revision(
+    opened: Fleet, rows: FleetStatus, name: str, add_request: Callable[[Workload], Workload]
+) -> PreparedDeploy:
+    current = opened.ledger.deployments[name]
+    request = DeployRequest(
+        name=name,
+        workloads=tuple(map(add_request, map(locality.without_move_requests, current.workloads))),
+        together=current.together,
+        # Without a revision to fall back to, it applies at once instead of in waves.
+        apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
+        is_forced=True,  # a device retries a failed move only for a newer revision
+    )
+    return planner.prepare_deploy(opened, request, rows, is_dry=False)
+
+
+def _refusal(draft: PreparedDeploy, slot: str, node: NodeName) -> str:
+    """Return why a replica cannot be scheduled on a device."""
     load, deployment = Load(), draft.deployment
-    scheduling = draft.impact_input.nodes[volume.node].scheduling
+    scheduling = draft.impact_input.nodes[node].scheduling
     if scheduling != "active":
-        return f"the device is {scheduling}, so run `edgectl node uncordon {volume.node}` first"
-    for slot, held in draft.impact_input.others.items():
-        if held.node == volume.node:
-            load.add(slot, held.workload)
+        return f"the device is {scheduling}, so run `edgectl node uncordon {node}` first"
+    for other, held in draft.impact_input.others.items():
+        if held.node == node:
+            load.add(other, held.workload)
     workloads = {each.name: each for each in deployment.workloads}
-    ask = placement.ask(deployment, workloads[workload_of(volume.slot)])
-    why = placement.reason(ask, draft.impact_input.nodes[volume.node], load)
+    ask = placement.ask(deployment, workloads[workload_of(slot)])
+    why = placement.reason(ask, draft.impact_input.nodes[node], load)
     return why or f"other replicas of {deployment.name} need its ports or memory"

@@ -1,0 +1,154 @@
+"""`edgectl move`: moves a replica to another device of its site, with its data."""
+
+from collections.abc import Sequence
+
+import click
+
+from edge.api.nodes import ReplicaRow
+from edge.ctl.deploy import planner, reattach, submission, watch
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.options import (
+    COMPLETE_DEPLOYMENTS,
+    COMPLETE_NODES,
+    DURATION_PARAM,
+    GlobalOptions,
+    global_options,
+)
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import call_client, targets
+from edge.ctl.rollout import move_checks, move_progress
+from edge.ctl.rollout.move_checks import PlacementSnapshot
+from edge.ctl.rollout.move_progress import MoveTracker
+from edge.ctl.secrets.eligibility import FleetStatus
+from edge.names import Slot, deployment_of
+from edge.text_utils import join_truncated
+
+
+@click.command()
+@click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
+@click.option(
+    "--to",
+    "target",
+    required=True,
+    metavar="NODE",
+    shell_complete=COMPLETE_NODES,
+    help="The device to move to, at the same site.",
+)
+@click.option(
+    "--timeout",
+    type=DURATION_PARAM,
+    help="How long to wait. By default, there is no limit while data is moving.",
+)
+@global_options
+def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> None:
+    """Move a replica to another device, with its data.
+
+    NAME is a deployment (shop), a workload (shop/db) or a replica (shop/db.1). Jobs that share its
+    volumes move too, and a deployment with `together` moves as a whole.
+
+    The data is copied while the replica runs. The replica then stops, the last changes are copied,
+    and it starts on NODE. If a step fails, it runs where it was, and the command exits with 6. On a
+    timeout, the command exits with 7 and the move continues. This deploys a new revision.
+    """
+    with open_fleet(opts.context) as fleet:
+        matches = targets.matching_replicas(call_client.candidate_replicas(fleet, name), name)
+        deployment = fleet.require_deployment(matches[0].deployment)
+        fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+        rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
+        snapshot = move_checks.take_snapshot(rows.nodes, rows.replicas, fleet.ledger)
+        if target not in snapshot.nodes:
+            raise not_found(f"cannot find node {target!r}; see `edgectl get nodes`")
+        unit = _select_replicas(snapshot, matches, name)
+        source, subject = snapshot.current[unit[0]].node, join_truncated(unit)
+        tracker = _running_move(rows, unit, target)
+        if tracker is None and source == target:
+            terminal.print_message(f"{subject}: already on {target}")
+            return
+        if tracker is None:
+            _check_move(snapshot, unit, target)
+            if not move_checks.has_data(snapshot, unit):
+                _move_without_data(fleet, rows, unit[0], target, timeout)
+                terminal.print_message(f"{subject}: moved to {target}")
+                return
+            tracker = _request_data_move(fleet, rows, snapshot, unit, target)
+        tracker.jobs = [slot for slot in unit if snapshot.current[slot].workload.run]
+        problems = watch.wait_until_moved(fleet.hub, tracker, f"the move of {subject}", timeout)
+    if problems:
+        why = "; ".join(sorted(set(problems.values())))
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot move {subject} to {target}: {why}")
+    terminal.print_message(f"{subject}: moved to {target} with its data")
+
+
+def _select_replicas(
+    fleet: PlacementSnapshot, matches: Sequence[ReplicaRow], name: str
+) -> tuple[Slot, ...]:
+    """Return the replicas that move as one; raise if the name also matches others."""
+    slots = [Slot(s) for s in dict.fromkeys(row.slot for row in matches) if s in fleet.current]
+    if not slots:
+        raise not_found(f"cannot move {name}: it is not assigned to a device; see `edgectl ps`")
+    first = min(slots, key=lambda slot: fleet.current[slot].workload.run is not None)
+    unit = move_checks.replicas_moving_with(fleet, first)
+    if not set(slots) <= set(unit):
+        problem = f"cannot choose a replica: {name!r} matches {join_truncated(slots)}"
+        raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
+    return unit
+
+
+def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveTracker | None:
+    """Return a tracker if this move is running already; raise if another of the deployment is.
+
+    A new revision would withdraw the other move's request.
+    """
+    running = [
+        (row.name, status)
+        for row in rows.nodes
+        for status in (row.data or () if row.reporting else ())
+        if move_progress.is_in_progress(status)
+        and deployment_of(status.slots[0]) == deployment_of(unit[0])
+    ]
+    for node, status in running:
+        if unit[0] in status.slots and status.target == target != node:
+            return MoveTracker(requests={node: status.request}, moving={*unit}, target=target)
+    if running:
+        moving = join_truncated(running[0][1].slots)
+        problem = f"cannot move {unit[0]}: a move of {moving} is in progress"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; try again when it has finished")
+    return None
+
+
+def _check_move(fleet: PlacementSnapshot, unit: Sequence[Slot], target: str) -> None:
+    why = (
+        move_checks.immovable_reason(fleet, unit)
+        or move_checks.device_problem(fleet, fleet.nodes[fleet.current[unit[0]].node])
+        or move_checks.target_problem(fleet, unit, fleet.nodes[target])
+    )
+    if why:
+        raise CommandExit(ExitCode.FAILURE, f"cannot move {unit[0]} to {target}: {why}")
+
+
+def _move_without_data(
+    fleet: Fleet, rows: FleetStatus, slot: Slot, target: str, timeout: float | None
+) -> None:
+    problem = f"cannot move {slot} to {target}"
+    draft = reattach.prepare_reassignment(fleet, rows, slot, target, problem)
+    submission.sign_and_submit_deploy(fleet, draft)
+    status = watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=True)
+    if device_rows.devices_by_replica(status.replicas, status.name).get(slot) != target:
+        advice = f"see `edgectl why {slot}`"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: the hub did not move it; {advice}")
+
+
+def _request_data_move(
+    fleet: Fleet, rows: FleetStatus, snapshot: PlacementSnapshot, unit: Sequence[Slot], target: str
+) -> MoveTracker:
+    source = snapshot.current[unit[0]].node
+    draft = reattach.prepare_data_move(fleet, rows, unit, target)
+    submission.sign_and_submit_deploy(fleet, draft)
+    return MoveTracker(
+        requests={source: draft.deployment.version},
+        moving={*unit},
+        target=target,
+        old_failures=move_progress.failed_moves(rows.nodes, (source,)),
+    )

@@ -1,0 +1,134 @@
+"""`edgectl volumes promote`: makes a copy the original, and starts its replica there."""
+
+from collections.abc import Sequence
+
+from msgspec import Struct
+
+from edge import units
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.deploy import planner, reattach, submission, watch
+from edge.ctl.deploy.planner import PreparedDeploy
+from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.remote import call_client, volumes
+from edge.ctl.remote.volumes import FleetVolumes
+from edge.ctl.rollout.move_progress import MoveTracker
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import workload_of
+from edge.placement import data_moves, slot_kinds
+from edge.placement.volumes import named_volumes, workloads_owning_volume
+from edge.remote.bodies import PromoteVolumeRequest
+from edge.units import MIB
+
+RESPONSE_TIMEOUT = 120.0  # seconds; the device only renames folders
+
+
+class PreparedPromotion(Struct, frozen=True, kw_only=True):
+    """A promotion that has been checked, and awaits the user's confirmation."""
+
+    request: PromoteVolumeRequest
+    node: str
+    notes: tuple[str, ...]
+    """How old the data is, and what is lost."""
+    slot: str = ""
+    """The replica that uses the volume; "" if its workload is stopped."""
+    is_job: bool = False
+    draft: PreparedDeploy | None = None
+    """The revision that reassigns a replica that cannot fail over."""
+
+
+def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
+    """Check a promotion and describe its effects, without changing anything."""
+    listing = volumes.list_volumes(fleet, [node], has_sizes=False)
+    notes = [_describe_loss(listing, request, node)]
+    deployment = fleet.require_deployment(request.deployment)
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
+    workload = _find_owner(deployment, request, rows.nodes)
+    site = next(row.site for row in rows.nodes if row.name == node)
+    replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
+    if replica is None:
+        return PreparedPromotion(request=request, node=node, notes=tuple(notes))
+    if replica.node not in {"", node}:
+        effect = "its data there is kept as a diverged volume, and is not merged"
+        notes.append(f"{replica.slot} moves from {replica.node} to {node}; {effect}")
+    draft = None
+    if workload.failover == "none" and replica.node != node:
+        problem = f"cannot promote {request.title} on {node}"
+        draft = reattach.prepare_reassignment(fleet, rows, replica.slot, node, problem)
+    return PreparedPromotion(
+        request=request,
+        node=node,
+        notes=tuple(notes),
+        slot=replica.slot,
+        is_job=workload.run is not None,
+        draft=draft,
+    )
+
+
+def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
+    """Promote the copy, and wait until its replica is healthy on that device."""
+    node, slot = promotion.node, promotion.slot
+    with call_client.open_call(fleet, node, "volume-promote", promotion.request) as stream:
+        try:
+            response = stream.read_all(MIB, RESPONSE_TIMEOUT)
+        except TimeoutError as error:
+            problem = f"{node} did not confirm the promotion; see `edgectl volumes`"
+            raise CommandExit(ExitCode.TIMED_OUT, problem) from error
+    terminal.print_message(response.decode(errors="replace").strip())
+    if promotion.draft is not None:
+        submission.sign_and_submit_deploy(fleet, promotion.draft)
+    if slot:
+        jobs = [slot] if promotion.is_job else []
+        tracker = MoveTracker(requests={}, moving={slot}, target=node, jobs=jobs)
+        watch.wait_until_moved(fleet.hub, tracker, f"the start of {slot} on {node}", timeout)
+        terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
+
+
+def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: str) -> str:
+    """Return what a start from the device's data loses; raise if it has none and needs some."""
+    problem = f"cannot promote {request.title} on {node}"
+    if node in listing.unheard:
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {listing.unheard[node]}")
+    rows = volumes.rows_for_volume(listing.volumes, request)
+    for row in rows:
+        if row.is_copy and row.age is not None:
+            age = units.format_duration(row.age)
+            return f"the copy on {node} is {age} old; it lacks everything written since then"
+    if any(not row.is_copy for row in rows):
+        return f"the age of the volume on {node} is unknown; it lacks what other devices wrote"
+    state = f"{node} has no {'complete ' if rows else ''}copy"
+    if not request.allow_empty:
+        raise not_found(f"{problem}: {state}; to start without any data, use --empty")
+    return f"{state}, so the workload starts with empty volumes, without any of its data"
+
+
+def _find_owner(
+    deployment: Deployment, request: PromoteVolumeRequest, nodes: Sequence[NodeRow]
+) -> Workload:
+    """Return the workload that mounts a volume, or the volume that it diverged from."""
+    named = sorted({name for each in deployment.workloads for name in named_volumes(each)})
+    originals = (e for e in named if data_moves.diverged_versions(e, (request.volume,)))
+    volume = request.volume if request.volume in named else next(originals, request.volume)
+    image_users = {
+        workload_of(each.slot)
+        for row in nodes
+        for each in row.volumes or ()
+        if (each.deployment, each.volume) == (deployment.name, volume) and each.from_image
+    }
+    owners = workloads_owning_volume(deployment.workloads, volume)
+    owners = owners or tuple(each for each in deployment.workloads if each.name in image_users)
+    if not owners:
+        raise not_found(f"cannot promote {request.title}: no workload of {deployment.name} uses it")
+    return max(owners, key=lambda each: each.replicate is not None)
+
+
+def _find_replica(
+    rows: Sequence[ReplicaRow], deployment: str, workload: str, site: str
+) -> ReplicaRow | None:
+    """Return a workload's replica that may run at a site, even if it is unscheduled."""
+    own = (row for row in rows if (row.deployment, row.workload) == (deployment, workload))
+    current = (row for row in own if row.wanted or not row.node)
+    return next((row for row in current if slot_kinds.is_allowed_at_site(row.slot, site)), None)
