@@ -264,5 +264,8 @@ FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
         ("health.every", "health.timeout", "health.start_period", "health.start_interval"),
         format_exact_duration,
     ),
+    **dict.fromkeys(
+        ("replicate.every", "replicate.failover_after", "replicate.max_lag"), format_exact_duration
+    ),
     **dict.fromkeys(("healthy_for", "progress_deadline", "keep_for"), format_exact_duration),
 }

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from edge import names
 from edge.manifest import converters, rollout, sections, workloads
 from edge.model.folders import MAX_USER_ID
+from edge.model.replication import MAX_COPIES
 
 Schema = dict[str, object]
 
@@ -183,6 +184,7 @@ def _storage_keys() -> dict[str, tuple[Schema, str]]:
     }
     return {
         "volumes": (_list(VOLUME), 'Volumes and host folders: "data:/data", "/srv/x:/x:ro".'),
+        "replicate": (_replicate(), "Keep copies of the volumes on other devices of the site."),
         "tmpfs": (_list(TEXT), 'In-memory folders: "/run", "/cache:size=64MiB".'),
         "shm_size": (SIZE, 'The size of /dev/shm. Default: "64MB".'),
         "devices": (_list(TEXT), 'Hardware to pass to the container, such as "/dev/video0".'),
@@ -194,6 +196,16 @@ def _storage_keys() -> dict[str, tuple[Schema, str]]:
         "reload": (TEXT, 'The signal that reloads `files` and secret files, such as "HUP".'),
         "secrets": (_map(TEXT), 'Secrets, as name = "/path/of/file" or name = "$VARIABLE".'),
     }
+
+
+def _replicate() -> Schema:
+    keys = {
+        "every": (DURATION, 'The interval between syncs. Default: "1m".'),
+        "copies": (_integer(1, MAX_COPIES), "The number of devices that keep a copy. Default: 1."),
+        "failover_after": (DURATION, 'How long a standby waits for a lost device. Default: "1m".'),
+        "max_lag": (DURATION, "The oldest copy that starts by itself. Default: 10 times `every`."),
+    }
+    return {"anyOf": [BOOLEAN, _table(keys)]}
 
 
 def _resources() -> Schema:

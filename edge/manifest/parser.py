@@ -12,7 +12,7 @@ import tomli
 
 from edge import text_utils
 from edge.errors import ManifestError
-from edge.manifest import converters, fields, rollout, scalars, workloads
+from edge.manifest import converters, fields, replication, rollout, scalars, workloads
 from edge.manifest.drafts import Draft, Manifest
 from edge.manifest.fields import Place, Source, TomlTable
 from edge.model import Workload
@@ -28,6 +28,7 @@ TOP_LEVEL_KEYS = {
     "workload": "",
     "rollout": "",
     "together": "",
+    "replicate": "write it in a workload; with `together` it covers all of them",
     "version": "revisions are numbered automatically; remove this key",
     "services": "a Compose file is not a manifest; write [workload.NAME] tables",
 }
@@ -68,10 +69,12 @@ def parse(text: str, *, file: str = "") -> Manifest:
     if is_together:
         _check_colocation(drafts, place)
     _check_shared_disks(drafts, place, is_together=is_together)
+    templates = [draft.template for draft in drafts]
+    replication.check_replication(templates, root, is_together=is_together)
     return Manifest(
         name=DeploymentName(name),
         workloads=tuple(drafts),
-        rollout=rollout.read_rollout(root, [draft.template for draft in drafts]),
+        rollout=rollout.read_rollout(root, templates),
         together=is_together,
         file=file,
     )

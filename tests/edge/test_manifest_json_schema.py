@@ -29,6 +29,10 @@ hours = { opens = "@daily", lasts = 60 }
 ulimits = { nofile = { soft = 1 } }
 secrets = { token = "/run/secrets/token" }
 permissions = { "/run/secrets/token" = { uid = 1 } }
+[workload.db]
+image = "registry.example/a:1"
+volumes = ["data:/data"]
+replicate = { copies = 2 }
 [workload.job]
 build = { context = "." }
 run = {}
@@ -66,7 +70,7 @@ def test_has_the_same_keys_as_the_parser(monkeypatch):
     accepted = {}
 
     def record(table, known):
-        names = {"service", "job", "nofile", "/run/secrets/token"}
+        names = {"service", "db", "job", "nofile", "/run/secrets/token"}
         path = tuple("*" if each in names else each for each in table.place.path)
         accepted[path] = {key for key, hint in known.items() if not hint}
 

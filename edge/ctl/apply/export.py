@@ -18,6 +18,7 @@ from edge.documents import Deployment
 from edge.manifest import sections
 from edge.model import Image, Port, Tmpfs, Workload
 from edge.model.folders import Folder
+from edge.model.replication import Replicate
 from edge.placement import ports, slot_kinds, volumes
 from edge.rollout import strategies
 from edge.rollout.shapes import WHOLE, Rollout, Wave
@@ -103,11 +104,17 @@ def _workload(workload: Workload, names: Mapping[str, str]) -> dict[str, Any]:
         "tmpfs": [_tmpfs(each) for each in workload.tmpfs],
         "serves": [revision_diff.format_served_port(each) for each in workload.serves],
         "files": dict(names),
+        "replicate": _replicate(workload.replicate) if workload.replicate else None,
         "env": workload.env if workload.values else _escaped(workload.env),
     }
     formatted |= mounted_files.manifest_keys(workload)
     table |= {key: value for key, value in formatted.items() if value}
     return {key: table[key] for key in (*KEYS_WRITTEN_FIRST, *table) if key in table}
+
+
+def _replicate(settings: Replicate) -> dict[str, Any]:
+    """Always write `max_lag`, because its default in a manifest depends on `every`."""
+    return {**msgspec.to_builtins(settings), "max_lag": settings.max_lag}
 
 
 def _escaped(texts: Mapping[str, str]) -> dict[str, str]:

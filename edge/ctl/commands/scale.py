@@ -222,6 +222,8 @@ def _apply_change(base: Deployment, request: ScaleRequest) -> Deployment:
     if not request.is_stop and not any(map(overrides.is_active, changed.values())):
         example = f"`edgectl scale {base.name}/{selected[0].name} 1`"
         request.refuse(f"it was deployed with replicas = 0; set a number, such as {example}")
+    for name in (each.name for each in changed.values() if each.replicate and each.replicas > 1):
+        request.refuse(f"{name} sets `replicate`, which allows only one replica")
     after = replace(base, workloads=tuple(changed.get(e.name, e) for e in base.workloads))
     unmet = overrides.unmet_dependencies(after.workloads)
     for dependent, needed in sorted(unmet - overrides.unmet_dependencies(base.workloads)):

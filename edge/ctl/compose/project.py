@@ -6,7 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 
-from edge.ctl.compose import diagnostics, loading, mistakes, mounted_files, sealing, stack_files
+from edge.ctl.compose import (
+    diagnostics,
+    loading,
+    mistakes,
+    mounted_files,
+    replication,
+    sealing,
+    stack_files,
+)
 from edge.ctl.compose.document import yaml_parser
 from edge.ctl.compose.document.nodes import ScalarNode, YamlCursor
 from edge.ctl.compose.loading import ConversionRequest
@@ -195,7 +203,8 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         places |= {("workload", workload, *path): e for path, e in origins.items()}
     swarm = stack.translate_stack(project, services, tables)
     tagged += swarm.notices
-    tables = {name: _in_written_order(table) for name, table in swarm.tables.items()}
+    tables = _with_replication_defaults(project, swarm)
+    tables = {name: _in_written_order(table) for name, table in tables.items()}
     head: dict[str, object] = {"name": project.name}
     if len(tables) > 1:  # they share folders, and wait for each other
         head["together"] = len({_colocation_key(item) for item in tables.values()}) == 1
@@ -216,6 +225,18 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
         secrets=tuple(secrets),
         files=_inline_files([item for _, item in tagged]),
     )
+
+
+def _with_replication_defaults(
+    project: ComposeProject, swarm: stack.Stack
+) -> dict[str, dict[str, object]]:
+    explicit = [
+        project.workloads[name]
+        for name, at in project.services.items()
+        if stack_files.find(at, TUTTI_EXTENSION_KEY, "failover") is not None
+    ]
+    together = {**swarm.head, **project.extension}.get("together")
+    return replication.with_default_failover(swarm.tables, explicit, together)
 
 
 def _inline_files(outcomes: Sequence[Translation]) -> dict[str, str]:
@@ -265,6 +286,8 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
     at = service.fields.get(TUTTI_EXTENSION_KEY)
     for key, value in at.mapping_entries().items() if at is not None else ():
         if value.is_map:
+            if key == "replicate":  # even an empty mapping enables it
+                yield ManifestField((key,), {}, value)
             for name, nested in value.mapping_entries().items():
                 yield ManifestField((key, name), nested.to_python(), nested)
         else:

@@ -397,6 +397,8 @@ def _downgrade_for_old_machines(
     )
     if has_built or not request.is_compose:  # no downgrade gets a built image to an old device
         return request
+    if any(each.replicate for each in request.workloads):  # an old device could start it empty
+        return request
     workloads, losses = downgrade.downgrade_workloads(request.workloads)
     if workloads == request.workloads:
         return request

@@ -87,7 +87,8 @@ def copy_overrides(current: Deployment, workloads: Sequence[Workload]) -> tuple[
     result = []
     for workload in workloads:
         copy, source = without_overrides(workload), by_name.get(workload.name)
-        if source and _read_settings(source, SCALED_LABEL) and not (copy.every or copy.scale):
+        is_scalable = not (copy.every or copy.scale or copy.replicate)
+        if source and _read_settings(source, SCALED_LABEL) and is_scalable:
             copy = scale_workload(copy, start_workload(source).replicas)
         should_stop = is_stopped(source) if source else is_all_stopped
         result.append(stop_workload(copy) if should_stop else copy)

@@ -53,6 +53,7 @@ WORKLOAD_FIELDS = _fields(
     busy=_fields(
         "tcp timeout at_most", http=scrub.keep_only_url_origin, command=scrub.keep_only_program_name
     ),
+    replicate=_fields("every copies failover_after max_lag"),
     tmpfs=_fields("target size mode exec"),
     ulimits=MappingRedactionRule(_fields("soft hard")),
     sysctls=PLAIN_MAPPING,
@@ -85,6 +86,11 @@ NODE_FIELDS = _fields(
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots""",
     volumes=_fields("deployment volume slot from_image replaced seed"),
+    data=_fields(
+        "slots role is_behind move target request hand_to term",
+        copies=_fields("node age"),
+        problem=FREE_TEXT,
+    ),
     labels=PLAIN_MAPPING,
     revisions=PLAIN_MAPPING,
     held=PLAIN_MAPPING,

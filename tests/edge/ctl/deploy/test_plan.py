@@ -22,6 +22,7 @@ from edge.model import (
     Workload,
 )
 from edge.model.folders import Folder, Mount, Permissions
+from edge.model.replication import Replicate
 from edge.names import NodeName, Slot
 from edge.placement import Placement, Unmatched, Unplaced
 from node.containers import container_spec
@@ -100,6 +101,7 @@ NON_DEFAULTS = {
     "security": Security(read_only=True),
     "health": Health(tcp=":80"),
     "busy": Busy(tcp=":80"),
+    "replicate": Replicate(),
     "init": False,
     "stop_signal": "INT",
     "stop_after": 3.0,

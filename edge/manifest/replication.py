@@ -1,0 +1,135 @@
+"""Parses a workload's ``replicate`` key, and rejects workloads whose data cannot be replicated.
+
+The rules apply to the unit that fails over as one: a ``together`` deployment, or a service with the
+jobs that share its volumes. Stopped workloads count too, so that starting one breaks no rule.
+"""
+
+from collections.abc import Iterator, Sequence
+
+from edge.errors import ManifestError
+from edge.manifest import scalars
+from edge.manifest.fields import Place, TomlTable, toml_keys_of_struct
+from edge.model import Workload
+from edge.model.replication import MAX_COPIES, MAX_SYNC_INTERVAL, MIN_SYNC_INTERVAL, Replicate
+from edge.placement import slot_kinds, volumes
+from edge.units import DAY, format_exact_duration
+
+FAILOVER_AFTER_RANGE = (0.0, DAY)
+MAX_LAG_RANGE = (MIN_SYNC_INTERVAL, 365 * DAY)
+DEFAULT_LAG_IN_SYNCS = 10
+"""By default, a copy may miss this many syncs and still start without an operator."""
+REPLICATE_KEYS = {
+    **toml_keys_of_struct(Replicate),
+    "count": "write `copies`",
+    "interval": "write `every`",
+    "replicas": "write `copies`",
+}
+
+
+def read_replicate(table: TomlTable) -> Replicate | None:
+    """Return a workload's replication settings, None if it has none."""
+    value, default = table.content.get("replicate", False), Replicate()
+    if isinstance(value, bool):
+        return default if value else None
+    if not isinstance(value, dict):
+        advice = 'write replicate = true, or replicate = { every = "1m" }'
+        raise table.error("replicate", f"cannot use {scalars.quote_value(value)}: {advice}")
+    inner = table.subtable("replicate", REPLICATE_KEYS)
+    every = inner.read_seconds("every", (MIN_SYNC_INTERVAL, MAX_SYNC_INTERVAL), default.every)
+    max_lag = inner.read_seconds("max_lag", MAX_LAG_RANGE, DEFAULT_LAG_IN_SYNCS * every)
+    if max_lag < every:
+        problem = "cannot have `max_lag` below `every`, because each copy would become too old"
+        example = format_exact_duration(DEFAULT_LAG_IN_SYNCS * every)
+        raise inner.error("max_lag", f'{problem}: write max_lag = "{example}"')
+    return Replicate(
+        every=every,
+        copies=inner.read("copies", scalars.int_parser(1, MAX_COPIES), default.copies),
+        failover_after=inner.read_seconds(
+            "failover_after", FAILOVER_AFTER_RANGE, default.failover_after
+        ),
+        max_lag=max_lag,
+    )
+
+
+def check_replication(workloads: Sequence[Workload], root: TomlTable, *, is_together: bool) -> None:
+    """Raise `ManifestError` if a workload sets ``replicate`` but cannot be replicated."""
+    for owner in (each for each in workloads if each.replicate):
+        jobs = (each for each in workloads if volumes.services_sharing_volume((owner,), each))
+        unit = workloads if is_together else (owner, *jobs)
+        errors = (
+            *_workload_kind_errors(owner, unit, root.place),
+            *_volume_errors(owner, unit, workloads, root.place),
+            *_settings_errors(owner, unit, root.place),
+            *_rollout_errors(owner, root),
+        )
+        if errors:
+            raise errors[0]
+
+
+def _workload_kind_errors(
+    owner: Workload, unit: Sequence[Workload], top: Place
+) -> Iterator[ManifestError]:
+    at = top.at("workload", owner.name)
+    for machine in (each for each in unit if each.disk):
+        problem = f"cannot replicate the virtual machine {machine.name}"
+        advice = "remove `replicate`" if machine is owner else "move it to another deployment"
+        yield at.at("replicate").error(f"{problem}: {advice}")
+    if all(each.run for each in unit):
+        advice = "write `replicate` in a service that mounts the same volume"
+        yield at.at("replicate").error(f"cannot replicate a job or function on its own: {advice}")
+    if slot_kinds.is_per_device(owner):
+        problem = "cannot replicate a workload that runs on every matching device"
+        yield at.at("every").error(f'{problem}: write every = "site", or remove `replicate`')
+    if owner.scale or owner.replicas > 1:
+        problem = "cannot replicate more than one replica, because each has its own data"
+        yield at.at("replicas").error(f"{problem}: write replicas = 1, or remove `replicate`")
+
+
+def _volume_errors(
+    owner: Workload, unit: Sequence[Workload], workloads: Sequence[Workload], top: Place
+) -> Iterator[ManifestError]:
+    for member in unit:
+        for index, mount in enumerate(member.volumes):
+            if mount.source.startswith("/") and not mount.read_only:
+                problem = f"cannot replicate the host folder {mount.source}"
+                advice = (
+                    f'use a named volume, as in "data:{mount.target}", or make it read-only:'
+                    f' "{mount.source}:{mount.target}:ro"'
+                )
+                at = top.at("workload", member.name, "volumes", index)
+                yield at.error(f"{problem}: {advice}")
+    at = top.at("workload", owner.name, "replicate")
+    if not any(map(volumes.writable_mount_sources, unit)):
+        advice = 'write volumes = ["data:/path/in/container"], or remove `replicate`'
+        yield at.error(f"cannot replicate without a writable named volume: {advice}")
+    mounted = {name for member in unit for name in volumes.named_volumes(member)}
+    for other in (each for each in workloads if each.run is None and each not in unit):
+        if shared := mounted & volumes.named_volumes(other):
+            problem = f"cannot replicate volume {min(shared)}, which {other.name} also mounts"
+            yield at.error(f"{problem}: write together = true at the top")
+
+
+def _settings_errors(
+    owner: Workload, unit: Sequence[Workload], top: Place
+) -> Iterator[ManifestError]:
+    copies = owner.replicate.copies if owner.replicate else 0
+    for member in unit:
+        at = top.at("workload", member.name)
+        if member.replicate not in {None, owner.replicate}:
+            problem = f"cannot have other `replicate` settings than {owner.name}"
+            why = "because their volumes are replicated as one unit"
+            yield at.at("replicate").error(f"{problem}, {why}: keep it in only one of them")
+        if member.secrets and member.takers < copies:
+            problem = f"cannot keep more copies ({copies}) than standby devices get the secrets"
+            yield at.at("takers").error(f"{problem} ({member.takers}): write takers = {copies}")
+
+
+def _rollout_errors(owner: Workload, root: TomlTable) -> Iterator[ManifestError]:
+    settings = root.content.get("rollout")
+    problem = f"cannot run an old and a new replica of {owner.name} on its replicated volumes"
+    for key, value, remedy in (
+        ("strategy", "blue-green", "rolling"),
+        ("order", "start-first", "auto"),
+    ):
+        if isinstance(settings, dict) and settings.get(key) == value:
+            yield root.place.at("rollout", key).error(f'{problem}: write {key} = "{remedy}"')
