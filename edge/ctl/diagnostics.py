@@ -12,7 +12,7 @@ from itertools import islice
 
 from msgspec import Struct, field
 
-from edge import health_rules, workload_health
+from edge import health_rules, replicated_data, workload_health
 from edge.api.alerts import AlertRow
 from edge.api.blobs import ImageStore
 from edge.api.broker import BrokerCheck
@@ -32,6 +32,7 @@ from edge.documents.voices import FAILOVER_PLAN_DEVICES_MAX
 from edge.health_rules import CLOCK_SKEW_MAX, CLOCK_SYNC_COMMAND
 from edge.mqtt.events import MQTT5_REQUIRED_MESSAGE
 from edge.placement.left_behind import LeftBehindVolume
+from edge.replicated_data import DeviceData
 from edge.services import firewalls
 from edge.text_utils import join_truncated, pluralise
 from edge.units import DAY
@@ -264,6 +265,7 @@ def _disks(fleet: DoctorInput) -> Iterator[Finding]:
 DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
     {
         "data-left-behind",
+        "replication-lag",
         "replica-unhealthy",
         "job-failed",
         "job-missed",
@@ -404,6 +406,57 @@ def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
         yield warning_finding("volumes", text, advice)
 
 
+def _device_data(fleet: DoctorInput) -> list[DeviceData]:
+    return [
+        DeviceData(
+            name=row.name,
+            site=row.site,
+            is_reporting=row.reporting,
+            report_age=(fleet.hub_clock or fleet.now) - row.last_seen,
+            data=row.data or (),
+            volumes=row.volumes or (),
+        )
+        for row in fleet.nodes
+        if row.state != "revoked"
+    ]
+
+
+def _replication(fleet: DoctorInput) -> Iterator[Finding]:
+    devices = _device_data(fleet)
+    lagging = [*replicated_data.find_lagging_units(fleet.deployments, devices, fleet.replicas)]
+    for unit in lagging[:MAX_LISTED]:
+        finding = warning_finding if unit.is_syncing_first_copy else problem_finding
+        yield finding(
+            "replication", unit.summary, extract_suggested_command(unit.problem, unit.advice)
+        )
+    if len(lagging) > MAX_LISTED:
+        text = f"and {pluralise(len(lagging) - MAX_LISTED, 'more replica')} without a recent copy"
+        yield problem_finding("replication", text, "edgectl ps")
+
+
+def _diverged_volumes(fleet: DoctorInput) -> Iterator[Finding]:
+    diverged = [*replicated_data.find_diverged_volumes(fleet.deployments, _device_data(fleet))]
+    for volume in diverged[:MAX_LISTED]:
+        yield problem_finding("volumes", volume.summary, volume.advice)
+    if len(diverged) > MAX_LISTED:
+        text = f"and {pluralise(len(diverged) - MAX_LISTED, 'more diverged volume')}"
+        yield problem_finding("volumes", text, "edgectl volumes")
+
+
+def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report planned moves that failed; their replicas run on the source device again."""
+    members = (row for row in fleet.nodes if row.state != "revoked")
+    failed = [(row, data) for row in members for data in row.data or () if data.move == "failed"]
+    for row, data in failed[:MAX_LISTED]:
+        route = f"from {row.name} to {data.target}" if data.target else f"off {row.name}"
+        text = f"moving {_list_names(data.slots)} {route} failed: {data.problem}"
+        command = f"node drain {row.name}" if row.scheduling == "drained" else "move"
+        yield warning_finding("moves", text, f"fix the cause, then run edgectl {command} again")
+    if len(failed) > MAX_LISTED:
+        text = f"and {pluralise(len(failed) - MAX_LISTED, 'more failed move')}"
+        yield warning_finding("moves", text, "edgectl events")
+
+
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     refused = sorted(fleet.would_be_refused.items())
     for name, why in refused[:MAX_LISTED]:
@@ -541,6 +594,9 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _replicas,
     _downgraded_devices,
     _volumes,
+    _replication,
+    _diverged_volumes,
+    _failed_moves,
     _alerts,
     _refusals,
 )

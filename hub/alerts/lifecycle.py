@@ -42,9 +42,10 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     ),
     "work-unplaced": ("replicas cannot be scheduled", "edgectl ps"),
     "data-left-behind": (
-        "replicas run without their data, which is on another device",
+        "replicas or volumes have data that was left behind or has diverged",
         "edgectl doctor",
     ),
+    "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),

@@ -32,6 +32,7 @@ AlertKind = Literal[
     "dashboard-down",
     "upgrade-failed",
     "upgrade-stuck",
+    "replication-lag",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

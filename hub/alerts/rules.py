@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import structs
 
-from hub.alerts import device_rules, fleet_rules, upgrade_rules, workload_rules
+from hub.alerts import device_rules, fleet_rules, replication_rules, upgrade_rules, workload_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 
@@ -23,6 +23,7 @@ STARTUP_RULES: tuple[Rule, ...] = (
     workload_rules.check_workloads,
     workload_rules.check_unmatched,
     device_rules.check_data_left_behind,
+    replication_rules.check_diverged_volumes,
 )
 """The rules that do not mistake a device that has yet to reconnect for a failure."""
 HUB_KINDS = frozenset(
@@ -49,6 +50,7 @@ RULES: tuple[Rule, ...] = (
     fleet_rules.check_operator_keys,
     fleet_rules.check_stuck_rollouts,
     fleet_rules.check_undecryptable_secrets,
+    replication_rules.check_replication_lag,
     upgrade_rules.check_upgrades,
 )
 

@@ -14,6 +14,7 @@ from edge.api.access import RevokedIntegrations
 from edge.errors import RequestError
 from hub.api import requests, rows
 from hub.api.requests import HTTP_UNAUTHORISED
+from hub.fleet import replication
 from hub.intake.writer import StateWriter
 from hub.integrations import metrics, tokens
 from hub.integrations.exposition import CONTENT_TYPE, MetricsPage
@@ -55,6 +56,13 @@ class MetricsRoutes(Struct):
         metrics.add_deployment_metrics(exposition, rows.deployment_rows(view))
         upgrade = self._writer.state.plan_upgrade(view.statuses, self._writer.clock())
         metrics.add_upgrade_metrics(exposition, upgrade.progress)
+        units = replication.replicated_units(
+            view.ledger.deployments,
+            view.statuses.values(),
+            view.placement.places,
+            self._writer.clock(),
+        )
+        metrics.add_replication_metrics(exposition, units)
         for count, (name, device) in enumerate(view.statuses.items()):
             if not device.is_revoked:
                 expiries = (each.not_after for each in view.issued.get(name, ()))

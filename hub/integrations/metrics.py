@@ -11,7 +11,8 @@ from edge.api.deployments import DeploymentRow
 from edge.api.nodes import NodeRow
 from edge.api.upgrades import UpgradeProgress
 from edge.model import ReplicaStatus
-from edge.names import replica_of
+from edge.names import deployment_of, replica_of, workload_of
+from edge.replicated_data import ReplicatedUnit
 from edge.telemetry import keys
 from edge.telemetry.keys import CUSTOM_METRIC_PREFIX, METRICS_BY_NAME, MetricDefinition
 from hub.integrations.exposition import Metric, MetricsPage, MetricType
@@ -48,6 +49,13 @@ JOB_FAILED = Metric("tutti_job_last_run_failed", "whether the job's last run fai
 JOB_LAST_SUCCESS = Metric(
     "tutti_job_last_success_timestamp_seconds",
     "when the job last succeeded on this device, 0 for never",
+)
+REPLICATION_COPY_AGE = Metric(
+    "tutti_replication_copy_age_seconds", "age of a standby's copy of a replica's volumes"
+)
+REPLICATION_COPIES = Metric("tutti_replication_copies", "complete copies of a replica's volumes")
+REPLICATION_BEHIND = Metric(
+    "tutti_replication_behind", "whether a required copy is missing or older than max_lag"
 )
 HUB_INFO = Metric("tutti_hub_info", "always 1; the label gives the hub's version")
 HUB_REJECTIONS_TOTAL = Metric(
@@ -105,6 +113,19 @@ def add_job_metrics(out: MetricsPage, row: NodeRow, replicas: Iterable[ReplicaSt
             out.add_sample(JOB_RUNNING, float(replica.state == "running"), labels)
             if job.next_at:
                 out.add_sample(JOB_NEXT_RUN, job.next_at, labels)
+
+
+def add_replication_metrics(out: MetricsPage, units: Iterable[ReplicatedUnit]) -> None:
+    """Add the age of each copy. It keeps growing while the original's device is offline."""
+    for unit in units:
+        labels = {"deployment": deployment_of(unit.slot), "workload": workload_of(unit.slot)}
+        labels |= {"replica": replica_of(unit.slot)}
+        labels |= {"node": unit.device.name, "site": unit.device.site}
+        ages = {copy.node: copy.age for copy in unit.copies if copy.age is not None}
+        out.add_sample(REPLICATION_BEHIND, float(unit.is_behind), labels)
+        out.add_sample(REPLICATION_COPIES, len(ages), labels)
+        for standby, age in ages.items():
+            out.add_sample(REPLICATION_COPY_AGE, age, labels | {"standby": standby})
 
 
 def add_deployment_metrics(out: MetricsPage, rows: Iterable[DeploymentRow]) -> None:

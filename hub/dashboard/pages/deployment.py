@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from edge.api.deployments import Revision, RolloutRow, UnitRow
+from edge.names import replica_of
 from edge.text_utils import pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
@@ -18,6 +19,7 @@ from hub.dashboard.parts.attention import SuggestedAction
 from hub.dashboard.parts.differences import DiffRow
 from hub.dashboard.parts.times import TimeFormatter, format_duration
 from hub.dashboard.parts.waves import RolloutWaveProgress
+from hub.fleet import replication
 
 ROLLOUT_HEADLINES = {
     "idle": "{new} is rolling out to all devices at once.",
@@ -43,6 +45,18 @@ class PendingReplica(Struct, frozen=True, kw_only=True):
     text: str
 
 
+class VolumeCopy(Struct, frozen=True, kw_only=True):
+    """A standby's copy of a replica's volumes; ``standby`` is "" if the replica has none."""
+
+    replica: str
+    node: str
+    standby: str
+    age: str
+    badge: Badge
+    state: str
+    problem: str
+
+
 class DeploymentPage(Struct, frozen=True, kw_only=True):
     """The data of the deployment page."""
 
@@ -57,6 +71,8 @@ class DeploymentPage(Struct, frozen=True, kw_only=True):
     more_jobs: int
     pending: Sequence[PendingReplica]
     more_pending: int
+    copies: Sequence[VolumeCopy]
+    more_copies: int
     differences: Sequence[DiffRow]
     steps: Sequence[SuggestedAction]
     machines: Sequence[str]
@@ -83,6 +99,7 @@ def build_page(
     placed = [(job, place) for job in own_jobs for place in job.places]
     if len(placed) > PAGE_SIZE:  # otherwise rows keep their order while jobs run
         placed.sort(key=lambda each: WORST_FIRST.index(each[1].badge))
+    copies = sorted(_list_copies(snapshot, name), key=lambda e: WORST_FIRST.index(e.badge))
     changes = differences.diff_rows(history.deployment(name, before), newest) if before else ()
     return DeploymentPage(
         row=row,
@@ -96,6 +113,8 @@ def build_page(
         more_jobs=len(placed[PAGE_SIZE:]),
         pending=pending[:PAGE_SIZE],
         more_pending=len(pending[PAGE_SIZE:]),
+        copies=copies[:PAGE_SIZE],
+        more_copies=len(copies[PAGE_SIZE:]),
         differences=changes,
         steps=tuple(_steps(row)) if is_staged else (),
         machines=[f"{name}/{each.name}" for each in newest.workloads if each.disk],
@@ -157,6 +176,27 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
             continue
         node = replica.row.node
         yield PendingReplica(slot=replica.name, node=node, badge=badge, state=state, text=text)
+
+
+def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]:
+    fleet = snapshot.rollouts.fleet
+    own, places = {name: fleet.ledger.deployments[name]}, fleet.placement.places
+    for unit in replication.replicated_units(
+        own, fleet.statuses.values(), places, snapshot.taken_at
+    ):
+        status: tuple[Badge, str] = ("warning", "behind") if unit.is_behind else ("ok", "in sync")
+        if not unit.device.is_reporting:
+            status = ("offline", "offline")
+        for standby, age in [(copy.node, copy.age) for copy in unit.copies] or [("", None)]:
+            yield VolumeCopy(
+                replica=replica_of(unit.slot),
+                node=unit.device.name,
+                standby=standby,
+                age="no copy yet" if age is None else format_duration(age),
+                badge=status[0],
+                state=status[1],
+                problem=unit.problem,
+            )
 
 
 def _progress_text(row: RolloutRow, unit: UnitRow) -> str:

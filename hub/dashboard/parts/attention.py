@@ -38,6 +38,8 @@ DEPLOYMENT_ALERT_KINDS = frozenset(
         "replica-unhealthy",
         "job-failed",
         "job-missed",
+        "data-left-behind",
+        "replication-lag",
     }
 )
 """Alert kinds whose subject is a deployment or a part of one, not a device."""

@@ -1,0 +1,175 @@
+"""The state of replicated volumes, as shown by alerts, metrics, the dashboard and `doctor`."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import ReplicaRow
+from edge.documents import Deployment
+from edge.model import VolumeStatus, Workload
+from edge.model.replication import CopyStatus, DataStatus
+from edge.names import NodeName, Slot, deployment_of, workload_of
+from edge.placement import colocation, data_moves, volumes
+from edge.text_utils import join_truncated
+from edge.units import format_duration
+
+
+class DeviceData(Struct, frozen=True, kw_only=True):
+    """What a device last reported about its data."""
+
+    name: str
+    site: str
+    is_reporting: bool
+    report_age: float
+    """Seconds since the hub received the report."""
+    data: Sequence[DataStatus] = ()
+    volumes: Sequence[VolumeStatus] = ()
+
+
+class ReplicatedUnit(Struct, frozen=True, kw_only=True):
+    """The original of some volumes that are replicated as one unit, and its copies."""
+
+    slot: str
+    """The replica whose workload sets `replicate`."""
+    device: DeviceData
+    copies: tuple[CopyStatus, ...] = ()
+    is_behind: bool = True
+    problem: str = ""
+
+    @property
+    def is_syncing_first_copy(self) -> bool:
+        """Return whether a standby receives its first copy, and no error was reported."""
+        return not self.problem and any(copy.age is None for copy in self.copies)
+
+    @property
+    def summary(self) -> str:
+        """Return a sentence about a unit that is behind."""
+        states = (
+            f"the copy on {copy.node} is "
+            + ("incomplete" if copy.age is None else f"{format_duration(copy.age)} old")
+            for copy in self.copies
+        )
+        state = join_truncated(states) or "no other device has a copy"
+        cause = f"; {self.problem}" if self.problem else ""
+        return f"replication of {self.slot} on {self.device.name} is behind: {state}{cause}"
+
+    @property
+    def advice(self) -> str:
+        """Return the next step for a unit that is behind."""
+        if self.copies or self.problem:
+            return f"edgectl ps {deployment_of(self.slot)}"
+        return f"add a device at site {self.device.site}, or run edgectl node approve NAME"
+
+
+class DivergedVolume(Struct, frozen=True, kw_only=True):
+    """A version of a volume that a device kept when another version became the original."""
+
+    name: str
+    """The name that `edgectl` accepts: ``deployment/volume@device``."""
+    site: str
+
+    @property
+    def summary(self) -> str:
+        """Return a sentence for alerts and `edgectl doctor`."""
+        return f"volume {self.name} has diverged: it may have writes that the running replica lacks"
+
+    @property
+    def advice(self) -> str:
+        """Return the commands that inspect and remove the volume."""
+        inspect = f"edgectl cp volume/{self.name}:/ ./diverged"
+        return f"inspect it with `{inspect}`, then run `edgectl volumes remove {self.name}`"
+
+
+def replicating_workload(deployment: Deployment, workload: Workload) -> Workload | None:
+    """Return the workload whose `replicate` key covers the volumes of ``workload``, if any."""
+    group = colocation.colocated_workloads(deployment, workload)
+    services = volumes.services_sharing_volume(deployment.workloads, workload)
+    return next((each for each in (*group, *services) if each.replicate), None)
+
+
+def uses_replication(deployments: Iterable[Deployment]) -> bool:
+    """Return whether any workload of these deployments sets `replicate`."""
+    return any(each.replicate for deployment in deployments for each in deployment.workloads)
+
+
+def find_replicated_units(
+    deployments: Mapping[str, Deployment],
+    devices: Iterable[DeviceData],
+    places: Mapping[Slot, NodeName],
+) -> Iterator[ReplicatedUnit]:
+    """Yield the replicated units as their originals report them.
+
+    ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
+    device's last report is out of date.
+    """
+    for device in devices:
+        for status in (each for each in device.data if each.role == "primary"):
+            slot = next((e for e in status.slots if _sets_replicate(deployments, e)), None)
+            if slot is not None and places.get(Slot(slot), device.name) == device.name:
+                yield ReplicatedUnit(
+                    slot=slot,
+                    device=device,
+                    copies=_current_copies(status, device),
+                    is_behind=status.is_behind or not status.copies,
+                    problem=status.problem,
+                )
+
+
+def find_lagging_units(
+    deployments: Mapping[str, Deployment],
+    devices: Sequence[DeviceData],
+    replicas: Iterable[ReplicaRow],
+) -> Iterator[ReplicatedUnit]:
+    """Yield the units that are behind, and running replicas that their device does not copy."""
+    assigned = sorted((e for e in replicas if e.wanted and e.node), key=lambda row: row.term)
+    newest = {Slot(row.slot): row for row in assigned}  # a handover has two rows
+    places = {slot: NodeName(row.node) for slot, row in newest.items()}
+    yield from (e for e in find_replicated_units(deployments, devices, places) if e.is_behind)
+    by_name = {device.name: device for device in devices}
+    for slot, row in sorted(newest.items()):
+        if row.state != "running" or not _sets_replicate(deployments, slot):
+            continue
+        device = by_name.get(row.node)
+        if device is None or row.revision != deployments[row.deployment].version:
+            continue
+        if not any(slot in each.slots and each.role == "primary" for each in device.data):
+            problem = f"{device.name} does not report that it replicates the volumes"
+            yield ReplicatedUnit(slot=slot, device=device, problem=problem)
+
+
+def find_diverged_volumes(
+    deployments: Mapping[str, Deployment], devices: Iterable[DeviceData]
+) -> Iterator[DivergedVolume]:
+    """Yield the diverged volumes of existing deployments, except those that a workload mounts."""
+    for device in devices:
+        for stored in (e for e in device.volumes if data_moves.is_diverged_volume(e.volume)):
+            deployment = deployments.get(stored.deployment)
+            if deployment is None:
+                continue
+            if not volumes.workloads_owning_volume(deployment.workloads, stored.volume):
+                name = f"{stored.deployment}/{stored.volume}@{device.name}"
+                yield DivergedVolume(name=name, site=device.site)
+
+
+def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:
+    """Return whether a replica is of the workload that stands for its replicated unit."""
+    deployment = deployments.get(deployment_of(slot))
+    if deployment is None:
+        return False
+    return any(
+        each.replicate and replicating_workload(deployment, each) is each
+        for each in deployment.workloads
+        if each.name == workload_of(slot)
+    )
+
+
+def _current_copies(status: DataStatus, device: DeviceData) -> tuple[CopyStatus, ...]:
+    """Return the copies with their ages as of now.
+
+    An online device that is not behind keeps syncing between its reports, which may be hours apart.
+    """
+    elapsed = 0.0 if device.is_reporting and not status.is_behind else max(0.0, device.report_age)
+    return tuple(
+        CopyStatus(node=copy.node, age=None if copy.age is None else copy.age + elapsed)
+        for copy in status.copies
+    )

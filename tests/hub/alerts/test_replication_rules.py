@@ -1,0 +1,155 @@
+"""Lagging copies and diverged volumes in alerts, metrics, the dashboard and `doctor`."""
+
+import pytest
+
+from edge.ctl import diagnostics
+from edge.documents import schemas
+from edge.model import Volume, VolumeStatus
+from edge.model.replication import REPLICATION_FEATURE, CopyStatus, DataStatus, Replicate
+from hub.alerts import replication_rules, rules
+from hub.alerts.inputs import AlertInput
+from hub.api import rows
+from hub.dashboard.model import snapshot
+from hub.dashboard.pages import router
+from hub.fleet import replication
+from hub.fleet.devices import DevicePresence
+from hub.integrations import metrics
+from hub.integrations.exposition import MetricsPage
+from tests.support import builders
+from tests.support.builders import NOW
+from tests.support.fleets import received_report
+from tests.support.stateful import Fleet, database
+
+DB = "notes/db.1"
+LATER = NOW + 50
+SCHEMAS = ("11", schemas.FEATURE_PREFIX + REPLICATION_FEATURE)
+DIVERGED = VolumeStatus(deployment="notes", volume="data-diverged-1")
+
+
+class ReplicatingFleet(Fleet):
+    """Runs ``notes/db`` on n1, with devices that report what a test puts in ``reported``."""
+
+    def __init__(self, *data, **changes):
+        self.reported = {}
+        super().__init__()
+        self.deploy(database(**{"replicate": Replicate(), "failover": "available", **changes}))
+        self.reported["n1"] = {"data": data, "replicas": (builders.status(DB, 1),)}
+        self.settle()
+
+    def _report(self):
+        for name, device in self.devices.items():
+            fields = {"replicas": self.claims[name], "volumes": (), **self.reported.get(name, {})}
+            self.state.reports[device.id] = received_report(device, schemas=SCHEMAS, **fields)
+
+    def disconnect(self, name):
+        self.state.presence[self.devices[name].id] = DevicePresence(is_online=False, at=NOW)
+
+    def problems(self, kind="replication-lag"):
+        found = rules.evaluate_alert_rules(AlertInput(view=self.state.view(LATER), now=LATER))
+        return [each for each in found if each.kind == kind]
+
+    def findings(self):
+        view = self.state.view(LATER)
+        state = diagnostics.DoctorInput(
+            now=LATER,
+            operator="anna",
+            key_ends_at=None,
+            nodes=tuple(rows.node_row(view, each) for each in view.statuses.values()),
+            replicas=tuple(rows.replica_rows(view)),
+            deployments=view.ledger.deployments,
+        )
+        subjects = {"replication", "volumes", "moves"}
+        return [
+            (e.subject, e.level) for e in diagnostics.run_checks(state) if e.subject in subjects
+        ]
+
+    def samples(self):
+        view, page = self.state.view(LATER), MetricsPage()
+        units = replication.replicated_units(
+            view.ledger.deployments, view.statuses.values(), view.placement.places, LATER
+        )
+        metrics.add_replication_metrics(page, units)
+        return {
+            name.removeprefix("tutti_replication_"): [float(e.split()[-1]) for e in lines]
+            for name, lines in page.lines.items()
+        }
+
+
+def primary(age=5.0, **changes):
+    fields = {"slots": (DB,), "role": "primary", "copies": (CopyStatus(node="n2", age=age),)}
+    return DataStatus(**{**fields, **changes})
+
+
+def test_a_recent_copy_is_no_problem():
+    fleet = ReplicatingFleet(primary())
+    assert (fleet.problems(), fleet.findings()) == ([], [])
+    assert fleet.samples() == {"behind": [0], "copies": [1], "copy_age_seconds": [5]}
+
+
+def test_an_old_copy_is_reported_with_its_cause_and_keeps_ageing():
+    fleet = ReplicatingFleet(primary(700.0, is_behind=True, problem="the disk of n2 is full"))
+    (problem,) = fleet.problems()
+    assert (problem.subject, problem.only_sustains) == (DB, False)
+    assert "the disk of n2 is full" in problem.text
+    assert fleet.findings() == [("replication", "problem")]
+    assert fleet.samples() == {"behind": [1], "copies": [1], "copy_age_seconds": [750]}
+
+
+def test_a_first_sync_gets_more_time():
+    fleet = ReplicatingFleet(primary(None, is_behind=True))
+    assert [each.delay for each in fleet.problems()] == [replication_rules.FIRST_SYNC_ALERT_DELAY]
+    assert fleet.findings() == [("replication", "warning")]
+    assert fleet.samples() == {"behind": [1], "copies": [0]}
+
+
+@pytest.mark.parametrize("data", [(), (primary(copies=()),)], ids=["unreported", "no standby"])
+def test_a_replica_that_runs_without_a_copy_is_reported(data):
+    fleet = ReplicatingFleet(*data)
+    assert [each.subject for each in fleet.problems()] == [DB]
+    assert fleet.findings() == [("replication", "problem")]
+
+
+def test_the_copy_of_an_offline_device_ages_but_starts_no_alert():
+    fleet = ReplicatingFleet(primary())
+    fleet.disconnect("n1")
+    assert fleet.samples()["copy_age_seconds"] == [55]
+    fleet = ReplicatingFleet(primary(is_behind=True))
+    fleet.disconnect("n1")
+    assert [each.only_sustains for each in fleet.problems()] == [True]
+
+
+def test_the_last_report_of_a_failed_device_is_ignored_after_a_takeover():
+    fleet = ReplicatingFleet(primary(700.0, is_behind=True))
+    fleet.disconnect("n1")
+    fleet.reported["n2"] = {"data": (primary(copies=(CopyStatus(node="n3", age=1.0),)),)}
+    fleet.take_over(DB, "n2")
+    assert fleet.problems() == []
+    assert fleet.samples()["copy_age_seconds"] == [1]
+
+
+def test_a_failed_move_without_replication_is_only_a_warning_of_doctor():
+    failed = primary(copies=(), move="failed", target="n2", problem="no space")
+    fleet = ReplicatingFleet(failed, replicate=None)
+    assert (fleet.problems(), fleet.samples()) == ([], {})
+    assert fleet.findings() == [("moves", "warning")]
+
+
+def test_a_diverged_volume_is_reported_until_a_workload_mounts_it():
+    fleet = ReplicatingFleet(primary())
+    fleet.reported["n3"] = {"volumes": (DIVERGED,)}
+    fleet.settle()
+    (problem,) = fleet.problems("data-left-behind")
+    assert problem.subject == "notes/data-diverged-1@n3"
+    assert f"edgectl cp volume/{problem.subject}:/" in problem.advice
+    assert f"edgectl volumes remove {problem.subject}" in problem.advice
+    assert fleet.findings() == [("volumes", "problem")]
+    fleet.deploy(database(volumes=(Volume(source=DIVERGED.volume, target="/data"),)))
+    assert problem.subject + " has diverged" not in str(fleet.problems("data-left-behind"))
+
+
+def test_the_deployment_page_shows_the_age_of_each_copy():
+    fleet = ReplicatingFleet(primary(41.0))
+    taken = snapshot.take_snapshot(fleet.state, snapshot.DashboardExtras(), LATER)
+    section = router.render_page("/deployments/notes", "", taken, LATER).parts["copies"]
+    assert 'href="/nodes/n2"' in section
+    assert "41 s" in section
