@@ -69,11 +69,14 @@ def _process(workload: Workload) -> list[str]:
     return warnings
 
 
-def notes(workload: Workload) -> tuple[str, ...]:
-    """Return notes on behaviour that the manifest's author may not expect."""
+def notes(workload: Workload, *, is_replicated: bool = False) -> tuple[str, ...]:
+    """Return notes on behaviour that the manifest's author may not expect.
+
+    ``is_replicated`` says that another workload's `replicate` key covers this one's volumes.
+    """
     texts = []
     volumes = sorted({volume.source for volume in workload.volumes})
-    if workload.failover != "none" and volumes:
+    if workload.failover != "none" and volumes and not (is_replicated or workload.replicate):
         texts.append(f"on failover, what is in {', '.join(volumes)} stays on the old device")
     if not workload.every and not workload.replicas:
         texts.append("has replicas = 0 and runs nowhere")

@@ -5,6 +5,7 @@ from itertools import combinations
 
 from msgspec.structs import replace
 
+from edge import replicated_data
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
@@ -39,14 +40,16 @@ def _implicit_failover(inputs: ImpactInput, names: Collection[str]) -> Iterator[
     for workload in workloads:
         if workload.name not in names or workload.failover == "none":
             continue
+        if replicated_data.replicating_workload(inputs.after, workload):
+            continue
         image_paths = inputs.image_volumes.get(workload.name, ())
         data = (*volumes.writable_mount_sources(workload), *image_paths)
         if data and not volumes.services_sharing_volume(workloads, workload):
             yield (
                 f"{workload.name} writes to {join_truncated(data)} and does not set `failover`: if"
                 " its device fails or is drained, it starts on another one WITHOUT"
-                ' that data. Set failover = "none" to keep it with its data, or'
-                ' failover = "available" to accept this'
+                ' that data. Set failover = "none" to keep it with its data, `replicate` to'
+                ' copy named volumes to a standby, or failover = "available" to accept this'
             )
 
 
@@ -70,7 +73,8 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         if name is not None and name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
         elif name in inputs.unavailable:
-            stays = workload.failover == "none" or workload.every
+            is_replicated = replicated_data.replicating_workload(inputs.after, workload)
+            stays = workload.failover == "none" or workload.every or is_replicated
             effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
             yield (
                 f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"

@@ -13,7 +13,7 @@ from typing import Literal
 
 import msgspec
 
-from edge import manifest, placement, revision_diff
+from edge import manifest, placement, replicated_data, revision_diff
 from edge.ctl.compose import privileges
 from edge.ctl.deploy import overrides, wave_resolution
 from edge.documents import Deployment
@@ -129,7 +129,7 @@ def make_deploy_plan(
         hopeless=_unschedulable_workloads(after, placed),
         weakenings=_grouped_by_text(after.workloads, manifest.weakenings),
         new_weakenings=_grouped_by_text(after.workloads, lambda e: _new_weakenings(e, earlier)),
-        notes=_grouped_by_text(after.workloads, manifest.notes),
+        notes=_grouped_by_text(after.workloads, lambda each: _notes(after, each)),
         parts=revision_diff.diff_revisions(
             overrides.without_records(before) if before else None, overrides.without_records(after)
         ),
@@ -199,6 +199,11 @@ def _unschedulable_workloads(after: Deployment, placed: Placement) -> tuple[str,
     running |= {workload_of(each.slot) for each in placed.unplaced if each.waits_for}
     wanted = (each.name for each in after.workloads if each.every or each.replicas)
     return tuple(name for name in wanted if name not in running)
+
+
+def _notes(deployment: Deployment, workload: Workload) -> tuple[str, ...]:
+    owner = replicated_data.replicating_workload(deployment, workload)
+    return manifest.notes(workload, is_replicated=owner is not None)
 
 
 def _new_weakenings(workload: Workload, earlier: Mapping[str, set[str]]) -> tuple[str, ...]:

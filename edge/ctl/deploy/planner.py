@@ -18,6 +18,7 @@ from edge.ctl.deploy import (
     impact,
     network_policy,
     port_conflicts,
+    replication_plan,
     retries,
     wave_resolution,
 )
@@ -124,7 +125,7 @@ def fetch_deploy_state(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) 
     """Fetch the fleet state that is needed to preview deploys of the named deployments."""
     opened.sync_trust()
     for name, workloads in wanted.items():
-        if any(each.secrets or each.failover == "strict" for each in workloads):
+        if any(each.secrets or each.replicate or each.failover == "strict" for each in workloads):
             distribution.fetch_devices_and_secrets(opened, secrets=f"{name}/")
             opened.fetch("voters/")
     opened.fetch("deployment/")
@@ -253,6 +254,8 @@ def _plan(
     plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
+    approved = replication_plan.approved_devices(ledger, deployment, sealed)
+    plan = replication_plan.add_replication(plan, impact_input, approved)
     return PreparedDeploy(
         deployment=deployment,
         before=before,

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from edge import replicated_data
 from edge.ctl.failover.takeovers import FailureSimulator, SiteSnapshot
 from edge.ctl.failover.voters import quorum_size
 from edge.documents import Deployment
@@ -83,9 +84,14 @@ def _describe_workload(
     elif placed and workload.failover == "none":
         yield "no failover; if its device goes down, the replica waits for it to return"
     else:
+        is_replicated = bool(replicated_data.replicating_workload(inputs.deployment, workload))
         for simulator, slots in placed[:MAX_SITES_SHOWN]:
             at = f"at {simulator.site.name}, " if len(placed) > 1 else ""
-            yield at + _on_site(simulator, slots, workload)
+            moves = _describe_moves(simulator, slots)
+            if is_replicated and not moves.startswith(NO_FAILOVER_MESSAGE):
+                holder = simulator.site.running[slots[0]].node  # it chooses its standbys itself
+                moves = f"fails over to a device with a copy if {holder} goes down"
+            yield at + _on_site(simulator, moves, workload)
         if len(placed) > MAX_SITES_SHOWN:
             yield f"failover is not shown for {len(placed) - MAX_SITES_SHOWN} more sites"
 
@@ -95,22 +101,20 @@ def _volume_sharers(deployment: Deployment, job: Workload) -> list[str]:
     return [] if deployment.together else [service.name for service in services]
 
 
-def _on_site(simulator: FailureSimulator, slots: list[Slot], workload: Workload) -> str:
+def _on_site(simulator: FailureSimulator, moves: str, workload: Workload) -> str:
     if workload.failover == "strict":
-        return _describe_strict(simulator, slots)
-    moves = _describe_moves(simulator, slots)
+        return _describe_strict(simulator, moves)
     if moves.startswith(NO_FAILOVER_MESSAGE):
         return moves
     return f"{moves}; {_describe_split_brain(len(simulator.site.nodes), workload.name)}"
 
 
-def _describe_strict(simulator: FailureSimulator, slots: list[Slot]) -> str:
+def _describe_strict(simulator: FailureSimulator, moves: str) -> str:
     """Describe at-most-once (``strict``) failover, which needs a lease from the site's quorum."""
     site = simulator.site
     voters, count, need = site.voters, len(site.voters), quorum_size(len(site.voters))
     if not count:
         return f"does not run: {site.name} has no voters (quorum); see `edgectl site voters`"
-    moves = _describe_moves(simulator, slots)
     if count == 1:
         return f"stops if {voters[0]}, the only quorum voter, goes down; otherwise {moves}"
     if count == TWO_DEVICE_SITE_SIZE:

@@ -8,6 +8,7 @@ placement) only chooses among devices that are already allowed.
 A per-device workload goes to every matching device. A workload with ``replicas`` goes to the
 devices that placement chooses, plus ``takers`` standbys in placement order, preferring devices that
 already hold the secret. A per-site workload is the same, with that many standbys at each site.
+The standbys of a replicated workload are at its own site, because its data is copied only there.
 Offline devices are chosen only if replicas fit nowhere else, so that an offline bundle can start
 them.
 """
@@ -17,11 +18,11 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from edge import placement
+from edge import placement, replicated_data
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.names import FACT_PREFIX, NodeName, Slot, workload_of
+from edge.names import FACT_PREFIX, NodeName, Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds
 
 
@@ -113,6 +114,14 @@ def _workload_recipients(
         with_secrets = _as_online(with_secrets)
         places.update(_places(deployment, workload, with_secrets, candidates.current))
     rest = [node for node in with_secrets if node.name not in places]
+    if owner := replicated_data.replicating_workload(deployment, workload):
+        sites = {node.site for node in with_secrets if node.name in places}
+        allowed = [
+            e for e in rest if not placement.eligible(workload, site=e.site, labels=e.labels)
+        ]
+        nearby = {node.name for node in allowed if node.site in sites}
+        neighbours = [node for node in candidates.nodes if node.name in nearby]
+        return places | _replication_standbys(deployment, owner, neighbours, workload.takers)
     site_names = {node.site if workload.every else "" for node in rest}
     chosen = set(places)
     for site in site_names:
@@ -149,6 +158,29 @@ def _standbys(
     return chosen | _first_placed(deployment, workload, fresh, workload.takers - len(chosen))
 
 
+def _replication_standbys(
+    deployment: Deployment, owner: Workload, nodes: list[NodeView], count: int
+) -> set[NodeName]:
+    """Return up to ``count`` standbys at each site for the unit that ``owner`` replicates.
+
+    A standby needs all secrets of the unit, so the order is the same for each: devices that have a
+    copy, then those that hold any of the secrets, then the others.
+    """
+    secrets = frozenset(f"{deployment.name}/{each}" for each in secret_names(deployment))
+    ranked: dict[tuple[str, bool, bool], list[NodeView]] = {}
+    for node in nodes:
+        slots = (slot for each in node.data or () if each.role == "copy" for slot in each.slots)
+        stored = {(deployment_of(slot), workload_of(slot)) for slot in slots}
+        lacks_copy = (deployment.name, owner.name) not in stored
+        rank = (node.site, lacks_copy, secrets.isdisjoint(node.sealed))
+        ranked.setdefault(rank, []).append(_with_secrets(node, secrets))
+    by_site: dict[str, set[NodeName]] = {}
+    for (site, *_), equals in sorted(ranked.items()):
+        chosen = by_site.setdefault(site, set())
+        chosen |= _first_placed(deployment, owner, equals, count - len(chosen))
+    return {name for chosen in by_site.values() for name in chosen}
+
+
 def _places(
     deployment: Deployment,
     workload: Workload,
@@ -174,7 +206,7 @@ def _first_placed(
     each_once = tuple(replace(each, replicas=1) for each in group)
     single = replace(deployment, workloads=each_once)
     # Data is ignored too: a replica would wait for the device that has its data.
-    nodes = [replace(e, volumes=(), former_slots=()) for e in nodes]
+    nodes = [replace(e, volumes=(), former_slots=(), data=()) for e in nodes]
     for _ in range(count):
         rest = [node for node in nodes if node.name not in chosen]
         placed = placement.assign([single], rest, {})

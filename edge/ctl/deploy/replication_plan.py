@@ -1,0 +1,151 @@
+"""Describes volume replication in a deploy preview: possible loss, recovery time and standbys.
+
+The device that has the original chooses its standbys itself, so the preview only checks that the
+site has enough suitable devices.
+"""
+
+from collections.abc import Collection, Iterator
+
+from msgspec.structs import replace
+
+from edge import placement, replicated_data
+from edge.ctl.deploy import impact
+from edge.ctl.deploy.impact import ImpactInput
+from edge.ctl.deploy.plan import DeployPlan
+from edge.ctl.secrets.distribution import SecretChanges
+from edge.documents import Deployment, Node
+from edge.model import Workload
+from edge.model.replication import Replicate
+from edge.names import NodeName
+from edge.placement import Load, NodeView, colocation, data_moves, volumes
+from edge.text_utils import join_truncated, pluralise
+from edge.trust import Ledger, secrets
+from edge.units import format_duration
+
+MAX_SITES_SHOWN = 3
+NOT_APPROVED = "not approved by an operator"
+NOT_A_BACKUP = (
+    "a copy is not a backup, because deletions and damage are copied too;"
+    " see `edgectl volumes backup`"
+)
+
+
+def approved_devices(ledger: Ledger, deployment: Deployment, changes: SecretChanges) -> set[str]:
+    """Return the devices that may receive a deployment's data once this deploy is submitted."""
+    if not replicated_data.uses_replication([deployment]):
+        return set()
+    approved = {
+        name
+        for name, device in ledger.names.items()
+        if secrets.approvers(ledger, device) & {"", deployment.scope}
+        and secrets.doubt(ledger, device) is None
+    }
+    signed_now = {each.name for each in changes.documents if isinstance(each, Node)}
+    return approved | signed_now | changes.to_approve
+
+
+def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[str]) -> DeployPlan:
+    """Return the deploy preview with the effects of `replicate`, and warnings about standbys."""
+    deployment = inputs.after
+    lines: list[str] = []
+    warnings = list(_ended_replication(inputs))
+    for workload in deployment.workloads:
+        settings = workload.replicate
+        if not settings or replicated_data.replicating_workload(deployment, workload) != workload:
+            continue
+        hosts = sorted({e.node for e in plan.changes if e.workload == workload.name and e.node})
+        if not hosts:
+            continue
+        texts = _describe(deployment, workload, settings)
+        lines += (f"{workload.name}: {text}" for text in texts)
+        primaries = (inputs.nodes[NodeName(name)] for name in hosts)
+        shortages = [w for e in primaries if (w := _shortage(inputs, workload, e, approved))]
+        warnings += shortages[:MAX_SITES_SHOWN]
+        if more := len(shortages[MAX_SITES_SHOWN:]):
+            sites = pluralise(more, "more site")
+            warnings.append(f"{workload.name}: too few devices can hold a copy at {sites}")
+    return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
+
+
+def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -> Iterator[str]:
+    unit = data_moves.replicated_workloads(deployment, workload)
+    written = sorted({name for each in unit for name in volumes.writable_mount_sources(each)})
+    every, standbys = format_duration(settings.every), pluralise(settings.copies, "other device")
+    copied = f"copies {join_truncated(written)} to {standbys} every {every}"
+    if workload.failover == "none":
+        command = f"edgectl volumes promote {deployment.name}/{min(written, default='VOLUME')}@NODE"
+        yield (
+            f"{copied}; if its device is lost, it stays down until you run `{command}`, which"
+            f" loses about {every} of writes, or more if the copy is behind"
+        )
+    else:
+        wait = max(settings.failover_after, workload.lease if workload.failover == "strict" else 0)
+        recovery = format_duration(wait + max(map(impact.estimate_startup, unit)))
+        yield (
+            f"{copied}; if its device is lost, it runs again after about {recovery} and loses up to"
+            f" about {every} of writes ({format_duration(settings.max_lag)} if the copy is behind)"
+        )
+    if workload.failover == "available":
+        advice = 'failover = "none"' if deployment.together else 'failover = "strict"'
+        yield (
+            "during a network split both devices may write, and one side's writes end up in a"
+            f" diverged volume; {advice} prevents this"
+        )
+    yield NOT_A_BACKUP
+
+
+def _shortage(
+    inputs: ImpactInput, workload: Workload, primary: NodeView, approved: Collection[str]
+) -> str:
+    """Return a warning if too few devices at the site of ``primary`` can hold a copy, or ""."""
+    wanted = workload.replicate.copies if workload.replicate else 0
+    by_reason: dict[str, list[str]] = {}
+    for name, node in sorted(inputs.nodes.items()):
+        if node.site == primary.site and name != primary.name:
+            reason = _unsuitable_reason(inputs.after, workload, node, approved)
+            by_reason.setdefault(reason, []).append(name)
+    suitable = len(by_reason.pop("", ()))
+    if suitable >= wanted:
+        return ""
+    problem = f"no other device at site {primary.site} can hold a copy, so its data is unprotected"
+    if suitable:
+        problem = f"site {primary.site} has a device for only {suitable} of {wanted} copies"
+    reasons = "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())
+    advice = "add a suitable device to the site"
+    if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
+        advice = f"run `edgectl node approve {' '.join(unapproved)}`"
+        if any(each.secrets for each in data_moves.replicated_workloads(inputs.after, workload)):
+            advice += ", then `edgectl secret sync`"
+    return f"{workload.name}: {problem}{f': {reasons}' if reasons else ''}; {advice}"
+
+
+def _unsuitable_reason(
+    deployment: Deployment, workload: Workload, node: NodeView, approved: Collection[str]
+) -> str:
+    """Return why a device cannot be a standby, or "". Approval is named only if it would help."""
+    if node.is_known and node.data is None:
+        return "edge-node or the hub is too old"
+    unit = data_moves.replicated_workloads(deployment, workload)
+    needed = {f"{deployment.name}/{name}" for each in unit for name in each.secrets}
+    prepared = replace(node, ready=True, sealed=node.sealed | needed)
+    if reason := placement.reason(colocation.ask(deployment, workload), prepared, Load()):
+        return reason
+    if node.name not in approved:
+        return NOT_APPROVED
+    return "" if needed <= node.sealed else "it does not get the secrets"
+
+
+def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of services that keep running, but whose volumes are no longer replicated.
+
+    That also happens when the one workload of a `together` group that sets `replicate` is stopped.
+    """
+    before, after = inputs.before, inputs.after
+    for workload in after.workloads:
+        old = inputs.old_workloads.get(workload.name)
+        is_running = workload.run is None and bool(workload.every or workload.replicas)
+        if not (before and old and is_running and volumes.writable_mount_sources(workload)):
+            continue
+        was_replicated = replicated_data.replicating_workload(before, old)
+        if was_replicated and not replicated_data.replicating_workload(after, workload):
+            yield f"{workload.name}: its volumes are no longer replicated"
