@@ -254,7 +254,7 @@ def _plan(
     plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
-    approved = replication_plan.approved_devices(ledger, deployment, sealed)
+    approved = replication_plan.approved_devices(ledger, deployment) | sealed.newly_approved
     plan = replication_plan.add_replication(plan, impact_input, approved)
     return PreparedDeploy(
         deployment=deployment,

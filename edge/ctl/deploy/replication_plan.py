@@ -12,8 +12,7 @@ from edge import placement, replicated_data
 from edge.ctl.deploy import impact
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan
-from edge.ctl.secrets.distribution import SecretChanges
-from edge.documents import Deployment, Node
+from edge.documents import Deployment
 from edge.model import Workload
 from edge.model.replication import Replicate
 from edge.names import NodeName
@@ -30,18 +29,16 @@ NOT_A_BACKUP = (
 )
 
 
-def approved_devices(ledger: Ledger, deployment: Deployment, changes: SecretChanges) -> set[str]:
-    """Return the devices that may receive a deployment's data once this deploy is submitted."""
+def approved_devices(ledger: Ledger, deployment: Deployment) -> set[str]:
+    """Return the devices that may receive a deployment's data, as for its secrets."""
     if not replicated_data.uses_replication([deployment]):
         return set()
-    approved = {
+    return {
         name
         for name, device in ledger.names.items()
         if secrets.approvers(ledger, device) & {"", deployment.scope}
         and secrets.doubt(ledger, device) is None
     }
-    signed_now = {each.name for each in changes.documents if isinstance(each, Node)}
-    return approved | signed_now | changes.to_approve
 
 
 def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[str]) -> DeployPlan:

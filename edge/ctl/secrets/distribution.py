@@ -44,6 +44,11 @@ class SecretChanges(Struct, kw_only=True):
         self.notes += other.notes
 
     @property
+    def newly_approved(self) -> frozenset[str]:
+        """Return the devices that these changes approve, or that the user will be asked about."""
+        return self.to_approve | {each.name for each in self.documents if isinstance(each, Node)}
+
+    @property
     def has_device_awaiting_approval(self) -> bool:
         """Whether a device lacks a secret only because it is not approved."""
         return any(REASON_UNAPPROVED in nodes.values() for nodes in self.denied.values())
@@ -223,8 +228,7 @@ def devices_after_changes(
 
     A secret that was never set counts as delivered, because the user only has to set it.
     """
-    approved = {each.name for each in changes.documents if isinstance(each, Node)}
-    approved |= changes.to_approve
+    approved = changes.newly_approved
     result = []
     for view in views:
         held = {name for name, holders in changes.sealed.items() if view.name in holders}

@@ -8,7 +8,6 @@ from edge.ctl.deploy import data_warnings, overrides, plan, replication_plan
 from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.failover import prediction
 from edge.ctl.secrets import recipients
-from edge.ctl.secrets.distribution import SecretChanges
 from edge.model import Volume
 from edge.model.replication import DataStatus, Replicate
 from edge.placement import NodeView
@@ -108,14 +107,11 @@ def test_stopping_the_workload_that_replicates_a_group_warns():
     assert warning.startswith("web:")
 
 
-def test_approved_devices_include_those_that_the_deploy_approves():
+def test_joining_the_fleet_is_no_approval():
     fleet = Fleet()
-    deployment = builders.deployment("notes", workloads=(replicated(),))
     fleet.node("n1")
-    changes = SecretChanges(to_approve=frozenset({"n9"}))
-    assert {"n1", "n9"} <= replication_plan.approved_devices(
-        fleet.state.ledger, deployment, changes
-    )
+    deployment = builders.deployment("notes", workloads=(replicated(),))
+    assert replication_plan.approved_devices(fleet.state.ledger, deployment) == {"n1"}
 
 
 def secret_holders(workloads, nodes):
