@@ -115,6 +115,10 @@ sim-strict SEEDS="300" *ARGS:
 sim-jobs SEEDS="300" *ARGS:
     python -m tests.sim.campaign jobs --seeds {{ SEEDS }} {{ ARGS }}
 
+# Simulate a replicated database through splits, power cuts and drains: `./dev sim-data 1000`
+sim-data SEEDS="300" *ARGS:
+    python -m tests.sim.campaign data --seeds {{ SEEDS }} {{ ARGS }}
+
 # Simulate rollouts to 1,000 devices while the hub loses state: `./dev sim-rollouts 1000`
 sim-rollouts SEEDS="100" *ARGS:
     python -m tests.sim.campaign rollouts --seeds {{ SEEDS }} {{ ARGS }}

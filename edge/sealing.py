@@ -6,6 +6,7 @@ the signed document inside identifies the author, never the box.
 """
 
 import binascii
+import hashlib
 import re
 from typing import Protocol
 
@@ -117,6 +118,10 @@ class PairKey:
     def seal(self, nonce: bytes, content: bytes) -> bytes:
         """Encrypt a message, which adds 16 bytes. The 24-byte nonce must never be reused."""
         return sodium.crypto_box_easy_afternm(content, nonce, self._key)
+
+    def derive(self, context: bytes) -> bytes:
+        """Return a 32-byte key that only the two parties can compute, one for each context."""
+        return hashlib.blake2b(context, key=self._key, digest_size=32).digest()
 
     def open(self, nonce: bytes, box: bytes) -> bytes | None:
         """Decrypt a message from the peer; return None if it is not authentic."""

@@ -94,6 +94,7 @@ def parser() -> argparse.ArgumentParser:
         ("events", _events, "show this device's event log"),
         ("renew", _renew, "renew this device's certificate now"),
         ("leave", _leave, "move replicas to other devices at this site before a shutdown"),
+        ("promote", _promote, "start a replicated workload from this device's copy of its data"),
         ("import", _import, "update this site from an offline bundle"),
         ("guard", _guard, "run the watchdog that stops replicas with expired leases (for systemd)"),
         ("boot-ok", _boot_ok, "mark this boot as successful once edge-node and Podman are stable"),
@@ -105,6 +106,9 @@ def parser() -> argparse.ArgumentParser:
     run.add_argument("--unattended", action="store_true", help=text)
     events.add_argument("-n", type=int, default=50, help="number of events to show (default 50)")
     leave.add_argument("--within", type=float, default=60.0, help="timeout in seconds (default 60)")
+    promote = commands.choices["promote"]
+    promote.add_argument("volume", metavar="DEPLOYMENT/VOLUME", help="a volume of the workload")
+    promote.add_argument("--empty", action="store_true", help="start even without a copy")
     bundle = commands.choices["import"]
     bundle.add_argument("folder", type=Path, metavar="DIR", help="folder from `bundle export`")
     text = "seconds to follow the rollout (default 1800)"
@@ -346,6 +350,13 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
     remaining = [each["slot"] for each in site.get("slots", ()) if each["mine"]]
     replicas = ", ".join(remaining) or "all replicas"
     raise ConfigError(f"cannot hand over {replicas} to other devices in time; see edge-node status")
+
+
+def _promote(options: argparse.Namespace, config: Settings) -> int:
+    from node import promote_command
+
+    print(promote_command.promote(config.run, options.volume, allow_empty=options.empty))
+    return 0
 
 
 def _status(options: argparse.Namespace, config: Settings) -> int:

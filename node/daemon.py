@@ -40,6 +40,7 @@ from node.desired.wakeup import Wakeup
 from node.device import devfs, facts, journal, nft, systemd
 from node.device.device import Device
 from node.device.wallclock import ClockJumpDetector
+from node.failover.loop import FailoverLoop
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
 from node.images.sharing.hooks import SharingHooks
@@ -49,6 +50,8 @@ from node.reboot.coordination import DowntimeCoordinator
 from node.reconcile import assembly
 from node.reconcile.loop import Reconciler
 from node.remote.calls import RemoteCallServer
+from node.replication import activation
+from node.replication.activation import ReplicationActivator
 from node.settings import Settings
 from node.telemetry import endpoint
 from node.telemetry.collector import MetricsCollector
@@ -65,6 +68,8 @@ from node.uplink.renewal import CertificateRenewer
 if TYPE_CHECKING:
     from node.remote.call import RemoteCall
     from node.remote.stream import CallStream
+    from node.replication.calls import CopyCommands
+    from node.replication.service import ReplicationService
 
 REPORT_DEBOUNCE = 0.02
 """Seconds that a status report is delayed, so that a burst of changes is sent together."""
@@ -133,6 +138,7 @@ class _Daemon:
         self.volumes = VolumeInventory(settings.state, self._list_volumes, self._reset_init_jobs)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
+        self.replication = ReplicationActivator(self._build_replication)
         self.failover = FailoverService(
             agent=self.agent,
             runtime=self.runtime,
@@ -141,6 +147,7 @@ class _Daemon:
             report_due=self.report_due,
             status_due=self.site_changed,
             accept_documents=self._receive_documents,
+            load_data_rules=self.replication.load_if_needed,
         )
         self.calls = self._build_call_server()
         self.hub = HubConnection(
@@ -165,6 +172,29 @@ class _Daemon:
         self.bundles = self._build_bundles()
         self.hub_proxy = self._build_hub_proxy()
         self.upgrades = self._build_upgrades()
+
+    def _build_replication(self, loop: FailoverLoop) -> "ReplicationService":
+        from node.replication.service import ReplicationService  # saves memory
+
+        def on_volumes_changed() -> None:
+            self._report_volumes()
+            self.wakeup.request_container_refresh()
+
+        return ReplicationService(
+            loop, self.settings, lambda: self.hub.is_connected, on_volumes_changed
+        )
+
+    def _copy_commands(self) -> "CopyCommands":
+        from node.replication.calls import CopyCommands  # saves memory
+
+        return CopyCommands(self.replication.load(self.failover.failover_loop))
+
+    def _handle_local_request(self) -> None:
+        """Handle what `edge-node import` or `edge-node promote` has left for the daemon."""
+        if (self.settings.run / activation.PROMOTE_REQUEST_FILE).exists():
+            self._copy_commands().answer_local_promotion(self.settings.run)
+        else:
+            self.bundles.handle_import()
 
     def _build_upgrades(self) -> UpgradeActivator:
         exchange, puller = Exchange(self.settings), self.reconciler.puller
@@ -222,8 +252,14 @@ class _Daemon:
         self.reconciler.puller.claim = sharing.claim
         self.failover.message_handlers.append(sharing.handle_message)
         self.failover.view_listeners.append(sharing.handle_view_change)
-        port = self.settings.mesh_port
-        return HubProxy(agent=self.agent, port=port, accept_non_tls=sharing.accept)
+
+        async def accept(first: bytes, reader: asyncio.StreamReader, descriptor: int) -> None:
+            if first == activation.CONNECTION_PREFIX:
+                self.replication.load(self.failover.failover_loop).accept(descriptor)
+            else:
+                await sharing.accept(reader, descriptor)
+
+        return HubProxy(agent=self.agent, port=self.settings.mesh_port, accept_non_tls=accept)
 
     def _build_bundles(self) -> BundleActivator:
         context = BundleContext(
@@ -275,7 +311,7 @@ class _Daemon:
         self.upgrades.wake()
         self.network.set_overlay(self._build_overlay())
         loop.add_signal_handler(signal.SIGUSR1, self.failover.leave)
-        loop.add_signal_handler(signal.SIGUSR2, self.bundles.handle_import)
+        loop.add_signal_handler(signal.SIGUSR2, self._handle_local_request)
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         await self.network.create_nftables_table(self.settings.hooks)
         await self._check_firewall()
@@ -445,7 +481,7 @@ class _Daemon:
             ),
             upgrade=self.upgrades.status,
         )
-        return structs.replace(report, volumes=stored)
+        return structs.replace(report, volumes=stored, data=self.replication.statuses())
 
     async def _list_volumes(self) -> tuple[StoredVolume, ...]:
         return await self.runtime.volumes(self.agent.ledger.deployments.values())
@@ -463,6 +499,7 @@ class _Daemon:
 
     def _report_volumes(self) -> None:
         self.volumes.invalidate()
+        self.replication.invalidate_volumes()
         self.report_due.set()
 
     def _reset_init_jobs(self, removed: VolumeStatus) -> None:
@@ -501,7 +538,7 @@ class _Daemon:
     def _statuses(self) -> tuple[ReplicaStatus, ...]:
         """Return the status of every replica assigned to this device."""
         statuses = self.failover.failover_loop.permits.annotate(self.reconciler.statuses)
-        statuses = self.reconciler.secrets.annotate(statuses)
+        statuses = self.replication.annotate(self.reconciler.secrets.annotate(statuses))
         return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
@@ -587,6 +624,8 @@ class _Daemon:
             runs=lambda: self.reconciler.runs,
             on_volumes_changed=self._report_volumes,
             reboot=reboot,
+            copies=self._copy_commands,
+            has_copies=lambda: self.replication.service is not None,
             failure_log=exchange.failure_log,
             clock=seconds_since_boot,
         )

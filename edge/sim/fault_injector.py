@@ -77,6 +77,7 @@ class SimFaultInjector:
             "address": lambda: self._move(node),
             "leave": lambda: node.daemon.hand_over_replicas() if node.daemon else None,
             "stop": lambda: self._stop(node),
+            "drain": lambda: self.operator.set_drained(node.name, is_drained=True),
         }
         actions[fault.kind]()
 
@@ -113,6 +114,8 @@ class SimFaultInjector:
                 self.network.restore_links(fault.pairs)
             case "weather":
                 self.network.link_quality = self.link_quality
+            case "drain":
+                self.operator.set_drained(fault.node, is_drained=False)
             case _:
                 pass
 

@@ -3,8 +3,11 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from msgspec.structs import replace
+
 from edge.documents import Deployment
 from edge.model import Workload
+from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.device.node import SimDevice
 from edge.sim.hub import SimHub
@@ -56,6 +59,20 @@ class SimOperator:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
         self._post(fleet.signed_quorum_member_list(site, names, version))
+
+    def set_drained(self, name: str, *, is_drained: bool) -> None:
+        """Drain a device with its data, or uncordon it."""
+        spec = self.nodes[name].spec
+        before = self.hub.state.ledger.nodes[spec.id]
+        moving = {data_moves.DRAIN_MOVE_DATA_LABEL: data_moves.MOVE_ALL} if is_drained else {}
+        document = replace(
+            before,
+            version=before.version + 1,
+            scheduling="drained" if is_drained else "active",
+            labels={**spec.labels, **moving},
+            issued_at=fleet.SIM_START_TIME + self.hub.kernel.now,
+        )
+        self._post(fleet.sign_as_operator(document))
 
     def toggle_quorum_member(self, site: str, name: str) -> None:
         """Add a device to a site's quorum members, or remove it if it is one already.

@@ -13,6 +13,7 @@ from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.device.node import SimDevice, SimEnvironment
 from edge.sim.device.runtime import ContainerRun
+from edge.sim.device.volumes import DataMonitor
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fault_injector import SimFaultInjector
 from edge.sim.hub import SimHub
@@ -111,6 +112,7 @@ class Simulation:
             trace=self.trace,
             container_runs=self.container_runs,
             names={spec.id: spec.name for spec in specs},
+            data=DataMonitor(kernel=self.kernel),
             job_failure_rate=self.scenario.job_failure_rate,
         )
         for spec in specs:

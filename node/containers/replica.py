@@ -77,8 +77,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """Whether this is the old (blue) replica of a blue-green rollout, kept until the switch."""
     pause_reason: str = ""
     """The message for users if the replica is paused, or ""."""
-    awaits_reboot: bool = False
-    """Whether the pause is for a reboot. Unlike one outside active hours, it is an outage."""
+    is_outage: bool = False
+    """Whether the pause is for a reboot or a move, and not one outside active hours."""
     attempt: JobAttempt | None = None
     """For a job: the attempt that is due or running, or None."""
     inputs: tuple[str, ...] = ()

@@ -61,6 +61,7 @@ class PodmanVolume(Struct, frozen=True, rename="pascal"):
     name: str
     labels: dict[str, str] | None = None
     mountpoint: str = ""
+    created_at: str = ""
 
 
 class ImageVolume(Struct, frozen=True, kw_only=True):

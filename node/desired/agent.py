@@ -65,6 +65,8 @@ class Agent:
     """Replica ID → the workload (``needs``) that its update waits for."""
     upgrade_reports: tuple[documents.Report, ...] = ()
     """Other devices' reports that open this device's wave of an upgrade, or justify a revert."""
+    paused_until: dict[str, float] = field(default_factory=dict)
+    """Replica ID → when its last pause for a snapshot ended, in seconds since boot."""
     _awaiting_dependencies: AssignedReplicas = field(default_factory=dict)
     _awaiting_permit: AssignedReplicas = field(default_factory=dict)
     _desired: tuple[Replica, ...] | None = None
@@ -243,8 +245,23 @@ class Agent:
             )
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
-        paused = desired_replicas.stop_for_reboot(replicas, site.stopping)
-        return desired_replicas.apply_start_conditions(paused, site.waits, site.lapsed)
+        return self._with_site_conditions(replicas)
+
+    def _with_site_conditions(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:
+        """Apply what failover, a reboot and the state of their data require of the replicas."""
+        site, deployments = self.site_decision, self.ledger.deployments
+        new = (
+            e for e in replicas if e.slot not in site.data.checked and e.deployment in deployments
+        )
+        unchecked = (
+            str(e.slot)
+            for e in new
+            if any(w.replicate for w in deployments[e.deployment].workloads)
+        )
+        waits = {**site.waits, **dict.fromkeys(unchecked, "checking its data"), **site.data.waits}
+        stops = {**dict.fromkeys(site.stopping, "the device is rebooting"), **site.data.stops}
+        paused = desired_replicas.stop_replicas(replicas, stops)
+        return desired_replicas.apply_start_conditions(paused, waits, site.lapsed)
 
     def _with_update_note(self, replica: Replica) -> Replica:
         update = self._awaiting_dependencies.get(replica.slot)
@@ -255,11 +272,9 @@ class Agent:
 
     def blue_replicas(self) -> tuple[Replica, ...]:
         """Return the old (blue) replicas that still run during blue-green rollouts."""
-        site = self.site_decision
         places = self._rollback_policy().allowed_old_replicas(self.assigned)
         replicas = desired_replicas.mark_as_old_in_blue_green(self._replicas(places))
-        paused = desired_replicas.stop_for_reboot(replicas, site.stopping)
-        return desired_replicas.apply_start_conditions(paused, site.waits, site.lapsed)
+        return self._with_site_conditions(replicas)
 
     def replica(self, slot: str) -> Replica | None:
         """Return the assigned replica with this ID, even if it may not start yet."""
@@ -288,6 +303,12 @@ class Agent:
         """Return whether the image and secrets of a replica's next revision are on this device."""
         updates = (e for e in self.standby_replicas() if (e.slot, e.version) == (slot, version))
         return all(self._has_image(each) and not each.waits_for for each in updates)
+
+    def could_start_replicas(self, slots: Iterable[str]) -> bool:
+        """Return whether assigned or standby replicas have their images and secrets here."""
+        standbys = {str(each.slot): each for each in self.standby_replicas()}
+        replicas = (self.replica(slot) or standbys.get(slot) for slot in slots)
+        return all(each and self._has_image(each) and not each.waits_for for each in replicas)
 
     def _has_image(self, replica: Replica) -> bool:
         images = container_spec.image_ids(replica, self.facts.architecture)

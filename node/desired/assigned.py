@@ -10,6 +10,7 @@ Rules:
   running.
 - A newer revision does not remove a replica taken over by failover, unless the hub has moved it
   since. The hub may not know of the takeover yet.
+- A replica may also be removed once its data has been handed to a neighbour.
 - A job that shares a volume with a service follows that service, so it may also be
   removed while the service is not on this device.
 - With autoscaling, the hub may add and remove replicas above the minimum. A replica taken over by
@@ -179,7 +180,8 @@ def _may_remove(place: ReplicaPlace, rules: PlacementRules) -> bool:
     is_old = newest.version > place.version and not limits.is_taken_over(place, rules)
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
-    return is_old or is_drained or is_surplus or _rollback_removes(place, newest, rules)
+    is_moved = is_drained or place.slot in rules.device.ownership.handed_over
+    return is_old or is_moved or is_surplus or _rollback_removes(place, newest, rules)
 
 
 def _has_lost_service(

@@ -19,6 +19,21 @@ from node.rollout.rollback import RollbackPolicy, old_blue_green_replicas
 from node.rollout.update_permits import RevisionChange, needs_update_permit
 
 
+class DataDecision(Struct, frozen=True, kw_only=True):
+    """What the state of their data allows replicas to do (`node.replication`)."""
+
+    checked: frozenset[str] = frozenset()
+    """The replicas that were considered. In a deployment with ``replicate``, no other may start."""
+    waits: Mapping[str, str] = field(default_factory=dict)
+    """Replica ID → why it must not start."""
+    stops: Mapping[str, str] = field(default_factory=dict)
+    """Replica ID → why it must stop."""
+    handed_over: frozenset[str] = frozenset()
+    """The replicas whose data is on a neighbour, so that the hub may move them."""
+    standby: frozenset[str] = frozenset()
+    """The replicas whose data this device has a copy of."""
+
+
 class FailoverDecision(Struct, frozen=True, kw_only=True):
     """The decision of a site's devices on where replicas run, and which must wait or may update."""
 
@@ -37,6 +52,7 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     """Replicas that may be stopped for an update now, each with its new revision."""
     stopping: frozenset[str] = frozenset()
     """The services that stop, and the jobs that do not start, because the device reboots."""
+    data: DataDecision = field(default_factory=DataDecision)
 
 
 class DesiredStateInput(Struct, frozen=True, kw_only=True):

@@ -150,16 +150,15 @@ def apply_start_conditions(
     )
 
 
-def stop_for_reboot(replicas: Iterable[Replica], slots: frozenset[str]) -> Iterator[Replica]:
+def stop_replicas(replicas: Iterable[Replica], reasons: Mapping[str, str]) -> Iterator[Replica]:
     """Pause these services, so that each gets its own stop signal and time, and start no job."""
-    reason = "the device is rebooting"
     for each in replicas:
-        if each.slot not in slots:
+        if not (reason := reasons.get(each.slot)):
             yield each
         elif each.workload.run:
             yield replace(each, waits_for=reason)
         else:
-            yield replace(each, pause_reason=reason, awaits_reboot=True)
+            yield replace(each, pause_reason=reason, is_outage=True)
 
 
 def with_secret_versions(replica: Replica, versions: Mapping[str, int]) -> Replica:

@@ -14,6 +14,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     busy: frozenset[str] = frozenset()
     """Replicas whose container action (start, stop …) is running or not yet observed."""
     statuses: tuple[ReplicaStatus, ...] = ()
+    is_complete: bool = False
+    """False until Podman has been asked for the first time."""
 
     def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""

@@ -31,6 +31,11 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     """For a job: the services whose volume it shares. It must run beside one of them."""
 
     @property
+    def is_replicated(self) -> bool:
+        """Return whether the replica's data is replicated, alone or with co-located ones."""
+        return any(e.replicate for e in (self.workload, *(a.workload for a in self.co_located)))
+
+    @property
     def placement_request(self) -> Ask:
         """Return the scheduling request for the replica and the workloads co-located with it."""
         return Ask(deployment=self.deployment, workload=self.workload, beside=self.co_located)

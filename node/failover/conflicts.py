@@ -254,6 +254,10 @@ class ConflictResolver(Struct, kw_only=True):
             )
             for each in rivals
         ]
+        if self.snapshot.movable[slot].is_replicated and not all(
+            e.running_for for e in (mine, *others)
+        ):
+            policy = "keep_longest"  # a replica that waits for its data would wait for ever
         if self.ownership.conflict_round_count(slot, self.now) >= CONFLICT_ROUNDS_BEFORE_TIE_BREAK:
             return break_tie((mine, *others)).device
         return choose_surviving_owner(policy, (mine, *others), owner.original or self.me).device

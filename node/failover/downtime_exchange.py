@@ -74,9 +74,13 @@ class DowntimeExchange:
             return frozenset()
         return frozenset(self._agent.assigned.keys() - (set(owned) - self.inputs.held))
 
-    def has_handover_ended(self) -> bool:
-        """Return whether a leaving device has only replicas left that no neighbour will take."""
-        inputs, ownership, me = self.inputs, self._failover.ownership, self._failover.me
+    def has_handover_ended(self, stuck: frozenset[Slot] = frozenset()) -> bool:
+        """Return whether a leaving device has only replicas left that no neighbour will take.
+
+        ``stuck`` are the replicas whose data cannot move.
+        """
+        ownership, me = self._failover.ownership, self._failover.me
+        inputs = msgspec.structs.replace(self.inputs, held=self.inputs.held | stuck)
         is_starting = inputs.view.at < self._failover.started_at + NEVER_SEEN_PEER_TIMEOUT
         states = {"alive", "suspect", "unknown"} if is_starting else {"alive", "suspect"}
         candidates = (each.device for each in inputs.view.peers.values() if each.state in states)

@@ -20,7 +20,7 @@ from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
 from node.desired.agent import Agent
-from node.desired.decide import FailoverDecision
+from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
 from node.failover import colocation, takeover_order
 from node.failover.claims import OWNERSHIP_CLAIM_TOMBSTONE, ReplicaOwnershipAnnouncer
@@ -76,6 +76,17 @@ class FailoverMesh(GossipSender, Protocol):
         """Announce to all peers that this device is leaving."""
 
 
+class DataRules(Protocol):
+    """The part of `node.replication` that the failover loop uses."""
+
+    decision: DataDecision
+    wake_at: float | None
+    stuck: frozenset[Slot]
+
+    def step(self, failover: FailoverInput, now: float) -> FailoverInput:
+        """Return the failover input with the limits that the replicas' data sets."""
+
+
 @dataclass(slots=True, kw_only=True)
 class FailoverLoop:
     """Runs failover for this device; ``clock`` is CLOCK_BOOTTIME."""
@@ -105,6 +116,10 @@ class FailoverLoop:
     permits: UpdatePermitExchange = field(init=False)
     downtime: "DowntimeExchange | None" = None
     """None until a device of the site plans a downtime, to save memory."""
+    data: DataRules | None = None
+    """None until the site replicates or moves data, to save memory."""
+    load_data_rules: Callable[["FailoverLoop"], None] = lambda _: None
+    """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
@@ -225,10 +240,9 @@ class FailoverLoop:
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
             self.failover.release_replica(Slot(slot))
-        inputs = self._build_input(view)
-        if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
-            inputs = self.load_downtime().step(inputs, now)
-        outcome = colocation.run_grouped_failover(self.failover, inputs, now)
+        outcome = colocation.run_grouped_failover(
+            self.failover, self._constrained_input(view, now), now
+        )
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
@@ -253,8 +267,17 @@ class FailoverLoop:
         permits_at = self._step_permits(view)
         if not self._update_guard():
             return now + RETRY_DELAY
-        times = (outcome.wake_at, permits_at, now + IDLE_POLL_INTERVAL)
+        data_at = self.data.wake_at if self.data else None
+        times = (outcome.wake_at, permits_at, data_at, now + IDLE_POLL_INTERVAL)
         return min(each for each in times if each is not None)
+
+    def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
+        """Return the failover input, with the limits that reboots and replicated data set."""
+        inputs = self._build_input(view)
+        if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
+            inputs = self.load_downtime().step(inputs, now)
+        self.load_data_rules(self)
+        return self.data.step(inputs, now) if self.data else inputs
 
     async def check_container_may_start(
         self, slot: Slot, container: str, inspect: InspectContainerCallback, note: str = ""
@@ -312,11 +335,14 @@ class FailoverLoop:
         view, now = self.mesh.view, self.clock()
         names = {each.device: each.name for each in view.peers.values()}
         names[self.failover.me] = self.agent.device.name
-        owners = self.failover.ownership.owners
+        owners, stuck = (
+            self.failover.ownership.owners,
+            self.data.stuck if self.data else frozenset(),
+        )
         return {
             "leaving": self.is_leaving,
             "handed_over": self.has_handed_over_all_replicas,
-            "handover_ended": self.is_leaving and self.load_downtime().has_handover_ended(),
+            "handover_ended": self.is_leaving and self.load_downtime().has_handover_ended(stuck),
             "peers": site_view.peer_status_rows(view, now),
             "slots": site_view.replica_status_rows(owners, self.outcome, names, view, now),
             "switches": dict(sorted(self.permits.wait_reasons_by_replica.items())),
@@ -332,21 +358,24 @@ class FailoverLoop:
     def _site_decision(self) -> FailoverDecision:
         """Return the last failover result in the form that the container reconciler needs."""
         outcome, me, ownership = self.outcome, self.failover.me, self.failover.ownership
-        owners = ownership.owners.items()
+        owners, data = ownership.owners.items(), self.data.decision if self.data else DataDecision()
+        standby = sorted({*outcome.standby, *map(Slot, data.standby - self.agent.assigned.keys())})
         settled = ReplicaOwnership(
             ours={str(slot): term for slot, term in outcome.owned.items()},
             versions={str(slot): each for slot, each in outcome.versions.items()},
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
+            handed_over=data.handed_over,
         )
         return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
             lapsed=frozenset(outcome.lapsed),
-            standby={str(slot): ownership.current_term(slot) + 1 for slot in outcome.standby},
+            standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
             notes={str(slot): each for slot, each in outcome.notes.items()},
             stopping=self.downtime.stopping(outcome.owned) if self.downtime else frozenset(),
+            data=data,
         )
 
     def _apply_to_agent(self, decision: FailoverDecision) -> None:

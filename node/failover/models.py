@@ -63,10 +63,15 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """Their replicas with data, which wait for them instead of failing over."""
     offered: frozenset[Slot] = frozenset()
     """The replicas that this device asks its neighbours to take over."""
+    released: frozenset[Slot] = frozenset()
+    """This device's replicas whose data it has handed to a neighbour."""
+    copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
+    """For replicated data: the only devices that may take over, the newest copy first."""
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""
-        return slot in self.offered or (self.is_leaving and slot not in self.held)
+        is_given_up = slot in self.offered or slot in self.released
+        return is_given_up or (self.is_leaving and slot not in self.held)
 
     def local_state(self, slot: Slot) -> LocalReplicaState:
         """Return the state of a replica's container on this device; not running if it has none."""

@@ -53,6 +53,7 @@ class FailoverService:
     status_due: asyncio.Event
     accept_documents: Callable[[bytes], None]
     """Called with each batch of signed documents that was fetched from a neighbour."""
+    load_data_rules: Callable[[FailoverLoop], None] = lambda _: None
     mesh: Mesh = field(init=False)
     """The site's gossip mesh. It exists from the start, but listens only after `open`."""
     failover_loop: FailoverLoop = field(init=False)
@@ -99,6 +100,7 @@ class FailoverService:
             request_report=self.report_due.set,
             on_owner_change=self.status_due.set,
             wakeup=self.wakeups.site,
+            load_data_rules=self.load_data_rules,
             on_takeover_likely=self.runtime.activate_podman_service,
             forward_interval=max(
                 HEARTBEAT_FORWARD_INTERVAL,

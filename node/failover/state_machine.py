@@ -11,7 +11,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass, field
 
 from edge.names import Slot
-from edge.placement import Load
+from edge.placement import Load, data_moves
 from netmesh.view import NEVER_TIMESTAMP, Peer
 from node.failover import claims, conflicts, takeover_order
 from node.failover.claims import ClaimedReplicaState, OwnershipClaim
@@ -249,6 +249,10 @@ class FailoverStateMachine:
             movable = inputs.movable[slot]
             others = alive - {holders[slot]} if self._is_offered(inputs, slot) else alive
             ranking = takeover_order.rank_candidates(movable, others, inputs.nodes, loads, holders)
+            if slot in inputs.copy_holders:
+                ranking = takeover_order.prefer_copies(
+                    ranking, inputs.copy_holders[slot], inputs.nodes
+                )
             rankings[slot] = ranking
             if ranking.order:
                 first = ranking.order[0]
@@ -351,19 +355,25 @@ class FailoverStateMachine:
             return False
         if inputs.has_plan and slot not in inputs.planned:
             return False  # not a slot of this site, so the hub assigns it
+        if slot in inputs.held:
+            self._unclaimed_since.pop(slot, None)
+            return False
         peer = inputs.view.peers.get(owner.device)
         if peer is None:
             # It was revoked or left the site, unless the mesh has not added it yet or
             # its documents are still arriving (a restored disk lacks them).
             return owner.device not in inputs.nodes and owner.device not in inputs.listed
-        if slot in inputs.held:
-            self._unclaimed_since.pop(slot, None)
-            return False
         if peer.state == "unknown":
             return now >= self._unknown_deadline(peer)
         is_unclaimed = self._is_unclaimed(inputs, slot, owner.device, now)
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
-        is_drained_owner = conflicts.is_drained(inputs, owner.device)
+        # A device that moves its data offers the replicas that have none.
+        node, workload = inputs.nodes.get(owner.device), inputs.movable[slot].workload
+        is_drained_owner = (
+            node is not None
+            and is_drained(inputs, owner.device)
+            and not data_moves.drain_moves_data(node.scheduling, node.labels, workload)
+        )
         return is_gone or is_drained_owner or self._is_offered(inputs, slot)
 
     def _is_offered(self, inputs: FailoverInput, slot: Slot) -> bool:

@@ -21,6 +21,7 @@ from node.lease.protocol import LeaseVote
 STATE_FILE = "failover.json"
 LEASE_VOTES_FILE = "promises.json"
 DOWNTIME_FILE, DOWNTIME_TIMERS_FILE = "downtime.json", "downtime-timers.json"
+REPLICATION_FILE = "replication.json"
 LEASE_VOTES_MAX_BYTES = MIB  # bytes
 
 
@@ -89,6 +90,21 @@ class FailoverStore:
             checksum.write(self._disk / DOWNTIME_FILE, notices)
         else:
             files.remove(self._disk / DOWNTIME_FILE)
+
+    def has_replication(self) -> bool:
+        """Return whether the device has a role for any replicated or moving data."""
+        return (self._disk / REPLICATION_FILE).exists()
+
+    def read_replication(self) -> bytes:
+        """Return the saved data roles, or b""; raise `StoreError` if the file is damaged."""
+        return checksum.read_and_verify(self._disk / REPLICATION_FILE, at_most=16 * MIB) or b""
+
+    def write_replication(self, content: bytes) -> None:
+        """Save the data roles durably, or remove them if b""; raise `StoreError` on failure."""
+        if content:
+            checksum.write(self._disk / REPLICATION_FILE, content)
+        else:
+            files.remove(self._disk / REPLICATION_FILE)
 
     def _load(self) -> bytes | None:
         return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.MAX_STATE_BYTES)

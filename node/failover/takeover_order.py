@@ -9,7 +9,7 @@ over nothing: it is probably the isolated one. With exactly half it waits an ext
 better connected device can go first.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Literal
 
 from msgspec import Struct
@@ -113,3 +113,14 @@ def rank_candidates(
             eligible.append(device)
     order = sort_failover_candidates(movable.slot, eligible, owners)
     return TakeoverRanking(order=order, reasons=reasons)
+
+
+def prefer_copies(
+    ranking: TakeoverRanking, holders: Sequence[str], nodes: Mapping[str, NodeView]
+) -> TakeoverRanking:
+    """Keep only the devices that have a copy of a replica's data, in the order of ``holders``."""
+    lacking = {
+        nodes[e].name: "has no current copy of the data" for e in ranking.order if e not in holders
+    }
+    order = tuple(each for each in holders if each in ranking.order)
+    return TakeoverRanking(order=order, reasons={**ranking.reasons, **lacking})

@@ -17,6 +17,9 @@ from node.network import permissions
 from node.reconcile import health
 from node.reconcile.health import ProbeState
 
+PAUSE_RETRY_DELAY = 0.2
+"""Seconds until a probe is repeated that failed while its container was paused for a snapshot."""
+
 
 class HealthChecker(Struct, kw_only=True):
     """Runs the health checks and keeps their results; ``clock`` is monotonic."""
@@ -82,7 +85,11 @@ class HealthChecker(Struct, kw_only=True):
         while True:
             self.states[container.process_key] = state
             await asyncio.sleep(max(0.0, state.next_at - self.clock()))
+            began_at = self.clock()
             problem = await self.prober.probe(container, replica.workload, policy)
+            if problem and self.agent.paused_until.get(container.slot, -1.0) >= began_at:
+                await asyncio.sleep(PAUSE_RETRY_DELAY)
+                continue
             before, state = (state, health.record_result(state, check, self.clock(), problem))
             if state.verdict != before.verdict:
                 self.states[container.process_key] = state

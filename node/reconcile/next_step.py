@@ -165,7 +165,7 @@ def _paused(inputs: ReplicaStepInput) -> ReplicaStep:
     reason = inputs.replica.pause_reason
     if stops := _stops(containers, reason):
         return ReplicaStep(state="stopping", reason=reason, actions=stops)
-    if inputs.replica.awaits_reboot:
+    if inputs.replica.is_outage:
         return ReplicaStep(state="waiting", reason=reason)
     if inputs.reusable_container is None and not inputs.has_image:
         return ReplicaStep(state="pulling", reason=reason, needs_image=True)

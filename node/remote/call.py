@@ -1,12 +1,14 @@
 """What the handler of a remote call (exec, logs…) gets: request, signers and container."""
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Protocol
 
 from edge.errors import ConfigError, TrustError
 from edge.remote import bodies
-from edge.remote.bodies import RequestT, VolumeRequest
+from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, RequestT, VolumeRequest
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
 from node.containers.container_spec import HostSettings
@@ -16,6 +18,22 @@ from node.desired.agent import Agent
 from node.network.manager import NetworkManager
 from node.remote.stream import CallStream
 from node.runs.scheduler import JobScheduler
+
+
+class Copies(Protocol):
+    """The device's copies of replicated volumes (`node.replication.calls`)."""
+
+    def list_copies(self) -> Iterable[ListedVolume]:
+        """Return each volume of the copies."""
+
+    async def delete_copy(self, volume: VolumeRequest) -> bool:
+        """Delete the copy that contains a volume; return False if there is none."""
+
+    def promote(self, request: PromoteVolumeRequest) -> str:
+        """Make this device's version of a volume the original; return a line for the user."""
+
+    def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
+        """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,6 +54,10 @@ class HandlerContext:
     """Called after a call that may have created or removed a volume."""
     reboot: "Callable[[RemoteCall, CallStream], Awaitable[None]] | None" = None
     """Handles ``reboot``, which needs the layers above this one."""
+    copies: Callable[[], Copies] | None = None
+    """Loads the replication code, which needs the layers above this one."""
+    has_copies: Callable[[], bool] = lambda: False
+    """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
     failure_log: Path | None = None
     """The file with the log of the last failed upgrade."""
     helper_containers: set[str] = field(default_factory=set)

@@ -13,6 +13,7 @@ from node.network.manager import NetworkManager
 from node.runs.scheduler import JobScheduler
 
 if TYPE_CHECKING:
+    from node.remote.call import Copies
     from node.remote.dispatcher import CallDispatcher
     from node.remote.handlers import Handler
 
@@ -38,6 +39,8 @@ class RemoteCallServer:
     runs: Callable[[], JobScheduler]
     on_volumes_changed: Callable[[], None] = lambda: None
     reboot: "Handler | None" = None
+    copies: "Callable[[], Copies] | None" = None
+    has_copies: Callable[[], bool] = lambda: False
     failure_log: Path | None = None
     clock: Callable[[], float]
     """Returns seconds since boot, so that a wall clock change cannot time out a call."""
@@ -76,6 +79,8 @@ class RemoteCallServer:
             runs=self.runs,
             on_volumes_changed=self.on_volumes_changed,
             reboot=self.reboot,
+            copies=self.copies,
+            has_copies=self.has_copies,
             failure_log=self.failure_log,
         )
         return CallDispatcher(context=context, tasks=tasks, publish=publish, clock=self.clock)

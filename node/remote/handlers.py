@@ -8,7 +8,12 @@ operator.
 from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 
-from edge.remote.bodies import CopyVolumeRequest, RestoreVolumeRequest, VolumeRequest
+from edge.remote.bodies import (
+    CopyVolumeRequest,
+    PromoteVolumeRequest,
+    RestoreVolumeRequest,
+    VolumeRequest,
+)
 from node.remote import (
     copy_handler,
     describe_handler,
@@ -68,6 +73,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         "run": HandlerSpec(
             serve=job_handler.serve_job_run, targets_container=False, targets_job=True
         ),
+        "volume-backup": HandlerSpec(
+            serve=volume_copy.back_up_volume, targets_container=False, volume=VolumeRequest
+        ),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),
             targets_container=False,
@@ -75,6 +83,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
         ),
         "volume-out": HandlerSpec(
             serve=volume_copy.copy_from_volume, targets_container=False, volume=CopyVolumeRequest
+        ),
+        "volume-promote": HandlerSpec(
+            serve=volume_admin.promote_volume, targets_container=False, volume=PromoteVolumeRequest
         ),
         "volume-remove": HandlerSpec(
             serve=_changing_volumes(volume_admin.remove_volume),

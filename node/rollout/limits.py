@@ -31,6 +31,8 @@ class ReplicaOwnership(Struct, frozen=True, kw_only=True):
     """The IDs of the replicas that other devices own."""
     versions: Mapping[str, int] = field(default_factory=dict)
     """The revision that each replica last ran on its previous owner, if known."""
+    handed_over: frozenset[str] = frozenset()
+    """The replicas whose data this device has handed to a neighbour."""
 
     @property
     def failover_replica_ids(self) -> frozenset[str]:

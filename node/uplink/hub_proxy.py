@@ -4,7 +4,7 @@ The mesh's port number forwards to the hub, and the next port to the broker; no 
 destination is possible. TLS is end to end, so the proxy sees no content, and the client
 still verifies the hub's certificate.
 
-A connection to the mesh's port that does not begin with TLS is for image sharing.
+A connection to the mesh's port that does not begin with TLS is for image sharing or replication.
 """
 
 import asyncio
@@ -33,8 +33,8 @@ class HubProxy(Struct, kw_only=True):
 
     agent: Agent
     port: int
-    accept_non_tls: Callable[[asyncio.StreamReader, int], Awaitable[None]]
-    """Takes over a connection by its file descriptor; this process's copy is closed afterwards."""
+    accept_non_tls: Callable[[bytes, asyncio.StreamReader, int], Awaitable[None]]
+    """Takes over a connection, given its first byte and its descriptor, which is then closed."""
     is_listening: bool = False
     _connections: int = 0
 
@@ -70,7 +70,7 @@ class HubProxy(Struct, kw_only=True):
         async with asyncio.timeout(FIRST_BYTES_TIMEOUT):
             first = await reader.readexactly(1)
             if target is _hub and first != TLS_FIRST_BYTE:
-                await self.accept_non_tls(reader, writer.get_extra_info("socket").fileno())
+                await self.accept_non_tls(first, reader, writer.get_extra_info("socket").fileno())
                 return
         trust = self.agent.ledger.trust
         if trust is not None and trust.hubs:

@@ -18,8 +18,8 @@ from edge.blobs import image_index, packs, stored_layers
 from edge.blobs.image_index import ImageIndex, Layer
 from edge.bundles import layout, writer
 from edge.errors import EdgeError, TemporaryError, WireError
+from edge.sealed_socket import SealedChannel
 from node.images.sharing import channel, messages
-from node.images.sharing.channel import SealedChannel
 from node.images.sharing.client import NeighbourClient, TransferLimits
 from node.images.sharing.messages import Question
 from node.images.sharing.offers import OfferBook
@@ -84,7 +84,9 @@ async def serving(book: OfferBook, folder: Path) -> AsyncIterator[Callable[..., 
         return NeighbourClient(replace(config, **changes))
 
     proxy = asyncio.create_task(
-        HubProxy(agent=agent(folder), port=port, accept_non_tls=accept).run()
+        HubProxy(
+            agent=agent(folder), port=port, accept_non_tls=lambda _, *rest: accept(*rest)
+        ).run()
     )
     try:
         await asyncio.to_thread(wait_until_listening, port)

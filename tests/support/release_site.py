@@ -120,7 +120,11 @@ class SiteDevice:
             lambda *_: (),
             partial(local_blobs.find_blobs, self.exchange),
         )
-        self.proxy = HubProxy(agent=self._agent(), port=self.port, accept_non_tls=self.hooks.accept)
+        self.proxy = HubProxy(
+            agent=self._agent(),
+            port=self.port,
+            accept_non_tls=lambda _, *rest: self.hooks.accept(*rest),
+        )
         self.hub_port = site.uplink_port
         self.downloader = ReleaseDownloader(
             exchange=self.exchange,

@@ -19,12 +19,16 @@ from edge.sim.device.failover import SimFailoverLoop, SimFailoverStore, SimLease
 from edge.sim.device.jobs import SimJobRunStore
 from edge.sim.device.mesh import MeshCallbacks, SimMesh
 from edge.sim.device.reconciler import SimReconciler
+from edge.sim.device.replication import SimDriver
 from edge.sim.device.uplink import SimUplink
 from edge.trust import Ledger
 from node.desired.agent import Agent
 from node.device.device import Device
 from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
+from node.failover.loop import FailoverLoop
+from node.replication import activation
+from node.replication.coordinator import Coordinator
 from node.uplink.neighbours.exchange import DocumentSync
 
 MAIN_LOOP_WAKE_DELAY = 0.002
@@ -53,6 +57,7 @@ class SimDaemon:
     uplink: SimUplink = field(init=False)
     exchange: DocumentSync = field(init=False)
     wall: ClockJumpDetector = field(init=False)
+    driver: SimDriver | None = None
     frozen_until: float = 0.0
     busy_until: float = 0.0
     is_ended: bool = False
@@ -121,6 +126,30 @@ class SimDaemon:
         """Hand replicas over to other devices, as before a shutdown."""
         self.site.leave()
         self.wake()
+
+    def load_driver(self) -> SimDriver:
+        """Return the replication driver, and make its coordinator part of the failover loop."""
+        if self.driver is None:
+            rng = self.context.kernel.seeded_rng(f"replication {self.context.instance}")
+            self.driver = SimDriver(
+                context=self.context,
+                rng=rng,
+                later=self.call_later,
+                wake=self.wake,
+                is_alive=lambda: not self.is_ended,
+            )
+            self.site.data = self.driver.coordinator = Coordinator(
+                loop=self.site,
+                driver=self.driver,
+                rng=rng,
+                has_hub=lambda: self.uplink.session.is_up,
+                report_every=STATUS_REPORT_INTERVAL,
+            )
+        return self.driver
+
+    def _load_driver_if_needed(self, loop: FailoverLoop) -> None:
+        if activation.is_needed(self.agent.ledger) or loop.store.has_replication():
+            self.load_driver()
 
     def schedule_status_report(self) -> None:
         """Schedule a status report to the hub."""
@@ -206,7 +235,8 @@ class SimDaemon:
 
     def _report(self) -> None:
         self._is_reporting = False
-        if not self.uplink.report(self.reconciler.statuses, self.site.neighbour_statuses()):
+        data = self.driver.coordinator.statuses() if self.driver else ()
+        if not self.uplink.report(self.reconciler.statuses, self.site.neighbour_statuses(), data):
             self.call_later(FULL_DISK_RETRY_INTERVAL, self.schedule_status_report)
 
     def _forward(self, device: str, datagram: bytes) -> None:
@@ -273,6 +303,7 @@ class SimDaemon:
             request_report=self.schedule_status_report,
             on_owner_change=lambda: None,
             wakeup=asyncio.Event(),
+            load_data_rules=self._load_driver_if_needed,
             containers=context.containers,
             booted_at=context.booted_at,
         )

@@ -10,7 +10,7 @@ from edge.sim.device.disk import FAKE_PATH, SimDisk
 from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
 from node.failover.models import LocalReplicaState
-from node.failover.state_store import DOWNTIME_FILE, STATE_FILE, FailoverStore
+from node.failover.state_store import DOWNTIME_FILE, REPLICATION_FILE, STATE_FILE, FailoverStore
 from node.lease.guard import LeaseFileContent, LeaseGuard
 from node.lease.protocol import LeaseVote
 
@@ -81,6 +81,15 @@ class SimFailoverStore(FailoverStore):
     def write_downtime(self, notices: bytes, timers: bytes) -> None:
         self._ram.downtime_timers = timers
         self._simulated.write_synced(DOWNTIME_FILE, notices)
+
+    def has_replication(self) -> bool:
+        return bool(self.read_replication())
+
+    def read_replication(self) -> bytes:
+        return self._simulated.read_file(REPLICATION_FILE)
+
+    def write_replication(self, content: bytes) -> None:
+        self._simulated.write_synced(REPLICATION_FILE, content)
 
     def _load(self) -> bytes | None:
         return self._simulated.read_file(STATE_FILE)

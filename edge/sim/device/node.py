@@ -13,7 +13,9 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import DiskContent, SimDisk
 from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.replication import SLOT, SimDriver
 from edge.sim.device.runtime import ContainerRun, SimRuntime
+from edge.sim.device.volumes import DataMonitor, SimVolumes
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
@@ -25,10 +27,12 @@ from node.device.journal import Event
 
 DAEMON_START_UPTIME = 5.0
 """CLOCK_BOOTTIME in seconds at which the daemon starts after a boot."""
+WRITE_INTERVAL = 0.25
+"""Seconds between the rows that a container with data writes."""
 TIMELINE_EVENT_KINDS = frozenset(
     {
         "alive", "brake", "clock", "damaged", "dead", "failed", "homeless", "kept",
-        "leaving", "moved", "refused", "run", "takeover", "yielded",
+        "leaving", "moved", "refused", "replication", "run", "takeover", "yielded",
     }
 )  # fmt: skip
 """The kinds of device events that appear in the timeline."""
@@ -45,6 +49,7 @@ class SimEnvironment:
     container_runs: list[ContainerRun]
     names: dict[str, str]
     """The name of each device, by device ID."""
+    data: DataMonitor
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
@@ -92,7 +97,9 @@ class SimDevice:
             on_change=self._wake_daemon,
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,
+            on_start=self._write_rows,
         )
+        shared.data.devices[name] = SimVolumes()
         self.change_address(self.spec.address)
 
     @property
@@ -177,6 +184,23 @@ class SimDevice:
         line = TraceEntry(at=now, kind=kind, node=self.name, text=text, slot=slot)
         self.environment.trace.add(line)
 
+    def _write_rows(self, run: ContainerRun) -> None:
+        """Let a container of the deployment with data write rows for as long as it runs."""
+        if run.is_running and run.slot == SLOT:
+            if not self.is_asleep:
+                self.environment.data.write(self.name)
+            self.environment.kernel.after(WRITE_INTERVAL, lambda: self._write_rows(run))
+
+    def _connect(self, device: str) -> SimDriver | None:
+        shared = self.environment
+        peers = (each for each in shared.by_address.values() if each.spec.id == device)
+        peer = next(peers, None)
+        if peer is None or peer.daemon is None or peer.daemon.frozen_until > shared.kernel.now:
+            return None
+        return (
+            peer.daemon.load_driver() if shared.network.is_connected(self.name, peer.name) else None
+        )
+
     def _wake_daemon(self) -> None:
         if self.daemon is not None:
             self.daemon.wake()
@@ -213,6 +237,9 @@ class SimDevice:
             send=self._send,
             name_of=lambda device: shared.names.get(device, ""),
             instance=f"{self.name} {self.starts}",
+            data=shared.data,
+            connect=self._connect,
+            loss=lambda: shared.network.link_quality.loss,
         )
 
     def _enrol(self) -> None:

@@ -7,7 +7,7 @@ killed. `ContainerRun.sleeps` records those periods, because a container runs br
 before the watchdog kills it.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
@@ -83,6 +83,7 @@ class SimRuntime:
     container_runs: list[ContainerRun]
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
+    on_start: Callable[[ContainerRun], None] = lambda _: None
     created: dict[str, Container] = field(default_factory=dict)
     """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
@@ -253,6 +254,7 @@ class SimRuntime:
         self.created[container.id] = replace(
             container, state="running", is_alive=True, pid=len(self.container_runs)
         )
+        self.on_start(run)
         self._log("started", run, f"revision {run.version}")
         if container.attempt is not None:
             self._start_job(container.id, container.attempt)

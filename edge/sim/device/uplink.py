@@ -9,6 +9,7 @@ import msgspec
 from edge import documents, topics
 from edge.errors import StoreError
 from edge.model import Neighbour, ReplicaStatus
+from edge.model.replication import DataStatus
 from edge.names import FleetName, NodeName
 from edge.sim import fleet
 from edge.sim.broker import MessageHandler, MqttSession
@@ -40,7 +41,12 @@ class SimUplink:
             will=self._status("offline"),
         )
 
-    def report(self, replicas: tuple[ReplicaStatus, ...], neighbours: Iterable[Neighbour]) -> bool:
+    def report(
+        self,
+        replicas: tuple[ReplicaStatus, ...],
+        neighbours: Iterable[Neighbour],
+        data: tuple[DataStatus, ...] = (),
+    ) -> bool:
         """Send a status report to the hub; return False if it should be retried."""
         if not self.session.is_up:
             return True
@@ -55,9 +61,11 @@ class SimUplink:
             replicas=replicas,
             neighbours=neighbours,
         )
-        data = documents.sign(report, self.agent.device.identity.sign)
+        signed = documents.sign(
+            msgspec.structs.replace(report, data=data), self.agent.device.identity.sign
+        )
         topic = topics.report(FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name))
-        return self.context.broker.publish(self.session, topic, data, retain=True)
+        return self.context.broker.publish(self.session, topic, signed, retain=True)
 
     def _count_boot(self) -> bool:
         """Increment the boot counter once per daemon start; return False if the disk is full."""

@@ -10,6 +10,8 @@
   dependencies.
 * Some time after the last fault, every replica runs exactly once, and co-located workloads share a
   device.
+* A replica with a copy never starts without its data, and data is overwritten only by data that
+  descends from it (`edge.sim.device.volumes`).
 * No data structure grows without bound.
 """
 

@@ -23,14 +23,14 @@ from edge.units import HOUR, MINUTE
 
 FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
-    "voters", "restart", "weather", "stop", "address", "leave",
+    "voters", "restart", "weather", "stop", "address", "leave", "drain",
 ]  # fmt: skip
 """The kinds of fault that the simulator can inject.
 
 On a device: ``kill`` (power loss), ``crash`` (the daemon dies), ``pause`` (the daemon hangs),
 ``suspend`` (the machine sleeps), ``clock`` (the wall clock jumps), ``full`` (the disk is full),
 ``old-disk`` (a restored or damaged disk), ``stop`` (a container exits), ``address`` (a new IP
-address) and ``leave`` (an orderly shutdown).
+address), ``leave`` (an orderly shutdown) and ``drain`` (with its data, until it is uncordoned).
 Elsewhere: ``cut`` (network links go down), ``weather`` (packet loss), ``wipe`` (the broker loses
 its data), ``voters`` (the quorum members change) and ``restart`` (the hub restarts).
 """
@@ -161,7 +161,7 @@ def _random_fault(config: RandomFaultConfig, rng: Random) -> SimFault:
 
 
 _ON_NODE = frozenset(
-    {"kill", "crash", "pause", "suspend", "clock", "full", "old-disk", "stop", "address"}
+    {"kill", "crash", "pause", "suspend", "clock", "full", "old-disk", "stop", "address", "drain"}
 )
 DEFAULT_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
     "kill": 6, "crash": 4, "pause": 5, "suspend": 3, "clock": 1, "full": 1, "cut": 14,
@@ -180,6 +180,11 @@ JOB_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
 
 None of these faults loses data on a disk.
 """
+DATA_FAULT_WEIGHTS: Mapping[FaultKind, int] = {
+    "kill": 8, "crash": 4, "pause": 3, "suspend": 2, "clock": 1, "full": 2, "cut": 14,
+    "restart": 1, "weather": 1, "stop": 2, "drain": 8,
+}  # fmt: skip
+"""Likelihoods of the faults that might lose or overwrite replicated or moving data."""
 
 
 def _random_cut(nodes: list[str], rng: Random) -> tuple[tuple[DirectedLink, ...], str]:

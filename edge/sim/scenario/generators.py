@@ -4,8 +4,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from random import Random
 
-from edge.model import Rejoin, Run, Workload
+from edge.model import Rejoin, Run, Volume, Workload
+from edge.model.replication import Replicate
 from edge.sim import fleet
+from edge.sim.device import replication
 from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import RandomFaultConfig
@@ -14,7 +16,7 @@ from edge.units import HOUR
 
 MIXED_SCENARIO_SECONDS = 200.0
 STRICT_SCENARIO_SECONDS = 360.0
-JOBS_SCENARIO_SECONDS = 300.0
+JOBS_SCENARIO_SECONDS = DATA_SCENARIO_SECONDS = 300.0
 HEALTHY_SCENARIO_SECONDS = HOUR
 BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
@@ -147,6 +149,50 @@ def jobs_scenario(seed: int) -> Scenario:
     )
 
 
+def data_scenario(seed: int) -> Scenario:
+    """Return a site with one database, replicated or not, under splits, power cuts and drains."""
+    rng = _rng(seed, "data")
+    count, quality = (
+        rng.choice([2, 3, 3, 4, 5]),
+        rng.choice([*[GOOD_LAN] * 3, LinkQuality(loss=0.05)]),
+    )
+    failover = rng.choice(["available", "available", "strict", "strict", "none"])
+    copies, failover_after = rng.choice([1, 2]), rng.choice([0.0, 5.0, 20.0])
+    settings = Replicate(
+        every=10.0, copies=copies, failover_after=failover_after, max_lag=rng.choice([30.0, 100.0])
+    )
+    db = fake_workload(
+        "db",
+        failover,
+        1,
+        volumes=(Volume(source=replication.VOLUME, target="/data"),),
+        replicate=None if failover == "none" and rng.getrandbits(1) else settings,
+        rejoin=rng.choice(["keep_original", "keep_taker", "keep_longest"]),
+        lease=_lease(quality, rng),
+    )
+    is_together = failover != "strict" and bool(rng.getrandbits(1))
+    app = (fake_workload("app", failover, 1, rejoin=db.rejoin),) if is_together else ()
+    config = RandomFaultConfig(
+        nodes=tuple(f"n{each + 1}" for each in range(count)),
+        duration=DATA_SCENARIO_SECONDS,
+        max_faults=14,
+        has_voters=False,
+        weights=faults.DATA_FAULT_WEIGHTS,
+    )
+    return Scenario(
+        seed=seed,
+        sites={"a": count},
+        deployments={
+            replication.DEPLOYMENT: (*app, db),
+            "web": (fake_workload("web", "available", 1),),
+        },
+        together=frozenset({replication.DEPLOYMENT} if is_together else ()),
+        duration=DATA_SCENARIO_SECONDS,
+        link_quality=quality,
+        faults=faults.random_faults(config, rng),
+    )
+
+
 def healthy_scenario(seed: int, lasts: float = HEALTHY_SCENARIO_SECONDS) -> Scenario:
     """Return a scenario with five healthy devices on a bad network, one with a busy CPU."""
     web = fake_workload("web", "available", 3)
@@ -166,6 +212,7 @@ GENERATORS: Mapping[str, Callable[[int], Scenario]] = {
     "sites": multi_site_scenario,
     "strict": at_most_once_scenario,
     "jobs": jobs_scenario,
+    "data": data_scenario,
     "quiet": healthy_scenario,
 }
 

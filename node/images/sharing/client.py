@@ -12,8 +12,9 @@ from edge.blobs import image_index
 from edge.blobs.image_index import ImageIndex
 from edge.blobs.packs import ChunkStream, Stream
 from edge.errors import EdgeError, Unreachable
+from edge.sealed_socket import SealedChannel
 from node.images.sharing import channel
-from node.images.sharing.channel import CopyRequest, SealedChannel
+from node.images.sharing.channel import CopyRequest
 from node.images.source_config import SHARING_PREFIX, NeighbourSourceConfig
 
 CONNECT_TIMEOUT = 2.0
@@ -93,7 +94,7 @@ class NeighbourClient:
             sealed = SealedChannel(connection, self._config.key, self._timeout(), is_server=False)
             sealed.send(channel.DATA, msgspec.msgpack.encode(request), CONNECT_TIMEOUT)
             while True:
-                kind, body = sealed.receive(self._timeout())
+                kind, body = sealed.receive(self._timeout(), channel.FRAME_MAX_BYTES)
                 elapsed = time.monotonic() - started_at
                 if kind == channel.QUEUED:
                     self._queue_budget -= elapsed

@@ -18,8 +18,9 @@ from edge.blobs import image_index, packs, stored_layers
 from edge.blobs.image_index import ImageIndex
 from edge.bundles.source import BundleSource
 from edge.errors import EdgeError, StoreError
+from edge.sealed_socket import SealedChannel
 from node.images.sharing import channel
-from node.images.sharing.channel import CopyRequest, SealedChannel
+from node.images.sharing.channel import CopyRequest
 from node.images.sharing.grant import Grant
 
 IDLE_TIMEOUT = 5.0  # seconds

@@ -6,7 +6,13 @@ import msgspec
 
 from edge import image_volumes
 from edge.errors import ConfigError, EdgeError
-from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
+from edge.remote.bodies import (
+    ListedVolume,
+    ListVolumesRequest,
+    PromoteVolumeRequest,
+    VolumeListing,
+    VolumeRequest,
+)
 from edge.text_utils import join_truncated
 from edge.trust import host_access
 from node.containers import podman_api, stored_volumes
@@ -42,13 +48,37 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
         for e in known
         if call.may_access(calls.workload_to_authorize_volume(context, e))
     )
+    copies = context.copies().list_copies() if context.copies and context.has_copies() else ()
+    for copy in copies:
+        wanted = VolumeRequest(deployment=copy.deployment, volume=copy.volume)
+        if call.may_access(calls.workload_to_authorize_volume(context, wanted)):
+            # A replica that waits for its data has no volume of its own yet.
+            others = (
+                e
+                for e in volumes
+                if wanted in existing or (e.deployment, e.volume) != (copy.deployment, copy.volume)
+            )
+            volumes = (*others, copy)
     await stream.send(msgspec.json.encode(VolumeListing(volumes=volumes)))
+
+
+async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
+    """Make this device's version of a replicated volume the original."""
+    assert call.context.copies is not None  # noqa: S101 - the daemon provides it
+    await stream.send(
+        call.context.copies().promote(call.decode_body(PromoteVolumeRequest)).encode()
+    )
 
 
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
     """Remove an unused volume; a job's volume is in use between its runs too."""
     request, context = call.decode_body(VolumeRequest), call.context
-    if slots := _slots(context, request, await helper_containers.list_podman_volumes(context)):
+    inventory = await helper_containers.list_podman_volumes(context)
+    is_stored = inventory.podman_volume_name(request.deployment, request.volume) in inventory.podman
+    may_be_copy = not is_stored and context.has_copies()
+    if may_be_copy and context.copies and await context.copies().delete_copy(request):
+        return
+    if slots := _slots(context, request, inventory):
         raise ConfigError(f"cannot remove {request.title}: it is in use by {join_truncated(slots)}")
     await helper_containers.remove_stale_helper_containers(context)
     # Without force, so Podman also refuses while any container mounts it.

@@ -60,6 +60,20 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
     await copy_handler.send_archive(folder_tar.stream_folder(path), stream)
 
 
+async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
+    """Send a crash-consistent archive of a volume, from a snapshot if replicas may write to it."""
+    request, context = call.decode_body(VolumeRequest), call.context
+    path = await helper_containers.volume_path(context, request)
+    if path is None or not (users := await volume_admin.volume_users(context, request)):
+        await save_volume(call, stream)
+        if await volume_admin.volume_users(context, request):
+            raise ConfigError(f"cannot back up {request.title}: a replica has started meanwhile")
+        return
+    assert context.copies is not None  # noqa: S101 - the daemon provides it
+    async with context.copies().snapshot(path, users) as snapshot:
+        await copy_handler.send_archive(folder_tar.stream_folder(snapshot), stream)
+
+
 async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
     """Extract an archive with its owners into a volume, which is created if it is missing.
 

@@ -403,7 +403,7 @@ def test_port_conflict_names_the_other_replica():
 
 def test_replica_that_is_stopped_for_a_reboot_is_not_healthy():
     device = ready(a_replica())
-    stopped = list(desired_replicas.stop_for_reboot([a_replica()], frozenset({a_replica().slot})))
+    stopped = list(desired_replicas.stop_replicas([a_replica()], {a_replica().slot: "reboot"}))
     assert kinds(device.plan(stopped)) == [Stop]
     (status,) = device.settle(stopped).statuses
     assert (status.state, status.healthy) == ("waiting", False)

@@ -1,0 +1,79 @@
+"""The operator's commands for copies: list, remove, promote, and back up a volume in use."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import AbstractAsyncContextManager, suppress
+from pathlib import Path
+
+import msgspec
+
+from edge import files
+from edge.errors import ConfigError, EdgeError
+from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, VolumeRequest
+from node.replication.activation import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
+from node.replication.service import ReplicationService
+
+DELETE_TIMEOUT, POLL_INTERVAL = 50.0, 0.1
+
+
+class CopyCommands:
+    """Implements `node.remote.call.Copies`."""
+
+    def __init__(self, service: ReplicationService) -> None:
+        self._service, self._coordinator = service, service.coordinator
+
+    def list_copies(self) -> Iterator[ListedVolume]:
+        """Yield each volume of this device's copies."""
+        now = self._coordinator.loop.clock()
+        for name, record in sorted(self._coordinator.records.items()):
+            if record.role != "copy" or name not in self._coordinator.machines:
+                continue
+            rules = self._coordinator.machines[name].standby
+            age = (
+                max(0.0, now - rules.taken_at)
+                if rules.copy and rules.taken_at is not None
+                else None
+            )
+            for volume in (
+                [e.name for e in rules.copy.volumes] if rules.copy else record.unit.volumes
+            ):
+                yield ListedVolume(
+                    deployment=record.unit.deployment, volume=volume, is_copy=True, age=age
+                )
+
+    async def delete_copy(self, volume: VolumeRequest) -> bool:
+        """Delete the copy that contains a volume; return False if there is none."""
+        if not self._coordinator.delete_copy(volume.deployment, volume.volume):
+            return False
+        inputs = self._coordinator.find_unit(volume.deployment, volume.volume)
+        machine = self._coordinator.machines[inputs.unit.id] if inputs else None
+        with suppress(TimeoutError):
+            async with asyncio.timeout(DELETE_TIMEOUT):
+                while machine and machine.order is not None:  # noqa: ASYNC110 - it has no event
+                    await asyncio.sleep(POLL_INTERVAL)
+        if machine and (machine.order or machine.standby.copy):
+            raise ConfigError(f"cannot remove {volume.title} yet; see `edgectl volumes`")
+        return True
+
+    def promote(self, request: PromoteVolumeRequest) -> str:
+        """Make this device's version the original; return a line for the user."""
+        return self._coordinator.promote(
+            request.deployment, request.volume, allow_empty=request.allow_empty
+        )
+
+    def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
+        return self._service.snapshot(folder, slots)
+
+    def answer_local_promotion(self, run: Path) -> None:
+        """Handle the request that `edge-node promote` has left in the run folder."""
+        with suppress(EdgeError, msgspec.MsgspecError):
+            content = files.read(run / PROMOTE_REQUEST_FILE, at_most=4096) or b""
+            files.remove(run / PROMOTE_REQUEST_FILE)
+            try:
+                reply = (
+                    True,
+                    self.promote(msgspec.json.decode(content, type=PromoteVolumeRequest)),
+                )
+            except ConfigError as error:
+                reply = (False, str(error))
+            files.write(run / PROMOTE_REPLY_FILE, msgspec.json.encode(reply))

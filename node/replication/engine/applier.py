@@ -1,0 +1,163 @@
+"""Applies operations to a copy's folder. No path is ever resolved through a symbolic link."""
+
+import ctypes
+import os
+import shutil
+import stat
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from types import TracebackType
+from typing import Self, assert_never
+
+from node.replication.engine import reading
+from node.replication.engine.operations import (
+    Attributes,
+    Delete,
+    Operation,
+    Put,
+    SetAttributes,
+    Shape,
+    Write,
+)
+
+FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+FILE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+MAX_SINGLE_SYNCS = 64
+"""With more changed entries than this, syncing the whole file system is faster."""
+
+
+class Applier:
+    """Changes one folder tree. Methods raise `OSError`.
+
+    When a journal is applied again, an entry may already have the type that a later operation gives
+    it. Each operation therefore replaces whatever is in its way.
+    """
+
+    def __init__(self, folder: Path) -> None:
+        self._root = os.open(folder, FOLDER_FLAGS)
+        self._parent: tuple[bytes, int] = (b"", os.dup(self._root))
+        self._touched: set[bytes] = set()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        os.close(self._parent[1])
+        os.close(self._root)
+
+    def apply(self, batch: Iterable[Operation]) -> None:
+        """Apply operations that have passed `check_operation`."""
+        for operation in batch:
+            folder, _, name = operation.path.rpartition(b"/")
+            parent = self._open_parent(folder)
+            if len(self._touched) <= MAX_SINGLE_SYNCS:
+                self._touched |= {folder, operation.path}
+            match operation:
+                case Put(shape=shape):
+                    _put(parent, name, shape)
+                case Write(offset=offset, data=data):
+                    _write(parent, name, offset, data)
+                case SetAttributes(attributes=attributes):
+                    _set_attributes(parent, name, attributes)
+                case Delete():
+                    _remove_unless(parent, name, "")
+                case _:
+                    assert_never(operation)
+
+    def sync(self) -> None:
+        """Make the applied operations durable."""
+        if len(self._touched) > MAX_SINGLE_SYNCS:
+            self.sync_file_system()
+            return
+        for path in self._touched:
+            self._sync_entry(path)
+
+    def sync_file_system(self) -> None:
+        """Make everything in the folder durable, whichever process wrote it."""
+        if ctypes.CDLL(None, use_errno=True).syncfs(self._root):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+
+    def _sync_entry(self, path: bytes) -> None:
+        descriptor = os.dup(self._root)
+        try:
+            for name in filter(None, path.split(b"/")):
+                if _kind(descriptor, name) not in {"folder", "file"}:
+                    return  # it was deleted, or it is synced with its folder
+                child = os.open(name, reading.OPEN_FLAGS, dir_fd=descriptor)
+                os.close(descriptor)
+                descriptor = child
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def _open_parent(self, folder: bytes) -> int:
+        """Return a folder's descriptor. It stays open, because its entries usually follow."""
+        if folder != self._parent[0]:
+            os.close(self._parent[1])
+            self._parent = (b"", os.dup(self._root))
+            for name in filter(None, folder.split(b"/")):
+                path, descriptor = self._parent
+                _put(descriptor, name, Shape("folder"))
+                child = os.open(name, FOLDER_FLAGS, dir_fd=descriptor)
+                os.close(descriptor)
+                self._parent = (path + b"/" + name if path else name, child)
+        return self._parent[1]
+
+
+def _kind(parent: int, name: bytes) -> str:
+    """Return an entry's kind, or "" if there is no such entry."""
+    try:
+        return reading.KINDS.get(stat.S_IFMT(os.lstat(name, dir_fd=parent).st_mode), "other")
+    except (FileNotFoundError, NotADirectoryError):
+        return ""
+
+
+def _remove_unless(parent: int, name: bytes, kept_kind: str) -> None:
+    kind = _kind(parent, name)
+    if kind == "folder" != kept_kind:
+        shutil.rmtree(os.fsdecode(name), dir_fd=parent)
+    elif kind not in {"", kept_kind}:
+        os.unlink(name, dir_fd=parent)
+
+
+def _put(parent: int, name: bytes, shape: Shape) -> None:
+    _remove_unless(parent, name, "" if shape.kind == "link" else shape.kind)
+    if shape.kind == "file":
+        descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
+        try:
+            os.ftruncate(descriptor, shape.size)
+        finally:
+            os.close(descriptor)
+    elif shape.kind == "link":
+        os.symlink(shape.target, name, dir_fd=parent)
+    else:
+        with suppress(FileExistsError):
+            (os.mkdir if shape.kind == "folder" else os.mkfifo)(name, 0o700, dir_fd=parent)
+
+
+def _write(parent: int, name: bytes, offset: int, data: bytes) -> None:
+    _remove_unless(parent, name, "file")
+    descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
+    try:
+        written = 0
+        while written < len(data):
+            written += os.pwrite(descriptor, data[written:], offset + written)
+    finally:
+        os.close(descriptor)
+
+
+def _set_attributes(parent: int, name: bytes, attributes: Attributes) -> None:
+    if not (kind := _kind(parent, name)):
+        return  # a later operation has deleted it
+    os.chown(name, attributes.uid, attributes.gid, dir_fd=parent, follow_symlinks=False)
+    if kind != "link":
+        allowed = 0o7777 if kind == "folder" else 0o1777  # a peer must not plant a set-ID program
+        os.chmod(name, attributes.mode & allowed, dir_fd=parent)
+    times = (attributes.mtime_ns, attributes.mtime_ns)
+    os.utime(name, ns=times, dir_fd=parent, follow_symlinks=False)

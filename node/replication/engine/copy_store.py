@@ -1,0 +1,198 @@
+"""A standby's copy of one unit, which is a complete snapshot before and after any power cut.
+
+A sync is written to a journal, which is synced and then renamed. Only then is it applied. After a
+power cut, a renamed journal is applied again and any other is dropped. The first sync needs no
+journal, because the copy does not count until `SNAPSHOT_FILE` exists.
+"""
+
+import errno
+import hashlib
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+import msgspec
+
+from edge import files
+from edge.errors import StoreError, WireError
+from edge.units import MIB
+from node.device import checksum
+from node.replication.engine import operations, reading
+from node.replication.engine.applier import FOLDER_FLAGS, Applier
+from node.replication.engine.jobs import DATA_FOLDER
+from node.replication.engine.operations import BATCH_MAX_BYTES, ListingItem, Operation
+from node.replication.models import Snapshot
+
+SNAPSHOT_FILE, JOURNAL_FILE, PARTIAL_JOURNAL_FILE = "snapshot.json", "journal", "journal.partial"
+LENGTH_BYTES, CHECKSUM_BYTES = 4, 32
+RESERVED_BYTES = 256 * MIB
+"""The disk space that a copy always leaves free for the device's own workloads."""
+
+
+class JournalWriter:
+    """Writes a journal: batches, the snapshot, each with its length, and a checksum of all."""
+
+    def __init__(self, path: Path) -> None:
+        self._file, self._checksum = path.open("wb"), hashlib.sha256()
+        self.growth = 0
+        """The most bytes by which applying the journal can enlarge the copy."""
+
+    def append(self, record: bytes) -> None:
+        framed = len(record).to_bytes(LENGTH_BYTES) + record
+        self._checksum.update(framed)
+        self._file.write(framed)
+
+    def finish(self, snapshot: Snapshot) -> None:
+        """Complete the journal, and make it durable."""
+        self.append(msgspec.json.encode(snapshot))
+        self._file.write(self._checksum.digest())
+        self._file.flush()
+        os.fsync(self._file.fileno())
+        self.close()
+
+    def close(self) -> None:
+        with suppress(OSError):  # on a full disk the buffer is dropped
+            self._file.close()
+
+
+class CopyStore:
+    """The folder of one copy. Methods raise `OSError` or `StoreError`."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.data = folder, folder / DATA_FOLDER
+        self.snapshot: Snapshot | None = None
+        """What the copy contains; None while it is incomplete."""
+        self._journal: JournalWriter | None = None
+
+    @property
+    def has_pending_changes(self) -> bool:
+        """Return whether changes were received that no snapshot includes yet."""
+        return self.snapshot is None or self._journal is not None
+
+    def recover(self) -> None:
+        """Finish or drop an interrupted sync, and read the snapshot."""
+        self.drop_journal()
+        self.snapshot = None
+        if (self.folder / JOURNAL_FILE).exists():
+            self._apply_journal()
+        with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
+            content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
+            if content and self.data.is_dir():
+                self.snapshot = msgspec.json.decode(content, type=Snapshot)
+        if self.snapshot is None and (self.folder / SNAPSHOT_FILE).exists():
+            self.set_snapshot(None)
+
+    def listing(self) -> Iterator[ListingItem]:
+        """Yield the copy's entries and block digests."""
+        files.make_folder(self.data)
+        descriptor = os.open(self.data, FOLDER_FLAGS)
+        try:
+            yield from reading.list_copy(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def receive(self, encoded: bytes, batch: list[Operation]) -> None:
+        """Store a batch of changes, given both as received and decoded."""
+        size = sum(map(operations.encoded_size, batch))
+        require_space(self.folder, size + (self._journal.growth if self._journal else 0))
+        if self.snapshot is None:
+            with Applier(self.data) as applier:
+                applier.apply(batch)
+            return
+        self._journal = self._journal or JournalWriter(self.folder / PARTIAL_JOURNAL_FILE)
+        self._journal.append(encoded)
+        self._journal.growth += size
+
+    def flush(self) -> None:
+        """Write an incomplete copy to disk now, so that its commit is quick."""
+        if self.snapshot is None:
+            with Applier(self.data) as applier:
+                applier.sync_file_system()
+
+    def commit(self, snapshot: Snapshot) -> None:
+        """Make the received changes part of the copy, all or none."""
+        if self._journal is None:
+            self.flush()
+            self.set_snapshot(snapshot)
+            return
+        self._journal.finish(snapshot)
+        self._journal = None
+        (self.folder / PARTIAL_JOURNAL_FILE).rename(self.folder / JOURNAL_FILE)
+        files.sync_folder(self.folder)
+        self._apply_journal()
+        if self.snapshot is None:
+            raise StoreError("the journal was damaged; the copy is made again")
+
+    def set_snapshot(self, snapshot: Snapshot | None) -> None:
+        """Record what the copy contains, or with None that it is incomplete."""
+        self.snapshot = None
+        if snapshot is None:
+            files.remove(self.folder / SNAPSHOT_FILE)
+        else:
+            checksum.write(self.folder / SNAPSHOT_FILE, msgspec.json.encode(snapshot))
+        self.snapshot = snapshot
+
+    def drop_journal(self) -> None:
+        """Discard the changes that were received but not committed."""
+        if self._journal is not None:
+            self._journal.close()
+            self._journal = None
+        (self.folder / PARTIAL_JOURNAL_FILE).unlink(missing_ok=True)
+
+    def delete(self) -> None:
+        """Delete the copy. It stops counting before its first file is gone."""
+        self.drop_journal()
+        if self.folder.exists():
+            files.remove(self.folder / JOURNAL_FILE)
+            self.set_snapshot(None)
+            shutil.rmtree(self.folder)
+
+    def _apply_journal(self) -> None:
+        """Apply the complete journal. If it is damaged, the copy becomes incomplete."""
+        self.snapshot = snapshot = None
+        with (self.folder / JOURNAL_FILE).open("rb") as file:
+            try:
+                snapshot = _replay(file, self.data)
+            except OSError as error:
+                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                    raise  # it is applied when there is space again
+            except (WireError, msgspec.MsgspecError):
+                pass
+        self.set_snapshot(snapshot)
+        files.remove(self.folder / JOURNAL_FILE)
+
+
+def require_space(folder: Path, size: int) -> None:
+    """Raise `StoreError` unless ``size`` more bytes leave `RESERVED_BYTES` free."""
+    if (free := shutil.disk_usage(folder).free) < size + RESERVED_BYTES:
+        reserved = f"a copy leaves {RESERVED_BYTES // MIB} MiB free"
+        raise StoreError(f"not enough disk space: {free // MIB} MiB are free, and {reserved}")
+
+
+def _replay(file: BinaryIO, folder: Path) -> Snapshot:
+    """Verify a journal, apply it durably, and return its snapshot."""
+    digest, count = hashlib.sha256(), 0
+    for record in _records(file):
+        digest.update(len(record).to_bytes(LENGTH_BYTES) + record)
+        count += 1
+    if file.read() != digest.digest() or not count:
+        raise WireError("the journal's checksum is wrong")
+    records = _records(file)
+    with Applier(folder) as applier:
+        for _ in range(count - 1):
+            applier.apply(operations.decode_batch(next(records), operations.OPERATIONS_DECODER))
+        applier.sync()
+    return msgspec.json.decode(next(records), type=Snapshot)
+
+
+def _records(file: BinaryIO) -> Iterator[bytes]:
+    end = file.seek(0, os.SEEK_END) - CHECKSUM_BYTES
+    file.seek(0)
+    while file.tell() < end:
+        length = int.from_bytes(file.read(LENGTH_BYTES))
+        if length > BATCH_MAX_BYTES:
+            raise WireError("a record of the journal is too long")
+        yield file.read(length)

@@ -1,0 +1,123 @@
+"""The sender's record of what a copy contains, so that a sync reads only the changed files.
+
+It is a scratch SQLite database, which keeps memory use independent of the volume's size. It is
+never synced to disk: after any failure or restart, the receiver lists its copy again.
+"""
+
+import os
+import shutil
+import sqlite3
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from edge.units import MIB
+from node.replication.engine.operations import (
+    BLOCK_BYTES,
+    CHUNK_BYTES,
+    DIGEST_BYTES,
+    Attributes,
+    Digests,
+    ListingItem,
+    Put,
+    Shape,
+)
+
+MIN_FREE_BYTES = 128 * MIB
+"""With less free disk space the index stays in memory, so that a full device can be drained."""
+SCHEMA = """
+PRAGMA journal_mode = OFF;
+PRAGMA synchronous = OFF;
+PRAGMA locking_mode = EXCLUSIVE;
+CREATE TABLE entries (
+    folder BLOB, name BLOB, shape BLOB, attributes BLOB, stamp TEXT, PRIMARY KEY (folder, name)
+) WITHOUT ROWID;
+CREATE TABLE chunks (path BLOB, chunk INTEGER, digests BLOB, PRIMARY KEY (path, chunk));
+"""
+
+
+class IndexEntry(NamedTuple):
+    """A folder entry as the copy has it; shape and attributes are encoded."""
+
+    shape: bytes
+    attributes: bytes
+    stamp: str
+    """The original's inode and times when it was read; "" if it must be read again."""
+
+
+class CopyIndex:
+    """The entries and block digests of one copy. Methods raise `sqlite3.Error`."""
+
+    def __init__(self, folder: Path) -> None:
+        """Create an empty index, in a file of ``folder`` that is deleted at once."""
+        has_room = folder.is_dir() and shutil.disk_usage(folder).free >= MIN_FREE_BYTES
+        path = folder / f"index-{os.urandom(8).hex()}"
+        self._db = sqlite3.connect(path if has_room else ":memory:", check_same_thread=False)
+        try:
+            self._db.executescript(SCHEMA)
+        finally:
+            path.unlink(missing_ok=True)
+
+    def close(self) -> None:
+        self._db.close()
+
+    def entries(self, folder: bytes) -> dict[bytes, IndexEntry]:
+        """Return the entries of one folder by name."""
+        query = "SELECT name, shape, attributes, stamp FROM entries WHERE folder = ?"
+        return {row[0]: IndexEntry(*row[1:]) for row in self._db.execute(query, (folder,))}
+
+    def set_entry(self, path: bytes, entry: IndexEntry) -> None:
+        folder, _, name = path.rpartition(b"/")
+        self._db.execute("REPLACE INTO entries VALUES (?, ?, ?, ?, ?)", (folder, name, *entry))
+
+    def delete(self, path: bytes) -> None:
+        """Forget an entry and everything below it."""
+        folder, _, name = path.rpartition(b"/")
+        below = (path, path + b"/", path + b"0")  # "0" is the byte after "/"
+        execute = self._db.execute
+        execute("DELETE FROM entries WHERE folder = ? AND name = ?", (folder, name))
+        execute("DELETE FROM entries WHERE folder = ? OR (folder >= ? AND folder < ?)", below)
+        execute("DELETE FROM chunks WHERE path = ? OR (path >= ? AND path < ?)", below)
+
+    def digests(self, path: bytes, chunk: int) -> bytes:
+        """Return the block digests of a chunk; b"" for a hole."""
+        query = "SELECT digests FROM chunks WHERE path = ? AND chunk = ?"
+        row = self._db.execute(query, (path, chunk)).fetchone()
+        return bytes(row[0]) if row else b""
+
+    def set_digests(self, path: bytes, chunk: int, digests: bytes) -> None:
+        self._db.execute("REPLACE INTO chunks VALUES (?, ?, ?)", (path, chunk, digests))
+
+    def chunks(self, path: bytes, start: int, end: int) -> Iterator[int]:
+        """Yield the numbers of a file's stored chunks in a range."""
+        query = "SELECT min(chunk) FROM chunks WHERE path = ? AND chunk >= ? AND chunk < ?"
+        while (chunk := self._db.execute(query, (path, start, end)).fetchone()[0]) is not None:
+            yield chunk
+            start = chunk + 1
+
+    def truncate(self, path: bytes, size: int) -> None:
+        """Forget a file's blocks beyond its new size."""
+        chunk, rest = divmod(size, CHUNK_BYTES)
+        kept = self.digests(path, chunk)[: -(-rest // BLOCK_BYTES) * DIGEST_BYTES]
+        self._db.execute("DELETE FROM chunks WHERE path = ? AND chunk >= ?", (path, chunk))
+        if kept:
+            self.set_digests(path, chunk, kept)
+
+    def add_listing(self, items: Iterable[ListingItem]) -> None:
+        """Record a part of the receiver's listing of its copy."""
+        for item in items:
+            if isinstance(item, Digests):
+                self.set_digests(item.path, item.chunk, item.digests)
+            elif isinstance(item, Put):
+                self.set_entry(item.path, IndexEntry(encode(item.shape), b"", ""))
+            else:
+                folder, _, name = item.path.rpartition(b"/")
+                update = "UPDATE entries SET attributes = ? WHERE folder = ? AND name = ?"
+                self._db.execute(update, (encode(item.attributes), folder, name))
+
+
+def encode(value: Shape | Attributes) -> bytes:
+    """Encode a value for an `IndexEntry`."""
+    return msgspec.msgpack.encode(value)

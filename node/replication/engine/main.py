@@ -1,0 +1,191 @@
+"""The replication process: the only part of Tutti that may write to volumes directly.
+
+`edge-replication.service` runs it when the daemon connects to its socket. Without systemd, the
+daemon starts it with a socket as standard input. It runs each job in a thread, and exits when the
+daemon closes the connection; every job may be interrupted at any point.
+
+Usage: ``python -m node.replication.engine.main RUN_FOLDER [--resume]``
+"""
+
+import fcntl
+import os
+import select
+import shutil
+import socket
+import sqlite3
+import sys
+import threading
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import assert_never
+
+import msgspec
+from msgspec import Struct, field
+
+from edge import files
+from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
+from node.replication.engine import copy_store, freezer, jobs, operations, transfer
+from node.replication.engine.applier import Applier
+from node.replication.engine.copy_store import CopyStore
+from node.replication.engine.index import CopyIndex
+from node.replication.engine.jobs import JobResult, PauseNotice, Request
+from node.replication.engine.operations import Operation
+from node.replication.engine.snapshots import SnapshotTaker
+from node.replication.engine.transfer import ReceiverState, Sender, SenderState
+
+SYSTEMD_SOCKET = 3
+"""The descriptor of the listening socket under systemd."""
+
+
+class UnitState(Struct):
+    """What the process remembers about one unit between jobs."""
+
+    copy: ReceiverState
+    senders: dict[str, SenderState] = field(default_factory=dict)
+    lock: threading.Lock = field(default_factory=threading.Lock)
+
+
+class JobRunner:
+    """Runs one job, and sends its replies to the daemon."""
+
+    def __init__(
+        self, request: Request, state: UnitState, sockets: list[socket.socket], notes: Path
+    ) -> None:
+        self._job, self._store, self._state = request.job, Path(request.store), state
+        self._sockets, self._notes = sockets, notes
+
+    def run(self) -> None:
+        with ExitStack() as stack:
+            for each in self._sockets:
+                stack.enter_context(each)
+            stack.enter_context(self._state.lock)
+            try:
+                result = self._perform()
+            except (OSError, EdgeError, sqlite3.Error, OverflowError) as error:
+                is_remote = isinstance(error, Unreachable | WireError | ConnectionError)
+                result = JobResult(problem=transfer.describe_error(error), is_remote=is_remote)
+            self._reply(msgspec.structs.replace(result, snapshot=self._state.copy.store.snapshot))
+
+    def _perform(self) -> JobResult:
+        job, state = self._job, self._state
+        if isinstance(job, jobs.SendJob):
+            with suppress(EdgeError):  # a device with a full disk can still send
+                files.make_folder(self._store)
+            return Sender(
+                job=job,
+                connection=self._sockets[1],
+                state=state.senders.setdefault(job.peer, SenderState()),
+                folder=self._store,
+                notes=self._notes,
+                check=self._check,
+                on_pause=self._notify_pause,
+            ).run()
+        if isinstance(job, jobs.ReceiveJob):
+            return transfer.receive(job, self._sockets[1], state.copy)
+        if isinstance(job, jobs.BackupJob):
+            return self._back_up(job)
+        state.copy.token = b""
+        self._maintain(job, state.copy.store)
+        return JobResult()
+
+    def _maintain(
+        self, job: jobs.InspectJob | jobs.RenameJob | jobs.MarkJob | jobs.DeleteJob, copy: CopyStore
+    ) -> None:
+        match job:
+            case jobs.InspectJob():
+                copy.recover()
+            case jobs.RenameJob(source, target):
+                _rename(Path(source), Path(target))
+            case jobs.MarkJob(snapshot):
+                files.make_folder(copy.data)
+                copy.set_snapshot(snapshot)
+            case jobs.DeleteJob():
+                copy.delete()
+                while self._state.senders:
+                    self._state.senders.popitem()[1].clear()
+            case _:
+                assert_never(job)
+
+    def _back_up(self, job: jobs.BackupJob) -> JobResult:
+        copy, controls = self._state.copy.store, freezer.find_controls(job.writers)
+        files.make_folder(copy.data)
+        index = CopyIndex(self._store)
+        with ExitStack() as stack:
+            stack.callback(index.close)
+            applier = stack.enter_context(Applier(copy.data))
+
+            def emit(batch: list[Operation]) -> None:
+                copy_store.require_space(copy.data, sum(map(operations.encoded_size, batch)))
+                applier.apply(batch)
+
+            taker = SnapshotTaker(
+                index=index,
+                volumes=job.volumes,
+                emit=emit,
+                check=self._check,
+                on_pause=self._notify_pause,
+                notes=self._notes,
+            )
+            taker.precopy()
+            taker.finish_paused(controls)
+        return taker.result(is_committed=True)
+
+    def _check(self) -> None:
+        """Raise if the daemon has cancelled the job, which it does by closing its socket."""
+        if select.select(self._sockets[:1], [], [], 0)[0]:
+            raise TemporaryError("cancelled")
+
+    def _notify_pause(self, is_paused: bool) -> None:
+        self._reply(PauseNotice(is_paused))
+
+    def _reply(self, message: PauseNotice | JobResult) -> None:
+        with suppress(OSError):  # the daemon has exited
+            self._sockets[0].send(msgspec.msgpack.encode(message))
+
+
+def _rename(source: Path, target: Path) -> None:
+    if source.exists():
+        source.rename(target)
+    for folder in (target.parent, source.parent):
+        if folder.exists():
+            files.sync_folder(folder)
+
+
+def serve(daemon: socket.socket, notes: Path) -> None:
+    """Start the daemon's jobs until it closes the connection."""
+    states: dict[Path, UnitState] = {}
+    stores: set[str] = set()
+    while True:
+        message, descriptors, _, _ = socket.recv_fds(daemon, jobs.MESSAGE_MAX_BYTES, 2)
+        if not message:
+            return
+        request = msgspec.msgpack.decode(message, type=Request)
+        if request.store not in stores:  # backups that an earlier process left
+            shutil.rmtree(Path(request.store, jobs.BACKUPS_FOLDER), ignore_errors=True)
+            stores.add(request.store)
+        folder = Path(request.store, request.name)
+        state = states.setdefault(folder, UnitState(ReceiverState(CopyStore(folder))))
+        sockets = [socket.socket(fileno=each) for each in descriptors]
+        threading.Thread(target=JobRunner(request, state, sockets, notes).run, daemon=True).start()
+
+
+def main() -> None:
+    """Serve one daemon. With ``--resume``, only resume the containers that are still paused."""
+    notes = Path(sys.argv[1])
+    files.make_folder(notes)
+    with (notes / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # the previous daemon's process may still be exiting
+        freezer.resume_all(notes)
+        if "--resume" in sys.argv:
+            return
+        is_activated = os.environ.get("LISTEN_PID") == str(os.getpid())
+        daemon = socket.socket(fileno=SYSTEMD_SOCKET if is_activated else 0)
+        daemon = daemon.accept()[0] if is_activated else daemon
+        with suppress(ConnectionError):
+            serve(daemon, notes)
+    # This ends all threads first, so that none can pause a container afterwards.
+    os.execv(sys.executable, [*sys.orig_argv, "--resume"])  # noqa: S606
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,143 @@
+"""The changes that turn one state of a folder into another.
+
+Each operation sets a final value, so a list of them can be applied again from its start after a
+power cut. Paths are bytes, begin with a volume's name, and never lead through a symbolic link.
+"""
+
+import hashlib
+import zlib
+from collections.abc import Collection, Sequence
+from typing import Annotated, Literal, TypeVar
+
+import msgspec
+from msgspec import Meta, Struct
+
+from edge.errors import WireError
+from edge.units import MIB
+
+BLOCK_BYTES, CHUNK_BYTES, DIGEST_BYTES = 4096, MIB, 16
+"""Blocks are compared one by one. A chunk is the part of a file that is read at once."""
+BATCH_MAX_BYTES = 4 * MIB
+MAX_DEPTH, NAME_MAX_BYTES = 200, 255
+ZERO_BLOCK, ZERO_DIGEST = bytes(BLOCK_BYTES), bytes(DIGEST_BYTES)
+"""A block of zeros has the same digest as a hole, so sparse files stay sparse."""
+
+Kind = Literal["folder", "file", "link", "fifo"]
+Offset = Annotated[int, Meta(ge=0, lt=1 << 60)]
+OwnerId = Annotated[int, Meta(ge=0, lt=(1 << 32) - 1)]
+ItemT = TypeVar("ItemT")
+
+
+class Shape(Struct, frozen=True, array_like=True):
+    """A folder entry's type, with a file's size or a link's target."""
+
+    kind: Kind
+    size: Offset = 0
+    target: Annotated[bytes, Meta(max_length=4095)] = b""
+
+
+class Attributes(Struct, frozen=True, array_like=True):
+    """A folder entry's owner, permissions and modification time."""
+
+    uid: OwnerId
+    gid: OwnerId
+    mode: Annotated[int, Meta(ge=0, le=0o7777)]
+    mtime_ns: Annotated[int, Meta(ge=-(1 << 63), le=(1 << 63) - 1)]
+
+
+class _Operation(Struct, frozen=True, array_like=True):
+    path: bytes
+
+
+class Put(_Operation, frozen=True, tag=0):
+    """Create an entry in place of anything of another type, or resize a file."""
+
+    shape: Shape
+
+
+class Write(_Operation, frozen=True, tag=1):
+    """Overwrite a part of a file."""
+
+    offset: Offset
+    data: bytes
+
+
+class SetAttributes(_Operation, frozen=True, tag=2):
+    """Follows all other operations on an entry, which would change its time."""
+
+    attributes: Attributes
+
+
+class Delete(_Operation, frozen=True, tag=3):
+    """Remove an entry with everything below it."""
+
+
+class Digests(_Operation, frozen=True, tag=4):
+    """The block digests of one chunk. Only a listing of a copy has these, in place of `Write`."""
+
+    chunk: Offset
+    digests: Annotated[bytes, Meta(max_length=CHUNK_BYTES // BLOCK_BYTES * DIGEST_BYTES)]
+
+
+Operation = Put | Write | SetAttributes | Delete
+ListingItem = Put | SetAttributes | Digests
+OPERATIONS_DECODER = msgspec.msgpack.Decoder(list[Operation])
+LISTING_DECODER = msgspec.msgpack.Decoder(list[ListingItem])
+_ZERO_HASH = hashlib.sha256(ZERO_BLOCK).digest()
+
+
+def block_digests(data: bytes) -> bytes:
+    """Return the digests of a chunk's blocks; the last block is padded with zeros."""
+    view, sha256 = memoryview(data + ZERO_BLOCK[: -len(data) % BLOCK_BYTES]), hashlib.sha256
+    hashes = (
+        sha256(view[at : at + BLOCK_BYTES]).digest() for at in range(0, len(view), BLOCK_BYTES)
+    )
+    return b"".join(ZERO_DIGEST if each == _ZERO_HASH else each[:DIGEST_BYTES] for each in hashes)
+
+
+def changed_ranges(old: bytes, new: bytes) -> list[tuple[int, int]]:
+    """Return the byte ranges of a chunk whose digests differ. Missing old blocks are zeros."""
+    old, ranges = old.ljust(len(new), b"\0"), list[tuple[int, int]]()
+    for at in range(0, len(new), DIGEST_BYTES):
+        if old[at : at + DIGEST_BYTES] != new[at : at + DIGEST_BYTES]:
+            start = at // DIGEST_BYTES * BLOCK_BYTES
+            is_adjacent = ranges and ranges[-1][1] == start
+            ranges.append((ranges.pop()[0] if is_adjacent else start, start + BLOCK_BYTES))
+    return ranges
+
+
+def encoded_size(item: Operation | ListingItem) -> int:
+    """Return an upper bound for the size of an encoded item."""
+    match item:
+        case Write(data=content) | Digests(digests=content) | Put(shape=Shape(target=content)):
+            return 64 + len(item.path) + len(content)
+    return 64 + len(item.path)
+
+
+def encode_batch(items: Sequence[Operation | ListingItem]) -> bytes:
+    """Encode and compress some items."""
+    return zlib.compress(msgspec.msgpack.encode(items), 1)
+
+
+def decode_batch(data: bytes, decoder: msgspec.msgpack.Decoder[list[ItemT]]) -> list[ItemT]:
+    """Decode a batch; raise `WireError` if it is malformed or too large."""
+    try:
+        return decoder.decode(zlib.decompressobj().decompress(data, BATCH_MAX_BYTES))
+    except (zlib.error, msgspec.MsgspecError, UnicodeError) as error:
+        raise WireError(f"cannot decode the changes: {error}") from error
+
+
+def check_operation(operation: Operation, volumes: Collection[bytes]) -> None:
+    """Raise `WireError` unless an operation stays inside these volumes."""
+    names = operation.path.split(b"/")
+    is_valid = len(names) <= MAX_DEPTH and not any(
+        name in {b"", b".", b".."} or b"\0" in name or len(name) > NAME_MAX_BYTES for name in names
+    )
+    if isinstance(operation, Put):
+        shape = operation.shape
+        is_valid &= len(names) > 1 or shape.kind == "folder"
+        is_valid &= shape.kind != "link" or (bool(shape.target) and b"\0" not in shape.target)
+    elif isinstance(operation, Write):
+        is_valid &= len(names) > 1
+    if not is_valid or not (names[0] in volumes or isinstance(operation, Delete)):
+        raise WireError(f"cannot apply a change to {operation.path[:200]!r}: invalid path")

@@ -1,0 +1,128 @@
+"""Reads folders and files without following links, while a container may be changing them."""
+
+import errno
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from edge.errors import StoreError
+from node.replication.engine import operations
+from node.replication.engine.operations import (
+    CHUNK_BYTES,
+    MAX_DEPTH,
+    Attributes,
+    Digests,
+    Kind,
+    ListingItem,
+    Put,
+    SetAttributes,
+    Shape,
+)
+
+OPEN_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC | os.O_NOATIME
+KINDS: dict[int, Kind] = {
+    stat.S_IFDIR: "folder",
+    stat.S_IFREG: "file",
+    stat.S_IFLNK: "link",
+    stat.S_IFIFO: "fifo",
+}
+REPLACED_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.EINVAL})
+"""The errors that mean that an entry was removed or replaced since its folder was listed."""
+
+
+@contextmanager
+def open_entry(
+    parent: int | None, name: bytes, listed: os.stat_result
+) -> Iterator[tuple[int, os.stat_result, bytes] | None]:
+    """Yield an entry's descriptor (-1 for a link or FIFO), status and link target.
+
+    Yields None if the entry is gone, or no longer has the type of ``listed``.
+    """
+    kind, descriptor, target = KINDS[stat.S_IFMT(listed.st_mode)], -1, b""
+    try:
+        if kind == "link":
+            target = os.readlink(name, dir_fd=parent)
+        elif kind != "fifo":
+            descriptor = os.open(name, OPEN_FLAGS, dir_fd=parent)
+    except OSError as error:
+        if error.errno not in REPLACED_ERRNOS:
+            raise
+        yield None
+        return
+    if descriptor < 0:
+        yield descriptor, listed, target
+        return
+    try:
+        status = os.fstat(descriptor)
+        is_same = stat.S_IFMT(status.st_mode) == stat.S_IFMT(listed.st_mode)
+        yield (descriptor, status, b"") if is_same else None
+    finally:
+        os.close(descriptor)
+
+
+def list_folder(descriptor: int, path: bytes) -> Iterator[tuple[bytes, os.stat_result]]:
+    """Yield the name and status of each entry; raise `StoreError` if it is nested too deeply."""
+    for name in map(os.fsencode, os.listdir(descriptor)):
+        if path.count(b"/") + 2 > MAX_DEPTH:
+            raise StoreError(f"{display(path)} is nested more than {MAX_DEPTH} folders deep")
+        try:
+            status = os.lstat(name, dir_fd=descriptor)
+        except FileNotFoundError:
+            continue
+        yield name, status
+
+
+def shape_of(status: os.stat_result, target: bytes) -> Shape:
+    kind = KINDS[stat.S_IFMT(status.st_mode)]
+    return Shape(kind, status.st_size if kind == "file" else 0, target)
+
+
+def attributes_of(status: os.stat_result) -> Attributes:
+    return Attributes(
+        status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode), status.st_mtime_ns
+    )
+
+
+def data_chunks(descriptor: int, size: int) -> Iterator[int]:
+    """Yield the numbers of a file's chunks that are not entirely holes."""
+    offset = 0
+    while offset < size:
+        try:
+            offset = os.lseek(descriptor, offset, os.SEEK_DATA)
+        except OSError as error:
+            if error.errno == errno.ENXIO:
+                return
+            raise
+        if offset < size:
+            yield offset // CHUNK_BYTES
+        offset = (offset // CHUNK_BYTES + 1) * CHUNK_BYTES
+
+
+def read_chunk(descriptor: int, chunk: int, size: int) -> bytes:
+    """Return a chunk of a file of ``size`` bytes, with zeros if the file has shrunk since."""
+    length = min(CHUNK_BYTES, size - chunk * CHUNK_BYTES)
+    return os.pread(descriptor, length, chunk * CHUNK_BYTES).ljust(length, b"\0")
+
+
+def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
+    """Yield everything below a folder, with the digests of the files' blocks."""
+    for name, listed in list_folder(descriptor, path):
+        child = path + b"/" + name if path else name
+        with open_entry(descriptor, name, listed) as opened:
+            if opened is None:
+                continue
+            entry, status, target = opened
+            shape = shape_of(status, target)
+            yield Put(child, shape)
+            yield SetAttributes(child, attributes_of(status))
+            if shape.kind == "folder":
+                yield from list_copy(entry, child)
+            for chunk in data_chunks(entry, shape.size):
+                data = read_chunk(entry, chunk, shape.size)
+                yield Digests(child, chunk, operations.block_digests(data))
+
+
+def display(path: bytes) -> str:
+    """Return a path for messages. It may be long, and need not be UTF-8."""
+    return ascii(path[:120].decode(errors="replace"))

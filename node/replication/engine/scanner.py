@@ -1,0 +1,148 @@
+"""One pass over a unit's volumes, which yields what has changed since the index was updated."""
+
+import os
+import stat
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+import msgspec
+
+from edge.errors import StoreError, TemporaryError
+from node.replication.engine import index as copy_index
+from node.replication.engine import operations, reading
+from node.replication.engine.index import CopyIndex, IndexEntry
+from node.replication.engine.operations import (
+    CHUNK_BYTES,
+    Delete,
+    Operation,
+    Put,
+    SetAttributes,
+    Shape,
+    Write,
+)
+
+SETTLE_NS = 1_000_000_000
+"""An entry that changed this recently may change again with the same time, so it is read again."""
+SET_ID_BITS = stat.S_ISUID | stat.S_ISGID
+
+
+class ScanPass:
+    """Compares volumes with an index, and updates the index to match what it yields."""
+
+    def __init__(
+        self, index: CopyIndex, check: Callable[[], None], *, is_frozen: bool = False
+    ) -> None:
+        """``check`` may raise to end the pass. With ``is_frozen``, nothing may write meanwhile."""
+        self._index, self._check = index, check
+        self._frozen_at = time.time_ns() if is_frozen else None
+        self.read_bytes = self.unsettled_bytes = 0
+        self.omitted: dict[str, str] = {}
+        """What is not copied, such as "device files" → the path of one example."""
+
+    def changes(self, volumes: Mapping[str, str]) -> Iterator[Operation]:
+        """Yield the changes of the volumes, given as name → folder."""
+        known = self._index.entries(b"")
+        for name, folder in sorted(volumes.items()):
+            status = os.lstat(folder)
+            if not stat.S_ISDIR(status.st_mode):
+                raise StoreError(f"{folder} is not a folder")
+            path = name.encode()
+            yield from self._entry(None, os.fsencode(folder), path, status, known.pop(path, None))
+        yield from self._delete(known)
+
+    def _folder(self, descriptor: int, path: bytes) -> Iterator[Operation]:
+        known = self._index.entries(path)
+        for name, status in reading.list_folder(descriptor, path):
+            old = known.get(name)
+            if old and old.stamp == _stamp(status) and not stat.S_ISDIR(status.st_mode):
+                del known[name]
+            elif stat.S_IFMT(status.st_mode) in reading.KINDS:
+                known.pop(name, None)
+                yield from self._entry(descriptor, name, path + b"/" + name, status, old)
+            elif not stat.S_ISSOCK(status.st_mode):  # a socket is useless without its process
+                self.omitted["device files"] = reading.display(path + b"/" + name)
+        yield from self._delete(path + b"/" + name for name in known)
+
+    def _delete(self, paths: Iterable[bytes]) -> Iterator[Operation]:
+        for path in paths:
+            self._index.delete(path)
+            yield Delete(path)
+
+    def _entry(
+        self,
+        parent: int | None,
+        name: bytes,
+        path: bytes,
+        listed: os.stat_result,
+        old: IndexEntry | None,
+    ) -> Iterator[Operation]:
+        self._check()
+        with reading.open_entry(parent, name, listed) as opened:
+            if opened is None:
+                yield from self._delete([path] if old else [])
+                return
+            descriptor, status, target = opened
+            is_settled = self._frozen_at is None and _is_old(status)
+            shape, is_changed = reading.shape_of(status, target), False
+            for operation in self._contents(descriptor, path, shape, old):
+                is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
+                yield operation
+            self._require_unchanged(path, status if descriptor < 0 else os.fstat(descriptor))
+        attributes = reading.attributes_of(status)
+        if shape.kind == "file" and attributes.mode & SET_ID_BITS:
+            self.omitted["set-user-ID and set-group-ID bits"] = reading.display(path)
+            attributes = msgspec.structs.replace(attributes, mode=attributes.mode & ~SET_ID_BITS)
+        stamp = _stamp(status) if is_settled and shape.kind != "folder" else ""
+        new = IndexEntry(copy_index.encode(shape), copy_index.encode(attributes), stamp)
+        if is_changed or old is None or old.attributes != new.attributes:
+            yield SetAttributes(path, attributes)
+        if new != old:
+            self._index.set_entry(path, new)
+        self.unsettled_bytes += 0 if is_settled else shape.size
+
+    def _contents(
+        self, descriptor: int, path: bytes, shape: Shape, old: IndexEntry | None
+    ) -> Iterator[Operation]:
+        if old is None or old.shape != copy_index.encode(shape):
+            if old and shape.kind == "file" == msgspec.msgpack.decode(old.shape, type=Shape).kind:
+                self._index.truncate(path, shape.size)
+            elif old:
+                yield from self._delete([path])
+            yield Put(path, shape)
+        if shape.kind == "folder":
+            yield from self._folder(descriptor, path)
+        elif shape.size:
+            yield from self._blocks(descriptor, path, shape.size)
+
+    def _blocks(self, descriptor: int, path: bytes, size: int) -> Iterator[Write]:
+        if self._frozen_at is None:
+            # Once its pages are clean, even a write through mmap changes the file's time.
+            os.fdatasync(descriptor)
+        end, following = -(-size // CHUNK_BYTES), 0
+        for chunk in (*reading.data_chunks(descriptor, size), end):
+            punched = self._index.chunks(path, following, chunk) if following < chunk else ()
+            for number in (*punched, chunk) if chunk < end else punched:
+                yield from self._chunk(path, number, reading.read_chunk(descriptor, number, size))
+            following = chunk + 1
+
+    def _chunk(self, path: bytes, chunk: int, data: bytes) -> Iterator[Write]:
+        self._check()
+        self.read_bytes += len(data)
+        old, new = self._index.digests(path, chunk), operations.block_digests(data)
+        if old != new:
+            self._index.set_digests(path, chunk, new)
+            for start, end in operations.changed_ranges(old, new):
+                yield Write(path, chunk * CHUNK_BYTES + start, data[start:end])
+
+    def _require_unchanged(self, path: bytes, status: os.stat_result) -> None:
+        if self._frozen_at is not None and self._frozen_at < status.st_ctime_ns <= time.time_ns():
+            raise TemporaryError(f"another process wrote to {reading.display(path)} meanwhile")
+
+
+def _stamp(status: os.stat_result) -> str:
+    return f"{status.st_ino} {status.st_size} {status.st_ctime_ns} {status.st_mtime_ns}"
+
+
+def _is_old(status: os.stat_result) -> bool:
+    """Return whether another change would give an entry another time, even after a clock jump."""
+    return abs(time.time_ns() - status.st_ctime_ns) > SETTLE_NS

@@ -1,0 +1,126 @@
+"""Takes a crash-consistent snapshot of volumes that are in use.
+
+Changes are copied while the containers run, until few files are still changing. The containers are
+then paused for one last pass into memory. The result is what a power cut would have left.
+"""
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+from msgspec import Struct, field
+
+from edge.errors import TemporaryError
+from edge.units import MIB
+from node.replication.engine import freezer, operations, scanner
+from node.replication.engine.index import CopyIndex
+from node.replication.engine.jobs import JobResult
+from node.replication.engine.operations import ListingItem, Operation, Write
+from node.replication.engine.scanner import ScanPass
+
+PAUSE_MAX_BYTES = 32 * MIB
+"""The most changes that a pause may find. Passes are repeated to get its reading below it too."""
+MAX_REPEATED_PASSES = 3
+BATCH_BYTES = MIB
+TOO_FAST = "the volume changes faster than it can be copied"
+ItemT = TypeVar("ItemT", bound=Operation | ListingItem)
+
+
+def seconds_since_boot() -> float:
+    """Return the clock that the daemon uses for the age of copies."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def batches(items: Iterable[ItemT]) -> Iterator[list[ItemT]]:
+    """Group items into lists of about `BATCH_BYTES`."""
+    batch: list[ItemT] = []
+    size = 0
+    for item in items:
+        batch.append(item)
+        if (size := size + operations.encoded_size(item)) >= BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+class SnapshotTaker(Struct, kw_only=True):
+    """Passes the changes of some volumes to ``emit``. Methods raise `OSError` or `EdgeError`."""
+
+    index: CopyIndex
+    volumes: Mapping[str, str]
+    emit: Callable[[list[Operation]], None]
+    check: Callable[[], None]
+    """Raises if the job was cancelled."""
+    on_pause: Callable[[bool], None]
+    notes: Path
+    """The folder in which paused containers are noted."""
+    has_changes: bool = False
+    taken_at: float = 0.0
+    _paused: float = 0.0
+    _changed_bytes: int = 0
+    _omitted: dict[str, str] = field(default_factory=dict)
+
+    def result(self, *, is_committed: bool) -> JobResult:
+        """Return what was copied."""
+        return JobResult(
+            taken_at=self.taken_at if is_committed else None,
+            paused=self._paused,
+            changed_bytes=self._changed_bytes,
+            omitted=self._omitted,
+        )
+
+    def precopy(self) -> None:
+        """Copy changes while the containers run. If there are none, the copy is current."""
+        self.taken_at = seconds_since_boot()
+        last = self._run(ScanPass(self.index, self.check))
+        for _ in range(MAX_REPEATED_PASSES):
+            if not self.has_changes or last.read_bytes < PAUSE_MAX_BYTES:
+                return
+            if last.unsettled_bytes >= PAUSE_MAX_BYTES:
+                time.sleep(scanner.SETTLE_NS / 1e9)  # a checkpoint may be about to end
+            last = self._run(ScanPass(self.index, self.check))
+
+    def finish_stopped(self) -> None:
+        """Copy the last changes of volumes that no container writes to."""
+        self.taken_at = seconds_since_boot()
+        self._run(ScanPass(self.index, self.check, is_frozen=True))
+
+    def finish_paused(self, controls: Sequence[Path]) -> None:
+        """Copy the last changes while the containers are paused; they never wait for ``emit``."""
+        self.on_pause(True)  # noqa: FBT003 - the callback's only argument
+        began_at = seconds_since_boot()
+        try:
+            with freezer.paused(controls, self.notes) as deadline:
+                self.taken_at = seconds_since_boot()
+                changes = self._read_into_memory(deadline)
+        finally:
+            self._paused = seconds_since_boot() - began_at
+            self.on_pause(False)  # noqa: FBT003
+        self._emit_all(changes)
+
+    def _read_into_memory(self, deadline: float) -> list[Operation]:
+        def check() -> None:
+            if time.monotonic() >= deadline:
+                limit = f"its changing files cannot be read in {freezer.MAX_PAUSE:.0f} s"
+                raise TemporaryError(f"{TOO_FAST}: {limit}")
+
+        changes, size = [], 0
+        for operation in ScanPass(self.index, check, is_frozen=True).changes(self.volumes):
+            changes.append(operation)
+            if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
+                raise TemporaryError(f"{TOO_FAST}: over {PAUSE_MAX_BYTES // MIB} MiB in each pass")
+        check()  # otherwise the containers have been resumed already
+        return changes
+
+    def _run(self, scan: ScanPass) -> ScanPass:
+        self._emit_all(scan.changes(self.volumes))
+        self._omitted |= scan.omitted
+        return scan
+
+    def _emit_all(self, changes: Iterable[Operation]) -> None:
+        for batch in batches(changes):
+            self.has_changes = True
+            self._changed_bytes += sum(len(e.data) for e in batch if isinstance(e, Write))
+            self.emit(batch)

@@ -1,0 +1,194 @@
+"""Both ends of one sync, on an encrypted connection.
+
+The sender opens with the token of its last sync. If the receiver does not know it, the receiver
+lists its copy, from which the sender builds a new index. The sender then streams changes and ends
+with a commit. The receiver answers with the next token, or at any time with an error.
+"""
+
+import os
+import select
+import socket
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta, Struct
+from msgspec.structs import replace
+
+from edge.errors import EdgeError, Unreachable, WireError
+from edge.sealed_socket import SealedChannel
+from node.replication.engine import freezer, operations, snapshots
+from node.replication.engine.copy_store import CopyStore
+from node.replication.engine.index import CopyIndex
+from node.replication.engine.jobs import JobResult, ReceiveJob, SendJob
+from node.replication.engine.operations import BATCH_MAX_BYTES, Operation
+from node.replication.engine.snapshots import SnapshotTaker, seconds_since_boot
+
+OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
+"""The kinds of frames."""
+HANDSHAKE_TIMEOUT = 60.0
+FRAME_TIMEOUT = 3600.0
+"""Seconds, so long because of large files. The daemon cancels a sync with a lost device earlier."""
+ERROR_DELIVERY_TIMEOUT = 5.0
+MAX_LISTING_ITEMS = 20_000_000
+
+
+class End(Struct, frozen=True, array_like=True):
+    """Ends the changes."""
+
+    age: Annotated[float, Meta(ge=0, le=1e9)] | None
+    """Seconds since the snapshot; None if the changes are no snapshot yet."""
+    is_unchanged: bool = False
+    """Whether the copy is current as it is, and nothing needs to be written."""
+
+
+class SenderState(Struct):
+    """What the sender knows about one neighbour's copy; valid only while ``token`` is set."""
+
+    index: CopyIndex | None = None
+    token: bytes = b""
+
+    def clear(self) -> None:
+        if self.index is not None:
+            self.index.close()
+        self.index, self.token = None, b""
+
+
+class ReceiverState(Struct):
+    """A local copy, and the token of the sender whose index describes it."""
+
+    store: CopyStore
+    token: bytes = b""
+
+
+class Sender(Struct, kw_only=True):
+    """Sends one sync. ``folder`` is for the index, and the rest is as in `SnapshotTaker`."""
+
+    job: SendJob
+    connection: socket.socket
+    state: SenderState
+    folder: Path
+    notes: Path
+    check: Callable[[], None]
+    on_pause: Callable[[bool], None]
+
+    def run(self) -> JobResult:
+        """Bring the neighbour's copy up to date; raise `OSError` or `EdgeError` if that fails."""
+        controls = freezer.find_controls(self.job.writers)
+        channel = SealedChannel(self.connection, self.job.key, HANDSHAKE_TIMEOUT, is_server=False)
+        index, is_pending = self._open(channel)
+
+        def emit(batch: list[Operation]) -> None:
+            if select.select([self.connection], [], [], 0)[0]:
+                _expect(channel, b"")  # the receiver has failed
+            channel.send(CHANGES, operations.encode_batch(batch), FRAME_TIMEOUT)
+
+        taker = SnapshotTaker(
+            index=index,
+            volumes=self.job.volumes,
+            emit=emit,
+            check=self.check,
+            on_pause=self.on_pause,
+            notes=self.notes,
+        )
+        mode, is_unchanged = self.job.mode, False
+        if mode == "final":
+            taker.finish_stopped()
+        else:
+            taker.precopy()
+            is_unchanged = mode == "snapshot" and not (taker.has_changes or is_pending)
+        if mode == "snapshot" and not is_unchanged:
+            taker.finish_paused(controls)
+        age = None if mode == "precopy" else seconds_since_boot() - taker.taken_at
+        channel.send(END, msgspec.msgpack.encode(End(age, is_unchanged)), FRAME_TIMEOUT)
+        self.state.token = _expect(channel, DONE)[1]
+        return taker.result(is_committed=age is not None)
+
+    def _open(self, channel: SealedChannel) -> tuple[CopyIndex, bool]:
+        """Return an index of the copy, and whether the copy needs a commit even without changes."""
+        token, self.state.token = self.state.token, b""
+        channel.send(OPEN, token, HANDSHAKE_TIMEOUT)
+        kind, body = _expect(channel, RESET + READY)
+        if kind == RESET or self.state.index is None:
+            self.state.clear()
+            self.state.index = CopyIndex(self.folder)
+        count = 0
+        while kind != READY:
+            kind, body = _expect(channel, LISTING + READY)
+            if kind == LISTING:
+                items = operations.decode_batch(body, operations.LISTING_DECODER)
+                if (count := count + len(items)) > MAX_LISTING_ITEMS:
+                    raise WireError("the neighbour's copy has too many files")
+                self.state.index.add_listing(items)
+        return self.state.index, bool(body)
+
+
+def receive(job: ReceiveJob, connection: socket.socket, state: ReceiverState) -> JobResult:
+    """Receive one sync; raise `OSError` or `EdgeError` if it fails, and inform the sender."""
+    channel = SealedChannel(connection, job.key, HANDSHAKE_TIMEOUT, is_server=True)
+    try:
+        return _receive(job, channel, state)
+    except (OSError, EdgeError) as error:
+        state.store.drop_journal()
+        with suppress(OSError):
+            channel.send(ERROR, describe_error(error).encode(), ERROR_DELIVERY_TIMEOUT)
+            _discard_input(connection)
+        raise
+
+
+def describe_error(error: Exception) -> str:
+    """Return the reason for a failed job, without paths that need not be UTF-8."""
+    text = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+    return (text or type(error).__name__).encode(errors="replace").decode()[:400]
+
+
+def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> JobResult:
+    store, known, state.token = state.store, state.token, b""
+    if _expect(channel, OPEN)[1] != known or not known:
+        store.recover()
+        channel.send(RESET, b"", FRAME_TIMEOUT)
+        for items in snapshots.batches(store.listing()):
+            channel.send(LISTING, operations.encode_batch(items), FRAME_TIMEOUT)
+    current = store.snapshot
+    is_same = current and job.snapshot == replace(current, sync=job.snapshot.sync, taken_at=0.0)
+    is_pending = store.has_pending_changes or not is_same
+    channel.send(READY, b"1" if is_pending else b"", FRAME_TIMEOUT)
+    volumes = {each.name.encode() for each in job.snapshot.volumes}
+    while (frame := _expect(channel, CHANGES + END))[0] == CHANGES:
+        batch = operations.decode_batch(frame[1], operations.OPERATIONS_DECODER)
+        for operation in batch:
+            operations.check_operation(operation, volumes)
+        store.receive(frame[1], batch)
+    try:
+        end = msgspec.msgpack.decode(frame[1], type=End)
+    except (msgspec.MsgspecError, UnicodeError) as error:
+        raise WireError(f"cannot decode the end of the sync: {error}") from error
+    taken_at = None if end.age is None else seconds_since_boot() - end.age
+    if end.age is None:
+        store.flush()
+    elif not end.is_unchanged or store.has_pending_changes:
+        store.commit(replace(job.snapshot, taken_at=time.time() - end.age))
+    token = os.urandom(16)
+    with suppress(OSError):  # the copy is up to date even if the sender does not learn that
+        channel.send(DONE, token, FRAME_TIMEOUT)
+        state.token = token
+    return JobResult(taken_at=taken_at)
+
+
+def _expect(channel: SealedChannel, kinds: bytes) -> tuple[bytes, bytes]:
+    kind, body = channel.receive(FRAME_TIMEOUT, BATCH_MAX_BYTES)
+    if kind == ERROR:
+        raise Unreachable(body[:400].decode(errors="replace"))
+    if kind not in kinds:
+        raise WireError("the neighbour sent an unexpected message")
+    return kind, body
+
+
+def _discard_input(connection: socket.socket) -> None:
+    """Read until the sender closes. Closing first would reset the connection and lose the error."""
+    deadline = time.monotonic() + ERROR_DELIVERY_TIMEOUT
+    while time.monotonic() < deadline and connection.recv(1 << 18):
+        pass

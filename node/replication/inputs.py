@@ -1,0 +1,148 @@
+"""The input and output of one decision about a unit (`node.replication.machine`)."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from edge.model import Failover
+from edge.model.replication import MoveState, Replicate
+from node.replication.models import Unit
+from node.replication.orders import Order
+from node.replication.records import Notice, UnitRecord
+
+
+class PeerData(Struct, frozen=True, kw_only=True):
+    """A neighbour's last notice about the unit."""
+
+    device: str
+    notice: Notice
+    is_present: bool
+    """Whether the neighbour can be reached, and is able to run containers."""
+
+
+class LocalReplicas(Struct, frozen=True, kw_only=True):
+    """The state of a unit's replicas on this device."""
+
+    is_assigned: bool = False
+    """Whether any of its services is assigned here; for a unit of jobs, any job."""
+    is_fully_assigned: bool = False
+    term: int = 0
+    is_running: bool = False
+    is_stopped: bool = False
+    """Whether no container runs, and the reconciler has confirmed that it will start none."""
+    is_healthy: bool = False
+    has_running_job: bool = False
+    problem: str = ""
+    """Why a service keeps failing, or ""."""
+    is_prepared: bool = False
+    """Whether the images and secrets are here."""
+    has_volumes: bool | None = None
+    """Whether Podman has any of its volumes; None until they have been listed."""
+    stop_time: float = 0.0
+    """The most seconds that the containers may take to stop."""
+    start_time: float = 0.0
+    """The longest ``start_period`` of their health checks."""
+
+
+class MoveRequest(Struct, frozen=True, kw_only=True):
+    """A signed request to move the unit away, or the shutdown of this device."""
+
+    number: int
+    """The version of the drain's document, or the revision; 0 for a shutdown."""
+    target: str = ""
+    """The device that the operator chose, or "" for any."""
+    is_due: bool = True
+    """False once the replicas have changed device since `edgectl move`."""
+    blocker: str = ""
+    """Why the unit cannot move at all, or ""."""
+
+
+class UnitInput(Struct, frozen=True, kw_only=True):
+    """Everything that one decision depends on; times are in seconds since boot."""
+
+    me: str
+    now: float
+    unit: Unit
+    record: UnitRecord | None
+    settings: Replicate | None
+    """None if the unit is not replicated, or its deployment is gone."""
+    exists: bool = True
+    """Whether the newest revision still has the unit's workloads."""
+    failover: Failover = "none"
+    local: LocalReplicas = LocalReplicas()
+    peers: tuple[PeerData, ...] = ()
+    request: MoveRequest | None = None
+    receivers: tuple[str, ...] = ()
+    """The neighbours that may get the data, in order of preference."""
+    refusals: Mapping[str, str] = {}
+    """Device ID → why it may not get the data."""
+    reachable: frozenset[str] = frozenset()
+    absent_on_purpose: frozenset[str] = frozenset()
+    """The neighbours that have announced a reboot, and are within its deadline."""
+    shut_down: frozenset[str] = frozenset()
+    """The neighbours that have announced a shutdown."""
+    names: Mapping[str, str] = {}
+    uptime: float = 0.0
+    """Seconds since the daemon started."""
+    has_met_peers: bool = True
+    """Whether the neighbours' gossip has had time to arrive since the daemon started."""
+    is_isolated: bool = False
+    """Whether this device reaches less than half of its site."""
+    has_hub: bool = False
+    new_epoch: int = 0
+    """A random number, for an epoch that may begin in this step."""
+
+    def name(self, device: str) -> str:
+        return self.names.get(device, device)
+
+    @property
+    def volume_name(self) -> str:
+        """Return the name that `edgectl volumes promote` takes for this unit on this device."""
+        volume = self.unit.volumes[0] if self.unit.volumes else "VOLUME"
+        return f"{self.unit.deployment}/{volume}@{self.name(self.me)}"
+
+    @property
+    def primary(self) -> PeerData | None:
+        """Return the reachable neighbour with the newest original."""
+        primaries = (e for e in self.peers if e.is_present and e.notice.role == "primary")
+        return max(primaries, key=lambda each: each.notice.rank, default=None)
+
+    @property
+    def highest_generation(self) -> int:
+        """Return the highest generation that any neighbour has announced."""
+        return max((each.notice.generation for each in self.peers), default=0)
+
+    def notice_of(self, device: str) -> Notice | None:
+        """Return the notice of a neighbour that is present."""
+        return next((e.notice for e in self.peers if e.device == device and e.is_present), None)
+
+
+class RecordChange(Struct, frozen=True):
+    """A new record, or None to delete it. It is saved, and then the unit is decided again."""
+
+    record: UnitRecord | None
+    event: str = ""
+    lag: float | None = None
+    """For a takeover: the most seconds of writes that the copy lacks."""
+
+
+class UnitDecision(Struct, frozen=True, kw_only=True):
+    """What to do with a unit whose record stays as it is."""
+
+    order: Order | None = None
+    """Started unless the unit has an order in progress."""
+    wait: str = ""
+    """Why the replicas may not start, or ""."""
+    stop: str = ""
+    """Why they must stop, or ""."""
+    is_waiting: bool = False
+    """Whether to ask the neighbours for the data."""
+    hand_to: str = ""
+    """The device that the hub should assign the replicas to."""
+    move: MoveState = ""
+    target: str = ""
+    is_settled: bool = False
+    is_timed: bool = True
+    """Whether the decision may change within a second without any event."""
+    wake_at: float | None = None
+    """When the next sync is due."""

@@ -1,0 +1,326 @@
+"""The state machine of one unit on one device. It does no I/O.
+
+Two invariants hold on all devices together:
+
+- Once a copy is complete, the replicas never start without data, unless an operator says so.
+- Data is overwritten or deleted only in favour of data that descends from it.
+"""
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from edge.errors import ConfigError
+from edge.model.replication import CopyStatus, DataStatus
+from node.replication import primary, standby
+from node.replication.inputs import RecordChange, UnitDecision, UnitInput
+from node.replication.lineage import Position
+from node.replication.orders import (
+    DeleteOrder,
+    DemoteOrder,
+    DivergeOrder,
+    InspectOrder,
+    Order,
+    OrderResult,
+    PromoteOrder,
+    ReceiveOrder,
+    SendOrder,
+    SyncOffer,
+)
+from node.replication.primary import PrimaryRules
+from node.replication.records import Notice, UnitRecord, device_hash
+from node.replication.standby import StandbyRules
+from node.replication.standbys import UNREACHABLE, StandbySchedule
+
+TARGET_TIMEOUT = 30.0
+"""Seconds after which the source of a move takes the data back from a target that is gone."""
+RETRY_DELAY, CLOCK_RECHECK_INTERVAL = 5.0, 30.0
+
+
+class UnitMachine(Struct, kw_only=True):
+    """One unit's state between steps. The record is kept by the caller, which saves it."""
+
+    standby: StandbyRules
+    primary: PrimaryRules | None = None
+    order: Order | None = None
+    """The order in progress."""
+    decision: UnitDecision = field(default_factory=UnitDecision)
+    is_inspected: bool = False
+    _is_done: bool = False
+    """Whether the order of a role that only passes, such as ``promoting``, has succeeded."""
+    _problem: str = ""
+    _retry_at: float = 0.0
+    _role: str = ""
+    _role_since: float = 0.0
+
+    def step(self, inputs: UnitInput) -> RecordChange | UnitDecision:
+        """Decide about the unit."""
+        record = inputs.record
+        self._enter(record.role if record else "", inputs.now)
+        self.standby.observe(inputs)
+        if record is None:
+            if inputs.settings:
+                return self.standby.step_without_data(inputs)
+            is_due = inputs.request and inputs.request.is_due and inputs.local.is_assigned
+            return RecordChange(standby.new_primary(inputs)) if is_due else UnitDecision()
+        if self.primary:
+            return self.primary.step(inputs, record, is_busy=self.order is not None)
+        if record.role == "released":
+            return self._step_released(inputs, record)
+        if record.role != "copy":
+            return self._step_transition(inputs, record)
+        return self._step_copy(inputs, record)
+
+    def _step_copy(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
+        is_undated = self.standby.copy and self.standby.taken_at is None and not self.order
+        if is_undated and self.standby.lost_at is not None and inputs.now >= self._retry_at:
+            self.is_inspected = False  # the clock may have been set by now
+        if not self.is_inspected:
+            return self._with_retry(inputs, InspectOrder(), UnitDecision(wait="checking its copy"))
+        result = self.standby.step(inputs, record)
+        is_early = isinstance(result, RecordChange) and self.order is not None
+        return replace(self.decision, order=None) if is_early else result
+
+    def is_order_wanted(self, inputs: UnitInput) -> bool:
+        """Return whether the order in progress should go on."""
+        if isinstance(self.order, SendOrder):
+            return self.primary is not None and self.primary.is_wanted(self.order, inputs)
+        if isinstance(self.order, ReceiveOrder):
+            return inputs.record is not None and inputs.record.peer in inputs.reachable
+        return True
+
+    def finish(self, inputs: UnitInput, result: OrderResult) -> None:
+        """Record the end of the order in progress."""
+        order, self.order = self.order, None
+        if isinstance(order, SendOrder):
+            if result.problem and order.peer not in inputs.reachable:
+                result = replace(result, problem=UNREACHABLE, is_remote=True)
+            if self.primary:
+                self.primary.record_sync(inputs, order, result)
+        elif isinstance(order, ReceiveOrder):
+            # A failed sync may have been committed, or be half applied.
+            self.is_inspected, self.standby.received_at = not result.problem, inputs.now
+            self._retry_at = 0.0
+            self._set_copy(result)
+        elif result.problem:
+            self._problem, self._retry_at = result.problem, inputs.now + RETRY_DELAY
+        else:
+            self._problem = ""
+            if isinstance(order, InspectOrder) and result.snapshot and result.taken_at is None:
+                self._retry_at = inputs.now + CLOCK_RECHECK_INTERVAL
+            self._finish_maintenance(order, result)
+
+    def _finish_maintenance(self, order: Order | None, result: OrderResult) -> None:
+        if isinstance(order, InspectOrder):
+            self.is_inspected = True
+            self._set_copy(result)
+        elif isinstance(order, DeleteOrder) and self.primary:
+            self.primary.is_cleaned = True
+        elif isinstance(order, DeleteOrder):
+            self.standby.copy, self.standby.is_deleted = None, True
+        else:
+            self._is_done = True
+
+    def _set_copy(self, result: OrderResult) -> None:
+        rules = self.standby
+        if result.problem:
+            return
+        if result.taken_at is not None or result.snapshot != rules.copy:
+            rules.taken_at = result.taken_at
+        rules.copy = result.snapshot
+
+    def _enter(self, role: str, now: float) -> None:
+        if role == self._role:
+            return
+        self._role, self._role_since, self._is_done = role, now, False
+        self._problem, self._retry_at, self.is_inspected = "", 0.0, False
+        self.standby.copy, self.standby.is_deleted = None, False
+        self.primary = None
+        if role == "primary":
+            self.primary = PrimaryRules(schedule=StandbySchedule(now), since=now)
+
+    def _step_released(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
+        """Wait until the target has promoted its copy, or certainly will not."""
+        rival, notice = inputs.primary, inputs.notice_of(record.peer)
+        name, sync = inputs.name(record.peer), record.snapshot.sync if record.snapshot else 0
+        if rival and rival.notice.generation > record.lineage.generation:
+            return RecordChange(replace(record, role="demoting"))
+        is_newest = inputs.highest_generation <= record.lineage.generation
+        if (notice and notice.role == "copy") or not is_newest or not inputs.has_met_peers:
+            self._role_since = inputs.now
+        # While the hub assigns the replicas here, they cannot have started on the target.
+        is_ours = inputs.local.is_assigned and (inputs.has_hub or inputs.failover != "none")
+        is_lost = inputs.now >= self._role_since + TARGET_TIMEOUT and (
+            is_ours or notice is not None
+        )
+        is_declined = notice is not None and notice.declined == sync
+        if not (is_lost or is_declined):
+            stop = f"moving to {name} with its data"
+            return UnitDecision(
+                stop=stop, hand_to=record.peer, move="handed-over", target=record.peer
+            )
+        why = "the hub did not assign the replicas to it" if is_declined else UNREACHABLE
+        back = replace(record, role="primary", peer="", snapshot=None, may_return=False)
+        return primary.record_failure(
+            inputs, replace(back, return_reason=""), record.peer, f"{name}: {why}"
+        )
+
+    def _step_transition(
+        self, inputs: UnitInput, record: UnitRecord
+    ) -> RecordChange | UnitDecision:
+        """Change the data's role on disk, while none of the replicas runs."""
+        if self._is_done:
+            return _after_transition(inputs, record)
+        snapshot, is_move = record.snapshot, record.role == "demoting" and bool(record.peer)
+        order: Order = DemoteOrder(snapshot)
+        if snapshot and record.role != "demoting":
+            order = PromoteOrder(snapshot) if record.role == "promoting" else DivergeOrder(snapshot)
+        decision = UnitDecision(
+            stop="preparing its volumes",
+            hand_to=record.peer if is_move else "",
+            move="handed-over"
+            if is_move
+            else "starting"
+            if record.peer and record.role == "promoting"
+            else "",
+            target=record.peer if is_move else "",
+        )
+        is_safe = inputs.local.is_stopped or (
+            record.role != "demoting" and not inputs.local.is_running
+        )
+        return self._with_retry(inputs, order, decision) if is_safe else decision
+
+    def _with_retry(self, inputs: UnitInput, order: Order, decision: UnitDecision) -> UnitDecision:
+        if self._problem:
+            text = f"cannot prepare its volumes: {self._problem}"
+            decision = replace(decision, **{"stop" if decision.stop else "wait": text})
+        return replace(decision, order=order) if inputs.now >= self._retry_at else decision
+
+    def admit(self, inputs: UnitInput, sender: str, offer: SyncOffer) -> RecordChange | str:
+        """Return the record with which a sync is received, or why it is refused for now.
+
+        If the role becomes ``diverging``, the sender must try again.
+        """
+        record, copy, new = inputs.record, self.standby.copy, offer.snapshot
+        if record and record.role != "copy":
+            return "has a version of the data that it has not given up yet"
+        if record and (self.order or not self.is_inspected or self.standby.is_deleted):
+            return self._problem or "is busy with its copy"
+        if inputs.local.is_running:
+            return "runs the replicas with data of its own"
+        self.standby.return_reason = offer.return_reason
+        if copy is None or new.lineage.descends_from(copy.position, new.sync):
+            base = record or UnitRecord(unit=new.unit, role="copy")
+            return RecordChange(replace(base, unit=new.unit, peer=sender))
+        if inputs.settings and new.lineage.generation <= copy.lineage.generation:
+            return "has a newer copy of the data"
+        text = f"the copy has writes that {inputs.name(sender)} lacks, so it is kept as diverged"
+        return RecordChange(UnitRecord(unit=copy.unit, role="diverging", snapshot=copy), text)
+
+    def promote(self, inputs: UnitInput, *, allow_empty: bool) -> RecordChange:
+        """Return the change for an operator's promotion; raise `ConfigError` if it is refused."""
+        record, rival, copy = inputs.record, inputs.primary, self.standby.copy
+        problem = f"cannot promote {inputs.volume_name}"
+        if rival and (rival.notice.is_running or not record or record.role == "copy"):
+            raise ConfigError(
+                f"{problem}: {inputs.name(rival.device)} has the original, and is online"
+            )
+        if record and record.role in {"primary", "released"}:
+            new = replace(record, role="primary", peer="", snapshot=None, may_return=False)
+            return RecordChange(
+                primary.with_highest_generation(inputs, new), "an operator promoted the data here"
+            )
+        if record and (record.role != "copy" or self.order or not self.is_inspected):
+            raise ConfigError(f"{problem}: the device is working on that data; try again shortly")
+        if record and copy:
+            lag = self.standby.lag(inputs.now)
+            lacks = (
+                "" if lag == float("inf") else f" that lacks at most the last {lag:.1f} s of writes"
+            )
+            change = RecordChange(
+                standby.promotion(inputs, record, copy), f"an operator promoted a copy{lacks}"
+            )
+            return replace(change, lag=lag) if lacks else change
+        if not (allow_empty or inputs.local.has_volumes):
+            raise ConfigError(
+                f"{problem}: the device has no complete copy; --empty starts without data"
+            )
+        return RecordChange(standby.new_primary(inputs), "an operator let it start without a copy")
+
+    def notice(self, inputs: UnitInput) -> Notice | None:
+        """Return this device's gossip about the unit, or None if it has nothing to announce."""
+        record, decision, copy = inputs.record, self.decision, self.standby.copy
+        if record is None and not decision.is_waiting:
+            return None
+        notice = Notice(
+            "none", is_waiting=decision.is_waiting, is_prepared=inputs.local.is_prepared
+        )
+        if record is None or record.role == "diverging":
+            return notice
+        if record.role in {"copy", "demoting"}:
+            copy = copy if record.role == "copy" else record.snapshot
+            notice = replace(notice, declined=record.declined)
+            return (
+                replace(
+                    notice, role="copy", generation=copy.lineage.generation, position=copy.position
+                )
+                if copy
+                else notice
+            )
+        lineage, is_released = record.lineage, record.role == "released"
+        return replace(
+            notice,
+            role="released" if is_released else "primary",
+            generation=lineage.generation,
+            position=record.snapshot.position
+            if is_released and record.snapshot
+            else Position(lineage.epoch),
+            parent=lineage.ancestors[-1] if lineage.ancestors else Position(),
+            peer=device_hash(decision.target),
+            standbys=tuple(map(device_hash, record.standbys)),
+            is_running=inputs.local.is_running,
+            is_settled=decision.is_settled,
+            has_failed=self.primary is not None and self.primary.has_failed,
+            may_return=record.may_return,
+        )
+
+    def status(self, inputs: UnitInput) -> DataStatus | None:
+        """Return the unit's entry for the status report; None if the device has no part in it."""
+        record, decision, settings = inputs.record, self.decision, inputs.settings
+        if record is None and not decision.is_waiting:
+            return None
+        copies: tuple[CopyStatus, ...] = ()
+        problem, is_behind = "", False
+        if record and self.primary and settings:
+            schedule, standbys = self.primary.schedule, record.standbys
+            copies, problem = (
+                schedule.copies(inputs, standbys),
+                schedule.problem(inputs, standbys, settings.copies),
+            )
+            is_behind = schedule.is_behind(standbys, settings, inputs.now)
+        failure = record.failure if record and decision.move == "failed" else None
+        is_copy = record is None or record.role in {"copy", "diverging"}
+        return DataStatus(
+            slots=inputs.unit.slots,
+            role=("copy" if self.standby.copy else "none") if is_copy else "primary",
+            copies=copies,
+            is_behind=is_behind,
+            problem=(failure.problem if failure else problem)[:2000],
+            move=decision.move,
+            target=inputs.name(decision.target),
+            request=failure.request if failure else inputs.request.number if inputs.request else 0,
+            hand_to=inputs.name(decision.hand_to),
+            term=inputs.local.term or (record.term if record else 0),
+        )
+
+
+def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:
+    if record.role == "promoting":
+        new = replace(record, role="primary", snapshot=None, return_reason="")
+        if record.return_reason:
+            return primary.record_failure(inputs, new, record.peer, record.return_reason)
+        return RecordChange(new)
+    if record.role == "demoting" and record.snapshot:
+        return RecordChange(
+            UnitRecord(unit=record.unit, role="copy", peer=record.peer, has_moved=True)
+        )
+    return RecordChange(None)

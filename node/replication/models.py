@@ -1,0 +1,56 @@
+"""What is replicated, and what a copy contains. Both processes store and exchange these types."""
+
+import hashlib
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
+from edge.names import Counter, Name, Short, SlotName, Text, deployment_of
+from node.replication.lineage import Lineage, Position
+
+
+class Unit(Struct, frozen=True, kw_only=True):
+    """Replicas of one deployment whose volumes are copied and moved together."""
+
+    id: Short
+    """The first replica's ID, or a name for a `together` group that no revision changes."""
+    slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
+    volumes: Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)] = ()
+    """The named volumes. The replicas' anonymous volumes belong to the unit too."""
+
+    @property
+    def deployment(self) -> str:
+        return deployment_of(self.slots[0])
+
+    @property
+    def key(self) -> str:
+        """Return a short form of the ID, for gossip and as a folder name."""
+        return hashlib.sha256(self.id.encode()).hexdigest()[:20]
+
+
+class VolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What another device needs to create a volume again."""
+
+    name: Name
+    seed: Short = ""
+    """The label that identifies the seed which the volume was filled from."""
+    slot: Short = ""
+    """For an anonymous volume: its replica. ``path`` and ``revision`` are set too."""
+    path: Text = ""
+    revision: Counter = 0
+
+
+class Snapshot(Struct, frozen=True, kw_only=True):
+    """Describes one crash-consistent state of a unit's volumes."""
+
+    unit: Unit
+    volumes: Annotated[tuple[VolumeSpec, ...], Meta(max_length=MAX_UNIT_VOLUMES)]
+    lineage: Lineage
+    sync: Counter
+    taken_at: float = 0.0
+    """When it was taken, by the wall clock of the device that stores it."""
+
+    @property
+    def position(self) -> Position:
+        return Position(self.lineage.epoch, self.sync)

@@ -1,0 +1,126 @@
+"""The source's steps in a planned move: copy while the replicas run, stop them, copy the rest.
+
+Nothing is stored until the last sync is complete. So if the move fails or the daemon restarts, the
+replicas simply start again where they are.
+"""
+
+from typing import Literal
+
+from msgspec import Struct, field
+
+from node.replication import standbys
+from node.replication.engine.jobs import SyncMode
+from node.replication.inputs import UnitInput
+from node.replication.models import Snapshot
+from node.replication.orders import OrderResult
+
+RETRY_DELAYS = (0.3, 0.7, 2.0, 4.0, 8.0, 15.0)
+"""Seconds between rounds over all targets, which outlast a short network break."""
+QUICK_COPY, MAX_COPIES = 1.5, 3
+"""Copying is repeated until it takes at most these seconds, so that the last sync is short."""
+RECOPY_AFTER = 10.0
+PREPARATION_TIMEOUT = 1800.0
+"""Seconds for which the target may pull images, and a job may keep running."""
+FINAL_SYNC_TIMEOUT = 600.0
+"""Seconds for which the replicas may stay stopped, beyond their own time to stop."""
+
+
+class MoveGoal(Struct, frozen=True, kw_only=True):
+    """Why and where a unit should move. A move starts again if its goal changes."""
+
+    cause: Literal["request", "shutdown", "return", "owner"]
+    """``return``: the replicas fail here. ``owner``: they are assigned to another device."""
+    target: str = ""
+    """The only possible target, or "" for any."""
+    slots: tuple[str, ...] = ()
+
+
+class Move(Struct, kw_only=True):
+    """One attempt to reach a goal."""
+
+    goal: MoveGoal
+    target: str = ""
+    is_stopping: bool = False
+    was_healthy: bool = False
+    snapshot: Snapshot | None = None
+    """Set when the last sync is complete."""
+    problem: str = ""
+    """Set when the move has failed."""
+    _errors: dict[str, str] = field(default_factory=dict)
+    _round: int = 0
+    _copies: int = 0
+    _is_copied: bool = False
+    _began_at: float = 0.0
+    _next_at: float = 0.0
+    _deadline: float = float("inf")
+
+    def step(self, inputs: UnitInput, targets: tuple[str, ...]) -> SyncMode | None:
+        """Advance while no sync is in progress; return the sync to start, if any."""
+        if self.is_stopping:
+            return self._step_stopping(inputs)
+        if not self.target and inputs.now >= self._next_at:
+            self._choose_target(inputs, targets)
+        if not self.target:
+            return None
+        if self._is_copied and inputs.now < self._next_at:
+            self._stop_if_ready(inputs)
+            return None
+        self._began_at = inputs.now
+        return "precopy"
+
+    def is_overdue(self, now: float) -> bool:
+        """Return whether the replicas have been stopped for too long."""
+        return self.is_stopping and now >= self._deadline
+
+    def record(self, result: OrderResult, now: float, name: str) -> None:
+        """Record the end of a sync; ``name`` is the target's."""
+        if self.is_stopping and result.problem:
+            self.problem = f"{name}: {result.problem}"
+        elif self.is_stopping:
+            self.snapshot = result.snapshot
+        elif result.problem:
+            self._reject_target(result.problem)
+        else:
+            self._copies += 1
+            self._is_copied = now - self._began_at <= QUICK_COPY or self._copies >= MAX_COPIES
+            self._next_at = now + RECOPY_AFTER
+            self._deadline = min(self._deadline, now + PREPARATION_TIMEOUT)
+
+    def _choose_target(self, inputs: UnitInput, targets: tuple[str, ...]) -> None:
+        untried = [each for each in targets if each not in self._errors]
+        self.target = next((each for each in untried if each in inputs.reachable), "")
+        if self.target:
+            return
+        if self._round < len(RETRY_DELAYS):
+            self._next_at = inputs.now + RETRY_DELAYS[self._round]
+            self._round += 1
+            self._errors = {}
+            return
+        only = self.goal.target
+        refused = {each: why for each, why in inputs.refusals.items() if only in {"", each}}
+        unreachable = dict.fromkeys(untried, standbys.UNREACHABLE)
+        self.problem = standbys.describe_refusals(inputs, refused | unreachable | self._errors)
+
+    def _reject_target(self, problem: str) -> None:
+        self._errors[self.target] = problem
+        self.target, self._copies, self._is_copied = "", 0, False
+        self._next_at, self._deadline = 0.0, float("inf")
+
+    def _stop_if_ready(self, inputs: UnitInput) -> None:
+        notice, local = inputs.notice_of(self.target), inputs.local
+        if notice and notice.is_prepared and not local.has_running_job:
+            self.is_stopping, self.was_healthy = True, local.is_healthy
+            self._deadline = inputs.now + local.stop_time + FINAL_SYNC_TIMEOUT
+        elif inputs.now >= self._deadline:
+            is_job = local.has_running_job
+            why = "a job keeps running" if is_job else "has not got the images or secrets"
+            self.problem = f"{inputs.name(inputs.me if is_job else self.target)}: {why}"
+
+    def _step_stopping(self, inputs: UnitInput) -> SyncMode | None:
+        if self.target not in inputs.reachable:
+            self.problem = f"{inputs.name(self.target)}: {standbys.UNREACHABLE}"
+        elif self.is_overdue(inputs.now):
+            self.problem = "the containers did not stop"
+        elif inputs.local.is_stopped:
+            return "final"
+        return None

@@ -1,0 +1,320 @@
+"""Performs the coordinator's orders with Podman, the network and the replication process."""
+
+import asyncio
+import os
+import socket
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+from random import SystemRandom
+from typing import Any, assert_never
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import files
+from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
+from node.containers.stored_volumes import StoredVolume
+from node.failover.loop import FailoverLoop
+from node.replication import orders, podman_volumes
+from node.replication.coordinator import Coordinator
+from node.replication.engine import jobs
+from node.replication.engine.jobs import Job, JobResult, Request, Writer
+from node.replication.handshake import Session
+from node.replication.lineage import Position
+from node.replication.models import Snapshot, Unit
+from node.replication.orders import Order, OrderResult, ReceiveOrder, SendOrder
+from node.replication.podman_volumes import PodmanVolumes
+from node.replication.process import ReplicationProcess
+from node.replication.role_changes import RoleChanger
+from node.runs import clock
+from node.settings import Settings
+
+HANDSHAKE_TIMEOUT = 15.0
+ADMISSION_TIMEOUT, ADMISSION_POLL_INTERVAL = 3.0, 0.05
+"""Seconds for which a sync waits at a receiver that is not ready, and between its attempts."""
+MAX_HANDSHAKES = 16
+IDLE_TIMEOUT = 30.0
+"""Seconds after which the replication process exits on a device without any data role."""
+REPORTS_PER_INTERVAL = 10
+
+
+class ReplicationService:
+    """The real `Driver`. It also accepts neighbours' syncs and takes snapshots for backups."""
+
+    def __init__(
+        self,
+        loop: FailoverLoop,
+        settings: Settings,
+        has_hub: Callable[[], bool],
+        on_volumes_changed: Callable[[], None],
+    ) -> None:
+        self._loop, self._agent, self._run = loop, loop.agent, settings.run
+        self._on_volumes_changed = on_volumes_changed
+        self._process = ReplicationProcess(settings.run, is_unit=settings.guard == "unit")
+        self.volumes = PodmanVolumes(settings.podman, self._container_ids, loop.wakeup.set)
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._handshakes = 0
+        self._sockets: dict[str, list[socket.socket]] = {}
+        """The connection and the job's socket of each unit's sync, to cancel it."""
+        self._omitted: dict[str, set[str]] = {}
+        self._idle_timer: asyncio.TimerHandle | None = None
+        self.coordinator = Coordinator(
+            loop=loop,
+            driver=self,
+            rng=SystemRandom(),
+            has_hub=has_hub,
+            report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
+        )
+
+    def stored_volumes(self) -> tuple[StoredVolume, ...] | None:
+        return self.volumes.stored()
+
+    def start(self, unit: Unit, order: Order) -> None:
+        self._spawn(self._run_order(unit, order))
+
+    def cancel(self, unit: Unit) -> None:
+        for each in self._sockets.get(unit.id, ()):
+            with suppress(OSError):  # it is closed already
+                each.shutdown(socket.SHUT_WR if each.family == socket.AF_UNIX else socket.SHUT_RDWR)
+
+    def accept(self, descriptor: int) -> None:
+        """Handle a neighbour's connection; the caller closes its own descriptor."""
+        if self._handshakes < MAX_HANDSHAKES:
+            self._handshakes += 1
+            self._spawn(self._admit(socket.socket(fileno=os.dup(descriptor))))
+
+    @asynccontextmanager
+    async def snapshot(self, folder: Path, slots: Iterable[str]) -> AsyncIterator[Path]:
+        """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
+        store, name, slots = (
+            await self.volumes.store_folder(),
+            f"{jobs.BACKUPS_FOLDER}/{os.urandom(8).hex()}",
+            tuple(slots),
+        )
+        job = jobs.BackupJob(volumes={"volume": str(folder)}, writers=self._writers(slots))
+        try:
+            request = Request(store=str(store), name=name, job=job)
+            if problem := (
+                await self._process.run(request, None, partial(self._note_pause, slots))
+            ).problem:
+                advice = "stop the workload to back it up without a snapshot"
+                raise ConfigError(f"cannot take a snapshot: {problem}; {advice}")
+            yield store / name / jobs.DATA_FOLDER / "volume"
+        finally:
+            self._note_pause(slots, False)  # noqa: FBT003 - as the callback
+            self._spawn(
+                self._delete_backup(Request(store=str(store), name=name, job=jobs.DeleteJob()))
+            )
+
+    async def _delete_backup(self, request: Request) -> None:
+        await self._process.run(request)
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._end_task)
+
+    def _end_task(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()):
+            self._agent.emit_event("failed", "replication", repr(error))
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        self._idle_timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT, self._stop_if_unused)
+
+    def _stop_if_unused(self) -> None:
+        if not any(e.settings and e.record for e in self.coordinator.inputs.values()):
+            self._process.stop_if_idle()
+
+    async def _admit(self, connection: socket.socket) -> None:
+        """Read a neighbour's offer, and start a `ReceiveOrder` or refuse it."""
+        is_accepted = False
+        try:
+            with suppress(OSError, EdgeError):
+                async with asyncio.timeout(HANDSHAKE_TIMEOUT):
+                    session = Session(self._agent, connection)
+                    if refusal := await self._try_to_accept(session, await session.read_offer()):
+                        await session.answer(refusal)
+                    is_accepted = not refusal
+        finally:
+            self._handshakes -= 1
+            if not is_accepted:
+                connection.close()
+
+    async def _try_to_accept(self, session: Session, offer: orders.SyncOffer) -> str:
+        deadline = self._loop.clock() + ADMISSION_TIMEOUT
+        while True:
+            try:
+                self.coordinator.accept(session.peer, offer, session)
+            except EdgeError as error:
+                if not isinstance(error, TemporaryError) or self._loop.clock() >= deadline:
+                    return str(error)
+                await asyncio.sleep(ADMISSION_POLL_INTERVAL)
+            else:
+                return ""
+
+    async def _run_order(self, unit: Unit, order: Order) -> None:
+        result = OrderResult(problem="an internal error occurred")
+        try:
+            result = await self._perform(unit, order)
+        except (OSError, EdgeError) as error:
+            result = OrderResult(problem=str(error) or "timed out")
+        finally:
+            for each in self._sockets.pop(unit.id, ()):
+                each.close()
+            self.coordinator.finish(unit, result)
+
+    async def _perform(self, unit: Unit, order: Order) -> OrderResult:
+        match order:
+            case SendOrder():
+                return await self._send(unit, order)
+            case ReceiveOrder():
+                return await self._receive(unit, order)
+            case orders.InspectOrder():
+                snapshot = (await self._require(unit, jobs.InspectJob())).snapshot
+                return OrderResult(snapshot=snapshot, taken_at=self._recall_time(unit, snapshot))
+            case orders.DeleteOrder():
+                await self._require(unit, jobs.DeleteJob())
+                return OrderResult()
+            case orders.PromoteOrder() | orders.DemoteOrder() | orders.DivergeOrder():
+                return await self._change_role(unit, order)
+            case _:
+                assert_never(order)
+
+    async def _change_role(
+        self, unit: Unit, order: orders.PromoteOrder | orders.DemoteOrder | orders.DivergeOrder
+    ) -> OrderResult:
+        store, run = await self.volumes.store_folder(), partial(self._require, unit)
+        changer = RoleChanger(unit=unit, volumes=self.volumes, store=store, run=run)
+        try:
+            if isinstance(order, orders.PromoteOrder):
+                notes = await changer.promote(order.snapshot)
+            elif isinstance(order, orders.DivergeOrder):
+                notes = await changer.diverge(order.snapshot)
+            else:
+                notes = await changer.demote(
+                    order.snapshot and replace(order.snapshot, taken_at=0.0)
+                )
+        finally:
+            self._on_volumes_changed()
+        return OrderResult(notes=tuple(notes))
+
+    async def _send(self, unit: Unit, order: SendOrder) -> OrderResult:
+        containers = [each for each in self._agent.observed.containers if each.slot in unit.slots]
+        listing = await self.volumes.listing(is_fresh=not containers)
+        local = podman_volumes.unit_volumes(
+            listing, unit, [v for e in containers for v in e.volumes]
+        )
+        if (created := {name: each.created for name, each in local.items()}) != order.created:
+            return OrderResult(created=created)
+        if not local and order.offer.mode == "snapshot":
+            return OrderResult(problem="its volumes have not been created yet")
+        snapshot = replace(
+            order.offer.snapshot, volumes=tuple(each.spec for each in local.values())
+        )
+        try:
+            async with asyncio.timeout(HANDSHAKE_TIMEOUT):
+                session = await self._connect(unit, order.peer)
+                refusal = await session.make_offer(
+                    order.peer, replace(order.offer, snapshot=snapshot)
+                )
+        except (OSError, EdgeError) as error:
+            refusal = (isinstance(error, OSError) and error.strerror) or str(error) or "timed out"
+        if refusal:
+            return OrderResult(problem=refusal, is_remote=True)
+        job = jobs.SendJob(
+            peer=order.peer,
+            key=session.key("data"),
+            volumes={name: each.folder for name, each in local.items()},
+            mode=order.offer.mode,
+            writers=self._writers(unit.slots),
+        )
+        result = await self._run_job(unit, job, session.connection)
+        if job.mode == "final" and not result.problem:
+            await self._require(unit, jobs.DeleteJob())  # makes room for the volumes' demotion
+        known = self._omitted.setdefault(unit.id, set())
+        notes = tuple(
+            f"not copied: {k}, such as {v}" for k, v in result.omitted.items() if k not in known
+        )
+        known.update(result.omitted)
+        return OrderResult(
+            problem=result.problem,
+            is_remote=result.is_remote,
+            snapshot=snapshot,
+            taken_at=result.taken_at,
+            notes=notes,
+        )
+
+    async def _connect(self, unit: Unit, device: str) -> Session:
+        peer = self._loop.mesh.view.peers.get(device)
+        if peer is None or peer.address is None:
+            raise TemporaryError("cannot be reached directly")
+        family = socket.AF_INET6 if ":" in peer.address[0] else socket.AF_INET
+        self._sockets[unit.id] = [connection := socket.socket(family, socket.SOCK_STREAM)]
+        session = Session(self._agent, connection)
+        await asyncio.get_running_loop().sock_connect(connection, peer.address)
+        return session
+
+    async def _receive(self, unit: Unit, order: ReceiveOrder) -> OrderResult:
+        session = order.connection
+        assert isinstance(session, Session)  # noqa: S101 - from `_try_to_accept`
+        self._sockets[unit.id] = [session.connection]
+        await session.answer()
+        job = jobs.ReceiveJob(
+            key=session.key("data"), snapshot=replace(order.offer.snapshot, taken_at=0.0)
+        )
+        result = await self._run_job(unit, job, session.connection)
+        if result.snapshot and result.taken_at is not None:
+            with suppress(EdgeError):  # then the time in the snapshot counts
+                content = msgspec.json.encode((result.snapshot.position, result.taken_at))
+                files.write_without_fsync(str(self._time_file(unit)), content)
+        return OrderResult(
+            problem=result.problem, snapshot=result.snapshot, taken_at=result.taken_at
+        )
+
+    def _time_file(self, unit: Unit) -> Path:
+        """Return the file with the copy's age. It is on a tmpfs, because every sync renews it."""
+        return self._run / f"copy-{unit.key}.json"
+
+    def _recall_time(self, unit: Unit, snapshot: Snapshot | None) -> float | None:
+        """Return when a stored copy was current, in seconds since boot; None if that is unknown."""
+        if snapshot is None:
+            return None
+        with suppress(EdgeError, msgspec.MsgspecError):
+            content = files.read(self._time_file(unit), at_most=1024) or b""
+            position, taken_at = msgspec.json.decode(content, type=tuple[Position, float])
+            if position == snapshot.position:
+                return taken_at
+        now, wall = self._loop.clock(), self._agent.device.clock()
+        is_set = wall >= max(
+            snapshot.taken_at, self._agent.ledger.floor
+        ) and clock.is_clock_synchronised(now)
+        return now - (wall - snapshot.taken_at) if is_set and snapshot.taken_at else None
+
+    async def _require(self, unit: Unit, job: Job) -> JobResult:
+        if (result := await self._run_job(unit, job)).problem:
+            raise RuntimeFailure(result.problem)
+        return result
+
+    async def _run_job(
+        self, unit: Unit, job: Job, connection: socket.socket | None = None
+    ) -> JobResult:
+        request = Request(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
+        on_start = self._sockets[unit.id].append if connection else lambda _: None
+        return await self._process.run(
+            request, connection, partial(self._note_pause, unit.slots), on_start
+        )
+
+    def _note_pause(self, slots: Iterable[str], is_paused: bool) -> None:
+        """Keep health checks from counting while containers are paused."""
+        until = float("inf") if is_paused else self._loop.clock()
+        self._agent.paused_until.update(dict.fromkeys(slots, until))
+
+    def _writers(self, slots: Iterable[str]) -> tuple[Writer, ...]:
+        running = (each for each in self._agent.observed.containers if each.is_running)
+        return tuple(Writer(each.id, each.pid) for each in running if each.slot in slots)
+
+    def _container_ids(self) -> frozenset[str]:
+        return frozenset(each.id for each in self._agent.observed.containers)

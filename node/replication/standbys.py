@@ -1,0 +1,135 @@
+"""Chooses a primary's standbys, and decides when each gets its next sync.
+
+A standby stays for as long as its syncs work, because a new one needs a full copy.
+"""
+
+from msgspec import Struct, field
+
+from edge.model.replication import CopyStatus, Replicate
+from edge.text_utils import join_truncated
+from node.replication.inputs import UnitInput
+from node.replication.orders import OrderResult
+
+NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
+"""Seconds of failures after which another device is tried: before and after a complete copy.
+
+A new standby may still lack the deployment, and an established one may be rebooting.
+"""
+RETRY_CANDIDATE_AFTER = 300.0
+MAX_RETRY_DELAY = 30.0
+UNREACHABLE = "cannot be reached"
+
+
+class StandbyState(Struct):
+    """The outcome of the syncs to one device."""
+
+    taken_at: float | None = None
+    """When the data in its copy was current."""
+    retry_at: float = 0.0
+    failures: int = 0
+    problem: str = ""
+    failing_since: float | None = None
+    """Set only for problems that another standby would not have."""
+
+
+class StandbySchedule(Struct):
+    """A primary's memory of its syncs since the daemon started."""
+
+    since: float
+    states: dict[str, StandbyState] = field(default_factory=dict)
+
+    def choose(self, inputs: UnitInput, current: tuple[str, ...], count: int) -> tuple[str, ...]:
+        """Return the devices that should have a copy."""
+        now = inputs.now
+        for device in current:
+            state = self.states.setdefault(device, StandbyState())
+            if device not in inputs.reachable and inputs.has_met_peers:
+                state.problem, state.failing_since = UNREACHABLE, state.failing_since or now
+        self.states = {
+            device: state
+            for device, state in self.states.items()
+            if device in current or now < (state.failing_since or 0.0) + RETRY_CANDIDATE_AFTER
+        }
+        with_copy = {each.device for each in inputs.peers if each.notice.role == "copy"}
+        allowed = [each for each in current if each in inputs.receivers]
+        working = [each for each in allowed if not self._has_given_up(inputs, each, with_copy)]
+        others = [e for e in inputs.receivers if e in inputs.reachable and e not in current]
+        fresh = [each for each in others if not self._has_given_up(inputs, each, with_copy)]
+        fresh.sort(key=lambda each: each not in with_copy)
+        return tuple(sorted([*dict.fromkeys([*working, *fresh, *allowed])][:count]))
+
+    def _has_given_up(self, inputs: UnitInput, device: str, with_copy: set[str]) -> bool:
+        state = self.states.get(device, StandbyState())
+        if state.failing_since is None or device in inputs.absent_on_purpose:
+            return False
+        has_copy = device in with_copy or state.taken_at is not None
+        is_lost = has_copy and device not in inputs.reachable
+        return inputs.now - state.failing_since >= (
+            STANDBY_TIMEOUT if is_lost else NEW_STANDBY_TIMEOUT
+        )
+
+    def due_times(
+        self, inputs: UnitInput, standbys: tuple[str, ...], every: float
+    ) -> dict[str, float]:
+        """Return when each reachable standby's next sync is due."""
+        states = {e: self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable}
+        return {
+            device: max(state.retry_at, 0.0 if state.taken_at is None else state.taken_at + every)
+            for device, state in states.items()
+        }
+
+    def record(self, device: str, result: OrderResult, now: float, every: float) -> None:
+        """Record the end of a sync."""
+        state = self.states.setdefault(device, StandbyState())
+        if not result.problem:
+            self.states[device] = StandbyState(taken_at=result.taken_at)
+            return
+        state.failures += 1
+        state.problem = result.problem
+        state.failing_since = (state.failing_since or now) if result.is_remote else None
+        # A local failure may have paused the workload, so it is repeated less often.
+        delay = 2.0 ** min(state.failures - 1, 20) * (0.5 if result.is_remote else 2.0)
+        state.retry_at = now + min(delay, MAX_RETRY_DELAY if result.is_remote else every)
+
+    def is_complete(self, standbys: tuple[str, ...], count: int) -> bool:
+        """Return whether enough standbys have a copy, and their last sync worked."""
+        states = [self.states.get(each, StandbyState()) for each in standbys]
+        return sum(e.taken_at is not None and not e.problem for e in states) >= count
+
+    def copies(self, inputs: UnitInput, standbys: tuple[str, ...]) -> tuple[CopyStatus, ...]:
+        """Return the age of each standby's copy."""
+        times = {each: self.states.get(each, StandbyState()).taken_at for each in standbys}
+        return tuple(
+            CopyStatus(
+                node=inputs.name(device),
+                age=None if taken_at is None else round(max(0.0, inputs.now - taken_at), 1),
+            )
+            for device, taken_at in times.items()
+        )
+
+    def is_behind(self, standbys: tuple[str, ...], settings: Replicate, now: float) -> bool:
+        """Return whether a required copy has been missing or unchanged for ``max_lag``."""
+        times = [self.states.get(each, StandbyState()).taken_at for each in standbys]
+        times += [None] * (settings.copies - len(times))
+        limit = max(settings.max_lag, 1.5 * settings.every)  # a sync takes time too
+        return any(now - (self.since if each is None else each) > limit for each in times)
+
+    def problem(self, inputs: UnitInput, standbys: tuple[str, ...], count: int) -> str:
+        """Return why a copy is not up to date, or "". A single failure is not reported."""
+        problems = [
+            f"cannot copy its data to {inputs.name(device)}: {state.problem}"
+            for device in standbys
+            if (state := self.states.get(device)) and state.problem
+            if state.failures > 1 or state.problem == UNREACHABLE
+        ]
+        if len(standbys) < count and inputs.has_met_peers:
+            others = dict.fromkeys(set(inputs.receivers) - inputs.reachable, UNREACHABLE)
+            why = describe_refusals(inputs, {**others, **inputs.refusals})
+            problems.append(f"its data has {len(standbys)} of {count} copies: {why}")
+        return "; ".join(problems)
+
+
+def describe_refusals(inputs: UnitInput, reasons: dict[str, str]) -> str:
+    """Return why no neighbour gets the data, given each one's reason."""
+    parts = sorted(f"{inputs.name(device)}: {why}" for device, why in reasons.items())
+    return join_truncated(parts, separator="; ") or "the site has no other device"

@@ -1,0 +1,36 @@
+"""Tells the failover rules which devices may take over a replicated unit, and when."""
+
+from node.replication.inputs import UnitInput
+from node.replication.records import Notice, device_hash
+
+
+def takeover_candidates(
+    inputs: UnitInput, own: Notice | None, owner: str, takeover_at: float
+) -> tuple[str, ...] | None:
+    """Return the devices that may take a unit from its ``owner``, best first; None for not yet.
+
+    ``own`` is this device's notice, and ``takeover_at`` the time from which a copy may be used.
+    """
+    notices = {each.device: each.notice for each in inputs.peers} | (
+        {inputs.me: own} if own else {}
+    )
+    present = {each.device for each in inputs.peers if each.is_present} | {inputs.me}
+    newest = max((each.generation for each in notices.values()), default=0)
+    ranked = sorted(notices, key=lambda device: (notices[device].rank, device), reverse=True)
+    usable = [e for e in ranked if e in present and notices[e].generation == newest]
+    if originals := [each for each in usable if notices[each].role == "primary"]:
+        return None if owner in originals else tuple(originals)
+    for source in notices.values():
+        if source.role == "released" and source.generation == newest:
+            for device in usable:
+                is_target = (
+                    device_hash(device) == source.peer
+                    and notices[device].position == source.position
+                )
+                if is_target and notices[device].declined != source.position.sync:
+                    # The hub assigns the replicas of a move, unless their device is going away.
+                    is_going = owner in inputs.shut_down or owner not in present
+                    return (device,) if is_going else None
+    if inputs.now < takeover_at:
+        return None
+    return tuple(each for each in usable if notices[each].role in {"copy", "released"})

@@ -1,0 +1,152 @@
+"""Groups replicas into units, and finds the signed requests to move them."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+from msgspec import Struct
+
+from edge.documents import Deployment, Node
+from edge.model import ReplicaPlace, Workload
+from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, Replicate
+from edge.names import deployment_of, parts_of, workload_of
+from edge.placement import colocation, data_moves, volumes
+from edge.text_utils import join_truncated
+from node.replication.inputs import MoveRequest
+from node.replication.models import Unit
+
+
+class UnitSpec(Struct, frozen=True, kw_only=True):
+    """A unit, with what the newest revision says about it."""
+
+    unit: Unit
+    workloads: Mapping[str, Workload] = {}
+    """Replica ID → its workload; empty if the revision has none of them."""
+    settings: Replicate | None = None
+
+    @property
+    def anchors(self) -> tuple[str, ...]:
+        """Return the replicas that decide where the unit is: its services, or else its jobs."""
+        services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
+        return services or self.unit.slots
+
+
+def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec:
+    """Look up the workloads of a unit that is known from a record or from a neighbour."""
+    deployment = deployments.get(unit.deployment)
+    by_name = {each.name: each for each in deployment.workloads} if deployment else {}
+    workloads = {s: by_name[workload_of(s)] for s in unit.slots if workload_of(s) in by_name}
+    settings = None
+    for workload in workloads.values() if deployment else ():
+        assert deployment is not None  # noqa: S101 - for the type checker
+        settings = (
+            settings or workload.replicate or data_moves.replication_settings(deployment, workload)
+        )
+    return UnitSpec(unit=unit, workloads=workloads, settings=settings)
+
+
+def replicated_units(
+    deployments: Mapping[str, Deployment], slots: Iterable[str]
+) -> Iterator[UnitSpec]:
+    """Yield the replicated units among some replicas of a site."""
+    for deployment, members in _by_deployment(deployments, slots):
+        if any(each.replicate for each in deployment.workloads):
+            for group in _groups(deployment, {s: e for s, e in members.items() if "@" not in s}):
+                spec = describe_unit(_unit(deployment, group), deployments)
+                if spec.settings:
+                    yield spec
+
+
+def local_units(deployments: Mapping[str, Deployment], slots: Iterable[str]) -> Iterator[UnitSpec]:
+    """Yield a device's replicas, grouped by the volumes that they share."""
+    for deployment, members in _by_deployment(deployments, slots):
+        for group in _groups(deployment, members):
+            if not all("@" in slot for slot in group):
+                yield describe_unit(_unit(deployment, group), deployments)
+
+
+def has_data(spec: UnitSpec, with_anonymous_volumes: Collection[str]) -> bool:
+    """Return whether a unit's replicas keep anything on their device."""
+    is_anonymous = any(slot in with_anonymous_volumes for slot in spec.unit.slots)
+    return bool(
+        spec.unit.volumes or is_anonymous or data_moves.host_folders(spec.workloads.values())
+    )
+
+
+def find_move_request(
+    spec: UnitSpec,
+    deployment: Deployment,
+    node: Node | None,
+    places: Mapping[str, ReplicaPlace],
+    devices: Mapping[str, str],
+) -> MoveRequest | None:
+    """Return an operator's request to move a unit off this device.
+
+    ``node`` has the device's signed settings, and ``devices`` maps names to device IDs.
+    """
+    asked = {s: data_moves.move_request(e, s) for s, e in spec.workloads.items() if e.prefer}
+    named = {slot: request for slot, request in asked.items() if request is not None}
+    due = [e[0] for slot, e in named.items() if slot in places and places[slot].term == e[1]]
+    if due and devices.get(due[0]) != (node.device if node else ""):
+        staying = [] if deployment.together else [s for s in spec.anchors if s not in named]
+        target = devices.get(due[0], due[0])
+        return MoveRequest(
+            number=deployment.version, target=target, blocker=_blocker(spec, staying)
+        )
+    if node and is_drained_with_data(spec, node):
+        return MoveRequest(number=node.version, blocker=_blocker(spec, ()))
+    return MoveRequest(number=deployment.version, is_due=False) if named else None
+
+
+def is_drained_with_data(spec: UnitSpec, node: Node) -> bool:
+    """Return whether a device's drain asks for a unit's data to move too."""
+    workloads = (spec.workloads[slot] for slot in spec.anchors if slot in spec.workloads)
+    return any(data_moves.drain_moves_data(node.scheduling, node.labels, e) for e in workloads)
+
+
+def _blocker(spec: UnitSpec, staying: Collection[str]) -> str:
+    if folders := data_moves.host_folders(spec.workloads.values()):
+        return f"it writes to the host folder {join_truncated(folders)}, which cannot move"
+    if stays := sorted({*staying, *(slot for slot in spec.unit.slots if "@" in slot)}):
+        return f"it shares a volume with {join_truncated(stays)}, which stays"
+    if len(spec.unit.slots) > MAX_UNIT_REPLICAS or len(spec.unit.volumes) > MAX_UNIT_VOLUMES:
+        return f"at most {MAX_UNIT_REPLICAS} replicas and {MAX_UNIT_VOLUMES} volumes move together"
+    return ""
+
+
+def _by_deployment(
+    deployments: Mapping[str, Deployment], slots: Iterable[str]
+) -> Iterator[tuple[Deployment, dict[str, Workload]]]:
+    grouped: dict[str, list[str]] = {}
+    for slot in sorted(set(slots)):
+        grouped.setdefault(deployment_of(slot), []).append(slot)
+    for name, members in grouped.items():
+        if deployment := deployments.get(name):
+            by_name = {each.name: each for each in deployment.workloads}
+            yield (
+                deployment,
+                {s: by_name[workload_of(s)] for s in members if workload_of(s) in by_name},
+            )
+
+
+def _groups(deployment: Deployment, members: Mapping[str, Workload]) -> list[dict[str, Workload]]:
+    """Join the replicas that share a named volume, or all of a `together` deployment."""
+    groups: list[tuple[frozenset[str], dict[str, Workload]]] = []
+    for slot, workload in members.items():
+        links = frozenset({"/"}) if deployment.together else volumes.named_volumes(workload)
+        joined = {slot: workload}
+        for group in [each for each in groups if each[0] & links]:
+            groups.remove(group)
+            links, joined = links | group[0], group[1] | joined
+        groups.append((links, joined))
+    return [group for _, group in groups]
+
+
+def _unit(deployment: Deployment, group: Mapping[str, Workload]) -> Unit:
+    slots = tuple(sorted(group))
+    first = min(slots, key=lambda slot: (group[slot].run is not None, parts_of(slot)))
+    name = (
+        f"{deployment.name}/{colocation.colocation_group_key(first)}"
+        if deployment.together
+        else first
+    )
+    mounted = {volume for each in group.values() for volume in volumes.named_volumes(each)}
+    return Unit(id=name, slots=slots, volumes=tuple(sorted(mounted)))
