@@ -61,6 +61,7 @@ PARTS = {
     "sim-strict-3": Part(20, "the same with other seeds", ("sim-strict 1000",)),
     "sim-jobs": Part(20, "simulated jobs", ("sim-jobs 1000",)),
     "sim-upgrades": Part(5, "simulated upgrades", ("sim-upgrades 3000",)),
+    "sim-data": Part(15, "simulated replication and drains", ("sim-data 1000",)),
     "sim-rollouts": Part(5, "simulated rollouts", ("sim-rollouts 300",)),
     "rollouts": Part(
         10,
@@ -90,6 +91,9 @@ PARTS = {
     ),
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
+    "replication": Part(
+        20, "replicated volumes, and drains under load", integration("replication lossless_drains")
+    ),
     "jobs": Part(
         15,
         "jobs and functions",

@@ -25,10 +25,12 @@ HIGHEST_EXPOSURE = {
     "edge-leave.service": 0.9,
     "edge-wireguard@.service": 2.1,
     "edge-upgrade.service": 1.3,
+    "edge-replication.service": 2.1,
 }
 UPDATER = ROOT / "node/systemd/edge-upgrade.service"
 """The only unit that may write other units."""
-ALL_UNITS = {**UNITS, "edge-wireguard@.service": ROOT / "node/systemd/edge-wireguard@.service"}
+ON_DEMAND = ("edge-wireguard@.service", "edge-replication.service")
+ALL_UNITS = {**UNITS, **{name: ROOT / "node/systemd" / name for name in ON_DEMAND}}
 """The manual has a table of directives only for those in `UNITS`."""
 
 IMAGE = ROOT / "firmware-images/common/tree/usr/lib/systemd/system"

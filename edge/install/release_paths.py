@@ -19,6 +19,7 @@ ACTIVE_HUB_LINKS = (f"{HUB_TRIAL}/release", f"{HUB_RELEASES}/current")
 STOP_UPDATER_SCRIPT = """\
 if [ -d /run/systemd/system ]; then
     systemctl -q stop edge-upgrade.path edge-upgrade.service || true
+    systemctl -q stop edge-replication.socket edge-replication.service 2>/dev/null || true
 fi
 """
 RESET_NODE_SCRIPT = f"""\

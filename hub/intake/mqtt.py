@@ -233,6 +233,7 @@ class MessageHandler(Struct, kw_only=True):
             needs_decision=has_changed
             or offline_sites.awaits_report(state.assignments.get(report.device), before)
             or state.is_handing_over
+            or _data_roles(previous) != _data_roles(report)
             or any(
                 takeovers.reported_failovers(state.ledger, state.slot_owners, report, state.targets)
             )
@@ -463,3 +464,8 @@ def _decode(payload: bytes, limit: int, message_type: type[DecodedMessageT]) -> 
         return msgspec.json.decode(payload, type=message_type)
     except (msgspec.MsgspecError, RecursionError, UnicodeError) as error:
         raise WireError(f"cannot read a message: {error}") from error
+
+
+def _data_roles(report: Report | None) -> list[tuple[tuple[str, ...], str, str]]:
+    """Return what the scheduler reads of a device's replicated and moving data."""
+    return [(each.slots, each.role, each.hand_to) for each in report.data] if report else []

@@ -183,12 +183,13 @@ def test_plan_warns_where_a_copy_would_start_empty(lab: Lab, shared: Database) -
 
 
 def test_rows_survive_a_drain(lab: Lab, shared: Database) -> None:
-    """It keeps running where its data is, and the drain says that it is unfinished."""
+    """The data moves too, and the next container gets the same volume."""
     node = shared.replica["node"]
-    drained = lab.edgectl("node", "drain", node, "--wait", code=6)
-    assert "db/postgres.1" in drained.stderr
+    lab.edgectl("node", "drain", node, "--wait")
     shared.deploy('env = { DRAINED = "yes" }')
-    assert (shared.replica["node"], shared.rows()) == (node, ROWS)
+    assert shared.replica["node"] != node
+    assert shared.rows() == ROWS
+    wait(lambda: node not in shared.states(), "the old device to delete its data")
     lab.edgectl("node", "uncordon", node)
 
 
