@@ -4,14 +4,15 @@ import ctypes
 import os
 import shutil
 import stat
-from collections.abc import Iterable
-from contextlib import suppress
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Self, assert_never
 
 from node.replication.engine import reading
 from node.replication.engine.operations import (
+    SET_ID_BITS,
     Attributes,
     Delete,
     Operation,
@@ -126,14 +127,23 @@ def _remove_unless(parent: int, name: bytes, kept_kind: str) -> None:
         os.unlink(name, dir_fd=parent)
 
 
+@contextmanager
+def _open_file(parent: int, name: bytes) -> Iterator[int]:
+    """Open a file for writing. If the copy used to be a volume, it may be a set-ID program."""
+    descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
+    try:
+        if (mode := stat.S_IMODE(os.fstat(descriptor).st_mode)) & SET_ID_BITS:
+            os.fchmod(descriptor, mode & ~SET_ID_BITS)
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
 def _put(parent: int, name: bytes, shape: Shape) -> None:
     _remove_unless(parent, name, "" if shape.kind == "link" else shape.kind)
     if shape.kind == "file":
-        descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
-        try:
+        with _open_file(parent, name) as descriptor:
             os.ftruncate(descriptor, shape.size)
-        finally:
-            os.close(descriptor)
     elif shape.kind == "link":
         os.symlink(shape.target, name, dir_fd=parent)
     else:
@@ -143,18 +153,15 @@ def _put(parent: int, name: bytes, shape: Shape) -> None:
 
 def _write(parent: int, name: bytes, offset: int, data: bytes) -> None:
     _remove_unless(parent, name, "file")
-    descriptor = os.open(name, FILE_FLAGS, 0o600, dir_fd=parent)
-    try:
+    with _open_file(parent, name) as descriptor:
         written = 0
         while written < len(data):
             written += os.pwrite(descriptor, data[written:], offset + written)
-    finally:
-        os.close(descriptor)
 
 
 def _set_attributes(parent: int, name: bytes, attributes: Attributes) -> None:
-    if not (kind := _kind(parent, name)):
-        return  # a later operation has deleted it
+    if (kind := _kind(parent, name)) in {"", "other"}:
+        return  # a later operation has deleted it, or it is a device file of a former volume
     os.chown(name, attributes.uid, attributes.gid, dir_fd=parent, follow_symlinks=False)
     if kind != "link":
         allowed = 0o7777 if kind == "folder" else 0o1777  # a peer must not plant a set-ID program

@@ -12,7 +12,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 import msgspec
 
@@ -23,13 +23,32 @@ from node.device import checksum
 from node.replication.engine import operations, reading
 from node.replication.engine.applier import FOLDER_FLAGS, Applier
 from node.replication.engine.jobs import DATA_FOLDER
-from node.replication.engine.operations import BATCH_MAX_BYTES, ListingItem, Operation
+from node.replication.engine.operations import (
+    BATCH_MAX_BYTES,
+    BLOCK_BYTES,
+    ListingItem,
+    Operation,
+    Put,
+)
 from node.replication.models import Snapshot
 
 SNAPSHOT_FILE, JOURNAL_FILE, PARTIAL_JOURNAL_FILE = "snapshot.json", "journal", "journal.partial"
 LENGTH_BYTES, CHECKSUM_BYTES = 4, 32
 RESERVED_BYTES = 256 * MIB
 """The disk space that a copy always leaves free for the device's own workloads."""
+RESERVED_INODES = 1000
+
+
+class Growth(NamedTuple):
+    """The most by which some operations can enlarge a copy."""
+
+    size: int = 0
+    inodes: int = 0
+
+    def plus(self, batch: list[Operation]) -> "Growth":
+        entries = sum(isinstance(each, Put) for each in batch)
+        size = sum(map(operations.encoded_size, batch)) + entries * BLOCK_BYTES
+        return Growth(self.size + size, self.inodes + entries)
 
 
 class JournalWriter:
@@ -37,8 +56,7 @@ class JournalWriter:
 
     def __init__(self, path: Path) -> None:
         self._file, self._checksum = path.open("wb"), hashlib.sha256()
-        self.growth = 0
-        """The most bytes by which applying the journal can enlarge the copy."""
+        self.growth = Growth()
 
     def append(self, record: bytes) -> None:
         framed = len(record).to_bytes(LENGTH_BYTES) + record
@@ -76,14 +94,24 @@ class CopyStore:
         """Finish or drop an interrupted sync, and read the snapshot."""
         self.drop_journal()
         self.snapshot = None
+        files.remove_temporary_files(self.folder)
         if (self.folder / JOURNAL_FILE).exists():
             self._apply_journal()
         with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
             content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
             if content and self.data.is_dir():
                 self.snapshot = msgspec.json.decode(content, type=Snapshot)
-        if self.snapshot is None and (self.folder / SNAPSHOT_FILE).exists():
+        if self.snapshot is None:
             self.set_snapshot(None)
+
+    def mark(self, snapshot: Snapshot | None) -> None:
+        """Record what the folder contains before or after volumes are moved into or out of it."""
+        self.recover()  # a journal must never be applied to other data
+        files.make_folder(self.data)
+        if snapshot is not None:
+            with Applier(self.data) as applier:
+                applier.sync_file_system()  # the stopped containers may not have synced
+        self.set_snapshot(snapshot)
 
     def listing(self) -> Iterator[ListingItem]:
         """Yield the copy's entries and block digests."""
@@ -96,15 +124,15 @@ class CopyStore:
 
     def receive(self, encoded: bytes, batch: list[Operation]) -> None:
         """Store a batch of changes, given both as received and decoded."""
-        size = sum(map(operations.encoded_size, batch))
-        require_space(self.folder, size + (self._journal.growth if self._journal else 0))
+        growth = (self._journal.growth if self._journal else Growth()).plus(batch)
+        require_space(self.folder, growth)
         if self.snapshot is None:
             with Applier(self.data) as applier:
                 applier.apply(batch)
             return
         self._journal = self._journal or JournalWriter(self.folder / PARTIAL_JOURNAL_FILE)
         self._journal.append(encoded)
-        self._journal.growth += size
+        self._journal.growth = growth
 
     def flush(self) -> None:
         """Write an incomplete copy to disk now, so that its commit is quick."""
@@ -121,10 +149,8 @@ class CopyStore:
         self._journal.finish(snapshot)
         self._journal = None
         (self.folder / PARTIAL_JOURNAL_FILE).rename(self.folder / JOURNAL_FILE)
-        files.sync_folder(self.folder)
-        self._apply_journal()
-        if self.snapshot is None:
-            raise StoreError("the journal was damaged; the copy is made again")
+        if problem := self._apply_journal():
+            raise StoreError(f"cannot apply the journal: {problem}; the copy is made again")
 
     def set_snapshot(self, snapshot: Snapshot | None) -> None:
         """Record what the copy contains, or with None that it is incomplete."""
@@ -150,24 +176,30 @@ class CopyStore:
             self.set_snapshot(None)
             shutil.rmtree(self.folder)
 
-    def _apply_journal(self) -> None:
-        """Apply the complete journal. If it is damaged, the copy becomes incomplete."""
-        self.snapshot = snapshot = None
+    def _apply_journal(self) -> str:
+        """Apply the complete journal, or return why that failed and the copy is now incomplete."""
+        self.snapshot, snapshot, problem = None, None, ""
+        files.sync_folder(self.folder)
         with (self.folder / JOURNAL_FILE).open("rb") as file:
             try:
                 snapshot = _replay(file, self.data)
             except OSError as error:
                 if error.errno in {errno.ENOSPC, errno.EDQUOT}:
                     raise  # it is applied when there is space again
+                problem = error.strerror or str(error)
             except (WireError, msgspec.MsgspecError):
-                pass
+                problem = "it is damaged"
         self.set_snapshot(snapshot)
         files.remove(self.folder / JOURNAL_FILE)
+        return problem
 
 
-def require_space(folder: Path, size: int) -> None:
-    """Raise `StoreError` unless ``size`` more bytes leave `RESERVED_BYTES` free."""
-    if (free := shutil.disk_usage(folder).free) < size + RESERVED_BYTES:
+def require_space(folder: Path, growth: Growth) -> None:
+    """Raise `StoreError` unless a copy can grow and still leave the reserves free."""
+    disk = os.statvfs(folder)
+    if disk.f_files and disk.f_favail < growth.inodes + RESERVED_INODES:  # Btrfs has no limit
+        raise StoreError(f"not enough disk space: only {disk.f_favail} inodes are free")
+    if (free := disk.f_bavail * disk.f_frsize) < growth.size + RESERVED_BYTES:
         reserved = f"a copy leaves {RESERVED_BYTES // MIB} MiB free"
         raise StoreError(f"not enough disk space: {free // MIB} MiB are free, and {reserved}")
 

@@ -4,6 +4,8 @@
 noted in a file, so that they are resumed even if this process is killed.
 """
 
+import errno
+import fcntl
 import os
 import threading
 import time
@@ -11,6 +13,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from edge import files
 from edge.errors import TemporaryError
 from node.replication.engine.jobs import Writer
 
@@ -34,19 +37,34 @@ def find_controls(writers: Iterable[Writer]) -> list[Path]:
 
 def _container_control(lines: Iterable[str], container: str) -> list[Path]:
     groups = {line.split(":", 2)[1]: line.split(":", 2)[2] for line in lines}
-    is_v1 = "freezer" in groups
-    names = groups.get("freezer" if is_v1 else "", "").split("/")
-    # The process may be in a cgroup below the container's, as under systemd.
-    depth = next((at for at, name in enumerate(names) if container in name), None)
-    if depth is None:
-        return []
-    root = CGROUP_ROOT / "freezer" if is_v1 else CGROUP_ROOT
-    return [root.joinpath(*names[: depth + 1], V1_FILE if is_v1 else V2_FILE)]
+    v2_root = CGROUP_ROOT / "unified" if (CGROUP_ROOT / "unified").is_dir() else CGROUP_ROOT
+    for key, root, file in (("freezer", CGROUP_ROOT / "freezer", V1_FILE), ("", v2_root, V2_FILE)):
+        names = groups.get(key, "").split("/")
+        # The process may be in a cgroup below the container's, as under systemd.
+        for depth, name in enumerate(names, 1):
+            if container in name:
+                return [root.joinpath(*names[:depth], file)]
+    return []
+
+
+@contextmanager
+def pause_lock(notes: Path) -> Iterator[None]:
+    """Wait until no other job pauses. A backup and a sync would resume each other's containers."""
+    descriptor = os.open(notes, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
 
 
 @contextmanager
 def paused(controls: Sequence[Path], notes: Path) -> Iterator[float]:
-    """Pause containers for at most `MAX_PAUSE`; yield the monotonic time at which that ends."""
+    """Pause containers for at most `MAX_PAUSE`; yield the monotonic time at which that ends.
+
+    The caller holds `pause_lock`. A container that a user has paused stays paused.
+    """
+    controls = [each for each in controls if not _is_frozen(each)]
     note = notes / f"{NOTE_PREFIX}{os.urandom(8).hex()}"
     note.write_text("".join(f"{each}\n" for each in controls))
     deadline = time.monotonic() + MAX_PAUSE
@@ -77,11 +95,17 @@ def _freeze(control: Path) -> bool:
     """Ask the kernel to freeze a cgroup; return whether it is frozen, or gone."""
     try:
         _write(control, FREEZE[control.name])
-        if control.name == V1_FILE:
-            return control.read_text().strip() == FREEZE[V1_FILE]
-        return "frozen 1" in control.with_name("cgroup.events").read_text()
-    except FileNotFoundError:
+    except OSError as error:
+        if error.errno not in {errno.ENOENT, errno.ENODEV}:
+            raise
         return True
+    return _is_frozen(control)
+
+
+def _is_frozen(control: Path) -> bool:
+    if control.name == V1_FILE:
+        return files.read_small_file_or_empty(str(control)).strip() == FREEZE[V1_FILE]
+    return "frozen 1" in files.read_small_file_or_empty(str(control.with_name("cgroup.events")))
 
 
 def _thaw(controls: Iterable[Path]) -> None:

@@ -24,9 +24,9 @@ from msgspec import Struct, field
 
 from edge import files
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
-from node.replication.engine import copy_store, freezer, jobs, operations, transfer
+from node.replication.engine import copy_store, freezer, jobs, transfer
 from node.replication.engine.applier import Applier
-from node.replication.engine.copy_store import CopyStore
+from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult, PauseNotice, Request
 from node.replication.engine.operations import Operation
@@ -35,6 +35,7 @@ from node.replication.engine.transfer import ReceiverState, Sender, SenderState
 
 SYSTEMD_SOCKET = 3
 """The descriptor of the listening socket under systemd."""
+REMOTE_ERRORS = (Unreachable, WireError, ConnectionError, TimeoutError)
 
 
 class UnitState(Struct):
@@ -62,14 +63,14 @@ class JobRunner:
             try:
                 result = self._perform()
             except (OSError, EdgeError, sqlite3.Error, OverflowError) as error:
-                is_remote = isinstance(error, Unreachable | WireError | ConnectionError)
+                is_remote = isinstance(error, REMOTE_ERRORS)
                 result = JobResult(problem=transfer.describe_error(error), is_remote=is_remote)
             self._reply(msgspec.structs.replace(result, snapshot=self._state.copy.store.snapshot))
 
     def _perform(self) -> JobResult:
         job, state = self._job, self._state
         if isinstance(job, jobs.SendJob):
-            with suppress(EdgeError):  # a device with a full disk can still send
+            with suppress(OSError):  # a device with a full disk can still send
                 files.make_folder(self._store)
             return Sender(
                 job=job,
@@ -97,8 +98,7 @@ class JobRunner:
             case jobs.RenameJob(source, target):
                 _rename(Path(source), Path(target))
             case jobs.MarkJob(snapshot):
-                files.make_folder(copy.data)
-                copy.set_snapshot(snapshot)
+                copy.mark(snapshot)
             case jobs.DeleteJob():
                 copy.delete()
                 while self._state.senders:
@@ -115,7 +115,7 @@ class JobRunner:
             applier = stack.enter_context(Applier(copy.data))
 
             def emit(batch: list[Operation]) -> None:
-                copy_store.require_space(copy.data, sum(map(operations.encoded_size, batch)))
+                copy_store.require_space(copy.data, Growth().plus(batch))
                 applier.apply(batch)
 
             taker = SnapshotTaker(
@@ -183,8 +183,8 @@ def main() -> None:
         daemon = daemon.accept()[0] if is_activated else daemon
         with suppress(ConnectionError):
             serve(daemon, notes)
-    # This ends all threads first, so that none can pause a container afterwards.
-    os.execv(sys.executable, [*sys.orig_argv, "--resume"])  # noqa: S606
+        with freezer.pause_lock(notes):  # no container is paused, and no thread can pause one
+            os._exit(0)
 
 
 if __name__ == "__main__":

@@ -18,6 +18,7 @@ from edge.units import MIB
 BLOCK_BYTES, CHUNK_BYTES, DIGEST_BYTES = 4096, MIB, 16
 """Blocks are compared one by one. A chunk is the part of a file that is read at once."""
 BATCH_MAX_BYTES = 4 * MIB
+SET_ID_BITS = 0o6000
 MAX_DEPTH, NAME_MAX_BYTES = 200, 255
 ZERO_BLOCK, ZERO_DIGEST = bytes(BLOCK_BYTES), bytes(DIGEST_BYTES)
 """A block of zeros has the same digest as a hole, so sparse files stay sparse."""
@@ -123,7 +124,7 @@ def decode_batch(data: bytes, decoder: msgspec.msgpack.Decoder[list[ItemT]]) -> 
     """Decode a batch; raise `WireError` if it is malformed or too large."""
     try:
         return decoder.decode(zlib.decompressobj().decompress(data, BATCH_MAX_BYTES))
-    except (zlib.error, msgspec.MsgspecError, UnicodeError) as error:
+    except (zlib.error, msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot decode the changes: {error}") from error
 
 

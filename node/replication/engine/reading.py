@@ -27,6 +27,8 @@ KINDS: dict[int, Kind] = {
     stat.S_IFLNK: "link",
     stat.S_IFIFO: "fifo",
 }
+UNUSABLE = Shape("link", target=b"")
+"""No real entry has this shape, so the sender deletes or replaces a listed entry that has it."""
 REPLACED_ERRNOS = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.EINVAL})
 """The errors that mean that an entry was removed or replaced since its folder was listed."""
 
@@ -106,9 +108,17 @@ def read_chunk(descriptor: int, chunk: int, size: int) -> bytes:
 
 
 def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
-    """Yield everything below a folder, with the digests of the files' blocks."""
+    """Yield everything below a folder, with the digests of the files' blocks.
+
+    A copy that used to be a volume may have sockets, device files and hard links. A hard link has
+    to be replaced, because a write to it would change another file too.
+    """
     for name, listed in list_folder(descriptor, path):
         child = path + b"/" + name if path else name
+        kind = KINDS.get(stat.S_IFMT(listed.st_mode))
+        if kind is None or (kind != "folder" and listed.st_nlink > 1):
+            yield Put(child, UNUSABLE)
+            continue
         with open_entry(descriptor, name, listed) as opened:
             if opened is None:
                 continue

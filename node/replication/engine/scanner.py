@@ -13,6 +13,7 @@ from node.replication.engine import operations, reading
 from node.replication.engine.index import CopyIndex, IndexEntry
 from node.replication.engine.operations import (
     CHUNK_BYTES,
+    SET_ID_BITS,
     Delete,
     Operation,
     Put,
@@ -23,7 +24,8 @@ from node.replication.engine.operations import (
 
 SETTLE_NS = 1_000_000_000
 """An entry that changed this recently may change again with the same time, so it is read again."""
-SET_ID_BITS = stat.S_ISUID | stat.S_ISGID
+CLOCK_REALTIME_COARSE = 5
+"""The clock of file times, which advances only every few milliseconds."""
 
 
 class ScanPass:
@@ -34,7 +36,7 @@ class ScanPass:
     ) -> None:
         """``check`` may raise to end the pass. With ``is_frozen``, nothing may write meanwhile."""
         self._index, self._check = index, check
-        self._frozen_at = time.time_ns() if is_frozen else None
+        self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self.read_bytes = self.unsettled_bytes = 0
         self.omitted: dict[str, str] = {}
         """What is not copied, such as "device files" → the path of one example."""
@@ -84,6 +86,9 @@ class ScanPass:
             descriptor, status, target = opened
             is_settled = self._frozen_at is None and _is_old(status)
             shape, is_changed = reading.shape_of(status, target), False
+            if is_settled and shape.size:
+                # Once its pages are clean, even a write through mmap changes the file's time.
+                os.fdatasync(descriptor)
             for operation in self._contents(descriptor, path, shape, old):
                 is_changed |= path in {operation.path, operation.path.rpartition(b"/")[0]}
                 yield operation
@@ -115,9 +120,6 @@ class ScanPass:
             yield from self._blocks(descriptor, path, shape.size)
 
     def _blocks(self, descriptor: int, path: bytes, size: int) -> Iterator[Write]:
-        if self._frozen_at is None:
-            # Once its pages are clean, even a write through mmap changes the file's time.
-            os.fdatasync(descriptor)
         end, following = -(-size // CHUNK_BYTES), 0
         for chunk in (*reading.data_chunks(descriptor, size), end):
             punched = self._index.chunks(path, following, chunk) if following < chunk else ()
@@ -137,6 +139,14 @@ class ScanPass:
     def _require_unchanged(self, path: bytes, status: os.stat_result) -> None:
         if self._frozen_at is not None and self._frozen_at < status.st_ctime_ns <= time.time_ns():
             raise TemporaryError(f"another process wrote to {reading.display(path)} meanwhile")
+
+
+def _wait_for_next_tick() -> int:
+    """Return a time that is at least that of all past changes, and less than that of later ones."""
+    now = time.time_ns()
+    while 0 <= now - time.clock_gettime_ns(CLOCK_REALTIME_COARSE) < SETTLE_NS:
+        time.sleep(0.0005)
+    return now
 
 
 def _stamp(status: os.stat_result) -> str:

@@ -89,15 +89,17 @@ class SnapshotTaker(Struct, kw_only=True):
 
     def finish_paused(self, controls: Sequence[Path]) -> None:
         """Copy the last changes while the containers are paused; they never wait for ``emit``."""
-        self.on_pause(True)  # noqa: FBT003 - the callback's only argument
-        began_at = seconds_since_boot()
-        try:
-            with freezer.paused(controls, self.notes) as deadline:
-                self.taken_at = seconds_since_boot()
-                changes = self._read_into_memory(deadline)
-        finally:
-            self._paused = seconds_since_boot() - began_at
-            self.on_pause(False)  # noqa: FBT003
+        with freezer.pause_lock(self.notes):
+            self.check()
+            self.on_pause(True)  # noqa: FBT003 - the callback's only argument
+            began_at = seconds_since_boot()
+            try:
+                with freezer.paused(controls, self.notes) as deadline:
+                    self.taken_at = seconds_since_boot()
+                    changes = self._read_into_memory(deadline)
+            finally:
+                self._paused = seconds_since_boot() - began_at
+                self.on_pause(False)  # noqa: FBT003
         self._emit_all(changes)
 
     def _read_into_memory(self, deadline: float) -> list[Operation]:
@@ -106,12 +108,13 @@ class SnapshotTaker(Struct, kw_only=True):
                 limit = f"its changing files cannot be read in {freezer.MAX_PAUSE:.0f} s"
                 raise TemporaryError(f"{TOO_FAST}: {limit}")
 
-        changes, size = [], 0
-        for operation in ScanPass(self.index, check, is_frozen=True).changes(self.volumes):
+        changes, size, scan = [], 0, ScanPass(self.index, check, is_frozen=True)
+        for operation in scan.changes(self.volumes):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
                 raise TemporaryError(f"{TOO_FAST}: over {PAUSE_MAX_BYTES // MIB} MiB in each pass")
         check()  # otherwise the containers have been resumed already
+        self._omitted |= scan.omitted
         return changes
 
     def _run(self, scan: ScanPass) -> ScanPass:

@@ -33,14 +33,19 @@ HANDSHAKE_TIMEOUT = 60.0
 FRAME_TIMEOUT = 3600.0
 """Seconds, so long because of large files. The daemon cancels a sync with a lost device earlier."""
 ERROR_DELIVERY_TIMEOUT = 5.0
+MAX_CLOCK_DRIFT = 0.0002
+"""By how much the clocks of two devices may differ in speed."""
 MAX_LISTING_ITEMS = 20_000_000
 
 
 class End(Struct, frozen=True, array_like=True):
     """Ends the changes."""
 
-    age: Annotated[float, Meta(ge=0, le=1e9)] | None
-    """Seconds since the snapshot; None if the changes are no snapshot yet."""
+    taken_after: Annotated[float, Meta(ge=0, le=1e9)] | None
+    """Seconds from `READY` to the snapshot; None if the changes are no snapshot yet.
+
+    An age would make the copy look newer than it is, by the time that this frame is under way.
+    """
     is_unchanged: bool = False
     """Whether the copy is current as it is, and nothing needs to be written."""
 
@@ -80,6 +85,7 @@ class Sender(Struct, kw_only=True):
         controls = freezer.find_controls(self.job.writers)
         channel = SealedChannel(self.connection, self.job.key, HANDSHAKE_TIMEOUT, is_server=False)
         index, is_pending = self._open(channel)
+        ready_at = seconds_since_boot()
 
         def emit(batch: list[Operation]) -> None:
             if select.select([self.connection], [], [], 0)[0]:
@@ -102,10 +108,10 @@ class Sender(Struct, kw_only=True):
             is_unchanged = mode == "snapshot" and not (taker.has_changes or is_pending)
         if mode == "snapshot" and not is_unchanged:
             taker.finish_paused(controls)
-        age = None if mode == "precopy" else seconds_since_boot() - taker.taken_at
-        channel.send(END, msgspec.msgpack.encode(End(age, is_unchanged)), FRAME_TIMEOUT)
+        end = End(None if mode == "precopy" else taker.taken_at - ready_at, is_unchanged)
+        channel.send(END, msgspec.msgpack.encode(end), FRAME_TIMEOUT)
         self.state.token = _expect(channel, DONE)[1]
-        return taker.result(is_committed=age is not None)
+        return taker.result(is_committed=mode != "precopy")
 
     def _open(self, channel: SealedChannel) -> tuple[CopyIndex, bool]:
         """Return an index of the copy, and whether the copy needs a commit even without changes."""
@@ -128,14 +134,18 @@ class Sender(Struct, kw_only=True):
 
 def receive(job: ReceiveJob, connection: socket.socket, state: ReceiverState) -> JobResult:
     """Receive one sync; raise `OSError` or `EdgeError` if it fails, and inform the sender."""
-    channel = SealedChannel(connection, job.key, HANDSHAKE_TIMEOUT, is_server=True)
+    channel = None
     try:
+        channel = SealedChannel(connection, job.key, HANDSHAKE_TIMEOUT, is_server=True)
         return _receive(job, channel, state)
     except (OSError, EdgeError) as error:
-        state.store.drop_journal()
-        with suppress(OSError):
-            channel.send(ERROR, describe_error(error).encode(), ERROR_DELIVERY_TIMEOUT)
-            _discard_input(connection)
+        state.token = b""
+        with suppress(OSError, EdgeError):  # the job's result says what the copy still contains
+            state.store.recover()
+        if channel is not None:
+            with suppress(OSError):
+                channel.send(ERROR, describe_error(error).encode(), ERROR_DELIVERY_TIMEOUT)
+                _discard_input(connection)
         raise
 
 
@@ -155,6 +165,7 @@ def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> J
     current = store.snapshot
     is_same = current and job.snapshot == replace(current, sync=job.snapshot.sync, taken_at=0.0)
     is_pending = store.has_pending_changes or not is_same
+    ready_at = seconds_since_boot()
     channel.send(READY, b"1" if is_pending else b"", FRAME_TIMEOUT)
     volumes = {each.name.encode() for each in job.snapshot.volumes}
     while (frame := _expect(channel, CHANGES + END))[0] == CHANGES:
@@ -164,13 +175,15 @@ def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> J
         store.receive(frame[1], batch)
     try:
         end = msgspec.msgpack.decode(frame[1], type=End)
-    except (msgspec.MsgspecError, UnicodeError) as error:
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
         raise WireError(f"cannot decode the end of the sync: {error}") from error
-    taken_at = None if end.age is None else seconds_since_boot() - end.age
-    if end.age is None:
+    wall, now, taken_at = time.time(), seconds_since_boot(), None
+    if end.taken_after is None:
         store.flush()
-    elif not end.is_unchanged or store.has_pending_changes:
-        store.commit(replace(job.snapshot, taken_at=time.time() - end.age))
+    else:
+        taken_at = min(now, ready_at + end.taken_after * (1 - MAX_CLOCK_DRIFT))
+        if not end.is_unchanged or store.has_pending_changes:
+            store.commit(replace(job.snapshot, taken_at=wall - (now - taken_at)))
     token = os.urandom(16)
     with suppress(OSError):  # the copy is up to date even if the sender does not learn that
         channel.send(DONE, token, FRAME_TIMEOUT)
