@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 from edge import sealing
-from edge.errors import WireError
+from edge.errors import EdgeError, TemporaryError, WireError
 from edge.names import KeyText, Short
 from edge.sealing import PairKey, SecretKey
 from node.desired.agent import Agent
@@ -40,6 +40,7 @@ class Answer(Struct, frozen=True, array_like=True):
     """The receiver's answer to an offer."""
 
     refusal: Annotated[str, Meta(max_length=1000)] = ""
+    is_temporary: bool = False
 
 
 class Session:
@@ -65,8 +66,8 @@ class Session:
         assert self._static is not None  # noqa: S101 - the greetings have been exchanged
         return self._static.derive(f"tutti replication {purpose}\n".encode() + self._secret)
 
-    async def make_offer(self, peer: str, offer: SyncOffer) -> str:
-        """Offer a sync to a neighbour; return why it refuses, or ""."""
+    async def make_offer(self, peer: str, offer: SyncOffer) -> Answer:
+        """Offer a sync to a neighbour, and return its answer."""
         await asyncio.get_running_loop().sock_sendall(self.connection, CONNECTION_PREFIX)
         theirs = _decode(await self._read_message(GREETING_MAX_BYTES), Greeting)
         if theirs.device != peer:
@@ -74,7 +75,7 @@ class Session:
         await self._send_message(msgspec.msgpack.encode(self._greeting))
         self._derive(theirs, (self._greeting, theirs))
         await self._send_sealed("offer", offer)
-        return (await self._read_sealed("answer", Answer)).refusal
+        return await self._read_sealed("answer", Answer)
 
     async def read_offer(self) -> SyncOffer:
         """Authenticate the sender, and return its offer."""
@@ -83,8 +84,10 @@ class Session:
         self._derive(theirs, (theirs, self._greeting))
         return await self._read_sealed("offer", SyncOffer)
 
-    async def answer(self, refusal: str = "") -> None:
-        await self._send_sealed("answer", Answer(refusal[:1000]))
+    async def answer(self, refusal: EdgeError | None = None) -> None:
+        """Accept the offer, or refuse it."""
+        text = str(refusal or "")[:1000]
+        await self._send_sealed("answer", Answer(text, isinstance(refusal, TemporaryError)))
 
     def _derive(self, theirs: Greeting, greetings: tuple[Greeting, Greeting]) -> None:
         ledger = self._agent.ledger

@@ -55,7 +55,7 @@ class UnitMachine(Struct, kw_only=True):
     def step(self, inputs: UnitInput) -> RecordChange | UnitDecision:
         """Decide about the unit."""
         record = inputs.record
-        self._enter(record.role if record else "", inputs.now)
+        self._enter(record, inputs.now)
         self.standby.observe(inputs)
         if record is None:
             if inputs.settings:
@@ -128,15 +128,16 @@ class UnitMachine(Struct, kw_only=True):
             rules.taken_at = result.taken_at
         rules.copy = result.snapshot
 
-    def _enter(self, role: str, now: float) -> None:
+    def _enter(self, record: UnitRecord | None, now: float) -> None:
+        role = record.role if record else ""
         if role == self._role:
             return
         self._role, self._role_since, self._is_done = role, now, False
         self._problem, self._retry_at, self.is_inspected = "", 0.0, False
         self.standby.copy, self.standby.is_deleted = None, False
         self.primary = None
-        if role == "primary":
-            self.primary = PrimaryRules(schedule=StandbySchedule(now), since=now)
+        if record and role == "primary":
+            self.primary = PrimaryRules(schedule=StandbySchedule(now, record.standbys), since=now)
 
     def _step_released(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
         """Wait until the target has promoted its copy, or certainly will not."""

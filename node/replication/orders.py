@@ -79,6 +79,8 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     problem: str = ""
     is_remote: bool = False
     """Whether the problem is the neighbour's or the network's."""
+    is_refused: bool = False
+    """Whether the neighbour will not take the data until something about it changes."""
     snapshot: Snapshot | None = None
     """After a `SendOrder`: what was sent. After a `ReceiveOrder` or `InspectOrder`: the copy."""
     taken_at: float | None = None

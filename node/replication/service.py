@@ -143,17 +143,17 @@ class ReplicationService:
             if not is_accepted:
                 connection.close()
 
-    async def _try_to_accept(self, session: Session, offer: orders.SyncOffer) -> str:
+    async def _try_to_accept(self, session: Session, offer: orders.SyncOffer) -> EdgeError | None:
         deadline = self._loop.clock() + ADMISSION_TIMEOUT
         while True:
             try:
                 self.coordinator.accept(session.peer, offer, session)
             except EdgeError as error:
                 if not isinstance(error, TemporaryError) or self._loop.clock() >= deadline:
-                    return str(error)
+                    return error
                 await asyncio.sleep(ADMISSION_POLL_INTERVAL)
             else:
-                return ""
+                return None
 
     async def _run_order(self, unit: Unit, order: Order) -> None:
         result = OrderResult(problem="an internal error occurred")
@@ -217,13 +217,15 @@ class ReplicationService:
         try:
             async with asyncio.timeout(HANDSHAKE_TIMEOUT):
                 session = await self._connect(unit, order.peer)
-                refusal = await session.make_offer(
+                answer = await session.make_offer(
                     order.peer, replace(order.offer, snapshot=snapshot)
                 )
         except (OSError, EdgeError) as error:
-            refusal = (isinstance(error, OSError) and error.strerror) or str(error) or "timed out"
-        if refusal:
-            return OrderResult(problem=refusal, is_remote=True)
+            problem = (isinstance(error, OSError) and error.strerror) or str(error) or "timed out"
+            return OrderResult(problem=problem, is_remote=True)
+        if answer.refusal:
+            is_refused = not answer.is_temporary
+            return OrderResult(problem=answer.refusal, is_remote=True, is_refused=is_refused)
         job = jobs.SendJob(
             peer=order.peer,
             key=session.key("data"),

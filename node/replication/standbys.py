@@ -13,7 +13,8 @@ from node.replication.orders import OrderResult
 NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
 """Seconds of failures after which another device is tried: before and after a complete copy.
 
-A new standby may still lack the deployment, and an established one may be rebooting.
+A new standby may still lack the deployment, and an established one may be rebooting. One that
+refuses, for example because it is drained, is replaced as soon as a new one.
 """
 RETRY_CANDIDATE_AFTER = 300.0
 MAX_RETRY_DELAY = 30.0
@@ -30,12 +31,15 @@ class StandbyState(Struct):
     problem: str = ""
     failing_since: float | None = None
     """Set only for problems that another standby would not have."""
+    is_refused: bool = False
 
 
 class StandbySchedule(Struct):
     """A primary's memory of its syncs since the daemon started."""
 
     since: float
+    inherited: tuple[str, ...] = ()
+    """The standbys from before the daemon started, which probably have a copy."""
     states: dict[str, StandbyState] = field(default_factory=dict)
 
     def choose(self, inputs: UnitInput, current: tuple[str, ...], count: int) -> tuple[str, ...]:
@@ -62,11 +66,9 @@ class StandbySchedule(Struct):
         state = self.states.get(device, StandbyState())
         if state.failing_since is None or device in inputs.absent_on_purpose:
             return False
-        has_copy = device in with_copy or state.taken_at is not None
-        is_lost = has_copy and device not in inputs.reachable
-        return inputs.now - state.failing_since >= (
-            STANDBY_TIMEOUT if is_lost else NEW_STANDBY_TIMEOUT
-        )
+        has_copy = device in with_copy or state.taken_at is not None or device in self.inherited
+        timeout = STANDBY_TIMEOUT if has_copy and not state.is_refused else NEW_STANDBY_TIMEOUT
+        return inputs.now - state.failing_since >= timeout
 
     def due_times(
         self, inputs: UnitInput, standbys: tuple[str, ...], every: float
@@ -85,7 +87,7 @@ class StandbySchedule(Struct):
             self.states[device] = StandbyState(taken_at=result.taken_at)
             return
         state.failures += 1
-        state.problem = result.problem
+        state.problem, state.is_refused = result.problem, result.is_refused
         state.failing_since = (state.failing_since or now) if result.is_remote else None
         # A local failure may have paused the workload, so it is repeated less often.
         delay = 2.0 ** min(state.failures - 1, 20) * (0.5 if result.is_remote else 2.0)

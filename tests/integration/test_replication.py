@@ -64,8 +64,8 @@ def test_neighbour_takes_over_without_the_hub(lab: Lab, shop: LoadedDatabase) ->
         lab.cut_hub_and_broker()
         count = len(shop.committed)
         wait(lambda: len(shop.committed) > count + 20, "rows that no copy has")
-        lab.lab("kill", node)
         lost_at = time.monotonic()
+        lab.lab("kill", node)
         assert shop.node(*others(node)) == standby
     lag = reported_lag(lab, standby)
     assert all(shop.committed[row] >= lost_at - lag for row in shop.missing_rows(standby))

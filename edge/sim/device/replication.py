@@ -126,7 +126,8 @@ class SimDriver:
             if isinstance(error, TemporaryError) and attempts:
                 self._after_step(partial(self._offer, unit, order, attempts - 1))
             else:
-                self.finish(unit, OrderResult(problem=str(error), is_remote=True))
+                refused = replace(BROKEN, is_refused=not isinstance(error, TemporaryError))
+                self.finish(unit, replace(refused, problem=str(error)))
         else:
             self._transfer = transfer
             kernel = self.context.kernel

@@ -1,0 +1,151 @@
+"""Replicated and moving data in simulated sites: what starts where, and with which rows."""
+
+import re
+
+import pytest
+
+from edge.model import Volume
+from edge.model.replication import Replicate
+from edge.sim.device import replication
+from edge.sim.results import runner
+from edge.sim.scenario import faults, generators
+from edge.sim.scenario.faults import SimFault
+from edge.sim.scenario.scenario import Scenario
+from edge.sim.simulation import Simulation
+
+NODES = ("n1", "n2", "n3")
+SETTINGS = Replicate(every=10.0, failover_after=20.0, max_lag=60.0)
+MODES = ("none", "available", "strict")
+
+
+def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, seed=1, **more):
+    """Run a database that starts on n1."""
+    volumes = (Volume(source=replication.VOLUME, target="/data"),)
+    db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=replicate, **more)
+    deployments = {replication.DEPLOYMENT: (db,)}
+    scenario = Scenario(
+        seed=seed, sites={"a": 3}, deployments=deployments, duration=until, faults=injected
+    )
+    return Simulation(scenario).run()
+
+
+def fault(kind, text):
+    return faults.parse_device_fault(kind, text, NODES)
+
+
+def running(simulation):
+    return [each.node for each in simulation.container_runs if each.is_running]
+
+
+def missing_rows(simulation):
+    """Return when each row was written that the running replica lacks."""
+    data, (node,) = simulation.environment.data, running(simulation)
+    rows = set(data.devices[node].volume)
+    return [at for row, at in enumerate(data.written_at) if row not in rows]
+
+
+def diverged(simulation):
+    return {name for name, each in simulation.environment.data.devices.items() if each.diverged}
+
+
+def standby(simulation):
+    (name,) = (k for k, v in simulation.environment.data.devices.items() if v.snapshot)
+    return name
+
+
+def promote(simulation, node, *, allow_empty=False):
+    daemon = simulation.nodes[node].daemon
+    daemon.driver.coordinator.promote("db", "data", allow_empty=allow_empty)
+    daemon.wake()
+    return simulation.run(simulation.kernel.now + 20)
+
+
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_takeover_lacks_no_more_than_the_event_says(failover):
+    simulation = simulate(
+        faults.parse_link_cut("hub@30s", NODES), fault("kill", "n1@57s"), failover=failover
+    )
+    (lag,) = (m[1] for e in simulation.trace.lines if (m := re.search(r"last ([\d.]+) s", e.text)))
+    assert 57 - float(lag) <= min(missing_rows(simulation))
+    assert simulation.container_runs[-1].began_at > 57 + SETTINGS.failover_after
+
+
+def test_device_that_returns_in_time_loses_nothing():
+    simulation = simulate(fault("kill", "n1@57s-65s"))
+    assert (running(simulation), missing_rows(simulation), diverged(simulation)) == (
+        ["n1"],
+        [],
+        set(),
+    )
+
+
+def test_device_that_returns_late_keeps_its_data_as_diverged():
+    simulation = simulate(fault("kill", "n1@57s-100s"))
+    assert diverged(simulation) == {"n1"}
+    assert runner.check_invariants(simulation) == []
+
+
+def test_copy_older_than_max_lag_starts_only_when_promoted():
+    copy = standby(simulate(until=40.0))
+    (third,) = set(NODES) - {"n1", copy}
+    full = (fault("full", f"{each}@40s-125s") for each in (copy, third))
+    simulation = simulate(*full, fault("kill", "n1@124s"), until=250.0)
+    assert running(simulation) == []
+    assert running(promote(simulation, copy)) == [copy]
+
+
+def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
+    copy = standby(simulate(until=40.0))
+    simulation = simulate(fault("kill", "n1@50s"), fault("kill", f"{copy}@50s"), until=300.0)
+    assert running(simulation) == []
+
+
+def test_standby_that_stays_away_is_replaced():
+    copy = standby(simulate(until=40.0))
+    simulation = simulate(fault("kill", f"{copy}@40s"), until=260.0)
+    (third,) = set(NODES) - {"n1", copy}
+    assert simulation.environment.data.devices[third].snapshot is not None
+
+
+@pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
+@pytest.mark.parametrize("failover", MODES)
+def test_drains_lose_nothing(failover, replicate):
+    drains = (fault("drain", "n1@30s-70s"), fault("drain", "n2@80s"), fault("drain", "n3@80s"))
+    simulation = simulate(*drains, failover=failover, replicate=replicate, until=120.0)
+    assert (running(simulation), missing_rows(simulation), diverged(simulation)) == (
+        ["n1"],
+        [],
+        set(),
+    )
+    first, second, third = simulation.container_runs
+    assert max(second.began_at - first.ended_at, third.began_at - second.ended_at) < 6
+
+
+@pytest.mark.parametrize("failover", MODES)
+@pytest.mark.parametrize("at", [30.5, 31.0, 31.5, 32.0, 32.5, 33.0, 34.0, 35.0, 36.0, 37.0])
+@pytest.mark.slow
+def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
+    cut = faults.parse_link_cut(f"hub@{at}s-110s", NODES)
+    simulation = simulate(
+        fault("drain", "n1@30s"), cut, failover=failover, replicate=None, until=200.0
+    )
+    assert (missing_rows(simulation), diverged(simulation)) == ([], set())
+
+
+def test_shutdown_hands_the_data_to_the_standby_without_the_hub():
+    cut = faults.parse_link_cut("hub@30s", NODES)
+    simulation = simulate(cut, fault("leave", "n1@45s"), fault("kill", "n1@60s"), until=70.0)
+    assert running(simulation) != ["n1"]
+    assert missing_rows(simulation) == []
+
+
+def test_shutdown_without_a_handover_causes_no_early_takeover():
+    leave = SimFault(kind="leave", at=45.0, node="n1")
+    simulation = simulate(leave, fault("kill", "n1@45.1s-200s"), until=230.0)
+    assert (running(simulation), missing_rows(simulation)) == (["n1"], [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+def test_random_faults_lose_no_data(seed):
+    assert runner.run_scenario(generators.data_scenario(seed)).problems == ()
