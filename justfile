@@ -172,14 +172,19 @@ chaos SECONDS="600" SEED="0":
     {{ root }} env TUTTI_CHAOS_SECONDS={{ SECONDS }} TUTTI_CHAOS_SEED={{ SEED }} \
         pytest -p no:cacheprovider -s tests/chaos
 
-# Run a real application through random events, as root: `./dev soak 150 SEED`, `./dev soak drain,scale`
-soak EVENTS="150" SEED="":
+# Run a real application through random events, as root: `./dev soak 100 SEED`, `./dev soak drain,scale`
+soak EVENTS="100" SEED="":
     {{ root }} python -m tests.soak {{ EVENTS }} {{ SEED }}
 
 # Fail the device of a `strict` replica repeatedly, as root: `./dev rounds 200`
 rounds ROUNDS="200" SEED="0":
     {{ root }} env TUTTI_ROUNDS={{ ROUNDS }} TUTTI_ROUNDS_SEED={{ SEED }} \
         pytest -p no:cacheprovider -s tests/chaos/test_rounds.py
+
+# Cut the power of replicated databases and their standbys, as root: `./dev replication-cuts 200`
+replication-cuts CUTS="200" *ARGS:
+    {{ root }} env TUTTI_CUTS={{ CUTS }} pytest -p no:cacheprovider -s {{ ARGS }} \
+        tests/integration/test_replication_power_cuts.py
 
 # List the modules that no test imports
 untested:

@@ -50,7 +50,7 @@ from node.reboot.coordination import DowntimeCoordinator
 from node.reconcile import assembly
 from node.reconcile.loop import Reconciler
 from node.remote.calls import RemoteCallServer
-from node.replication import activation
+from node.replication import triggers
 from node.replication.activation import ReplicationActivator
 from node.settings import Settings
 from node.telemetry import endpoint
@@ -191,7 +191,7 @@ class _Daemon:
 
     def _handle_local_request(self) -> None:
         """Handle what `edge-node import` or `edge-node promote` has left for the daemon."""
-        if (self.settings.run / activation.PROMOTE_REQUEST_FILE).exists():
+        if (self.settings.run / triggers.PROMOTE_REQUEST_FILE).exists():
             self._copy_commands().answer_local_promotion(self.settings.run)
         else:
             self.bundles.handle_import()
@@ -254,7 +254,7 @@ class _Daemon:
         self.failover.view_listeners.append(sharing.handle_view_change)
 
         async def accept(first: bytes, reader: asyncio.StreamReader, descriptor: int) -> None:
-            if first == activation.CONNECTION_PREFIX:
+            if first == triggers.CONNECTION_PREFIX:
                 self.replication.load(self.failover.failover_loop).accept(descriptor)
             else:
                 await sharing.accept(reader, descriptor)

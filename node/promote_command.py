@@ -11,7 +11,7 @@ from edge import files, names
 from edge.errors import ConfigError
 from edge.remote.bodies import PromoteVolumeRequest
 from node import status
-from node.replication.activation import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
+from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
 REPLY_TIMEOUT, POLL_INTERVAL = 30.0, 0.1
 

@@ -52,6 +52,8 @@ TYPES = (
     "edge.manifest.swarm.SwarmPlacement",
     "edge.model.folders.FolderArchive",
     "edge.model.folders.FolderEntry",
+    "edge.model.replication.CopyStatus",
+    "edge.model.replication.DataStatus",
     "edge.rollout.strategies.StrategyName",
 )
 """Types that those modules take or return but do not export, by released path."""

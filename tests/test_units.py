@@ -42,7 +42,9 @@ HIGHEST_IN_IMAGE = {
     "edge-import@.service": 1.2,
     "edge-wifi@.service": 2.7,
 }
-PROGRAM = re.compile(r"^(ExecStart|ExecStop)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE)
+PROGRAM = re.compile(
+    r"^(ExecStart|ExecStop|ExecStopPost)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE
+)
 """Matches commands that may not be installed on the test machine."""
 
 # The page's tables: | `Directive=value` | exposure without it | …

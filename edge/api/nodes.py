@@ -53,6 +53,7 @@ class CopyStatusRow(CopyStatus, frozen=True, forbid_unknown_fields=False):
 class DataStatusRow(DataStatus, frozen=True, forbid_unknown_fields=False):
     """The state on a device of some volumes that are replicated or moved as one unit."""
 
+    slots: Annotated[tuple[str, ...], doc("the replicas that use the volumes")]
     copies: Annotated[tuple[CopyStatusRow, ...], Meta(max_length=8)] = ()
 
 

@@ -12,11 +12,6 @@ from node.failover.loop import FailoverLoop
 if TYPE_CHECKING:
     from node.replication.service import ReplicationService
 
-CONNECTION_PREFIX = b"\xc2"
-"""The first byte of a sync's connection to the mesh's TCP port."""
-PROMOTE_REQUEST_FILE, PROMOTE_REPLY_FILE = "promote-request.json", "promote-reply.json"
-"""The files in the run folder with which `edge-node promote` talks to the daemon."""
-
 
 def is_needed(ledger: Ledger) -> bool:
     """Return whether a device knows of a workload that is replicated, or whose data must move."""

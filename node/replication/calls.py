@@ -10,8 +10,8 @@ import msgspec
 from edge import files
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, VolumeRequest
-from node.replication.activation import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 from node.replication.service import ReplicationService
+from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
 DELETE_TIMEOUT, POLL_INTERVAL = 50.0, 0.1
 

@@ -40,7 +40,7 @@ class VolumeDriver(Driver, Protocol):
         """Return the last listing of the volumes, and refresh it if it may be out of date."""
 
 
-class Coordinator(Struct, kw_only=True):
+class DataCoordinator(Struct, kw_only=True):
     """Connects the units' state machines to the disk, the mesh, the driver and failover."""
 
     loop: FailoverLoop

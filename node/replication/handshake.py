@@ -19,9 +19,9 @@ from edge.errors import EdgeError, TemporaryError, WireError
 from edge.names import KeyText, Short
 from edge.sealing import PairKey, SecretKey
 from node.desired.agent import Agent
-from node.replication.activation import CONNECTION_PREFIX
 from node.replication.engine.jobs import MESSAGE_MAX_BYTES
 from node.replication.orders import SyncOffer
+from node.replication.triggers import CONNECTION_PREFIX
 
 GREETING_MAX_BYTES = 512
 NONCE = bytes(24)
@@ -36,7 +36,7 @@ class Greeting(Struct, frozen=True, array_like=True):
     key: KeyText
 
 
-class Answer(Struct, frozen=True, array_like=True):
+class OfferAnswer(Struct, frozen=True, array_like=True):
     """The receiver's answer to an offer."""
 
     refusal: Annotated[str, Meta(max_length=1000)] = ""
@@ -66,7 +66,7 @@ class Session:
         assert self._static is not None  # noqa: S101 - the greetings have been exchanged
         return self._static.derive(f"tutti replication {purpose}\n".encode() + self._secret)
 
-    async def make_offer(self, peer: str, offer: SyncOffer) -> Answer:
+    async def make_offer(self, peer: str, offer: SyncOffer) -> OfferAnswer:
         """Offer a sync to a neighbour, and return its answer."""
         await asyncio.get_running_loop().sock_sendall(self.connection, CONNECTION_PREFIX)
         theirs = _decode(await self._read_message(GREETING_MAX_BYTES), Greeting)
@@ -75,7 +75,7 @@ class Session:
         await self._send_message(msgspec.msgpack.encode(self._greeting))
         self._derive(theirs, (self._greeting, theirs))
         await self._send_sealed("offer", offer)
-        return await self._read_sealed("answer", Answer)
+        return await self._read_sealed("answer", OfferAnswer)
 
     async def read_offer(self) -> SyncOffer:
         """Authenticate the sender, and return its offer."""
@@ -87,7 +87,7 @@ class Session:
     async def answer(self, refusal: EdgeError | None = None) -> None:
         """Accept the offer, or refuse it."""
         text = str(refusal or "")[:1000]
-        await self._send_sealed("answer", Answer(text, isinstance(refusal, TemporaryError)))
+        await self._send_sealed("answer", OfferAnswer(text, isinstance(refusal, TemporaryError)))
 
     def _derive(self, theirs: Greeting, greetings: tuple[Greeting, Greeting]) -> None:
         ledger = self._agent.ledger

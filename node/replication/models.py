@@ -1,13 +1,16 @@
 """What is replicated, and what a copy contains. Both processes store and exchange these types."""
 
 import hashlib
-from typing import Annotated
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
 from edge.names import Counter, Name, Short, SlotName, Text, deployment_of
 from node.replication.lineage import Lineage, Position
+
+SyncMode = Literal["snapshot", "precopy", "final"]
+"""``snapshot`` pauses the writers, ``precopy`` commits nothing, ``final`` follows a stop."""
 
 
 class Unit(Struct, frozen=True, kw_only=True):

@@ -9,9 +9,8 @@ from typing import Literal
 from msgspec import Struct, field
 
 from node.replication import standbys
-from node.replication.engine.jobs import SyncMode
 from node.replication.inputs import UnitInput
-from node.replication.models import Snapshot
+from node.replication.models import Snapshot, SyncMode
 from node.replication.orders import OrderResult
 
 RETRY_DELAYS = (0.3, 0.7, 2.0, 4.0, 8.0, 15.0)

@@ -7,8 +7,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from node.replication.engine.jobs import SyncMode
-from node.replication.models import Snapshot, Unit
+from node.replication.models import Snapshot, SyncMode, Unit
 
 
 class SyncOffer(Struct, frozen=True, kw_only=True):
@@ -95,7 +94,7 @@ class Driver(Protocol):
     """Performs orders: with Podman and the replication process, or in the simulator."""
 
     def start(self, unit: Unit, order: Order) -> None:
-        """Begin an order, and call `Coordinator.finish` later, also if it is cancelled."""
+        """Begin an order, and call `DataCoordinator.finish` later, also if it is cancelled."""
 
     def cancel(self, unit: Unit) -> None:
         """End a unit's sync early."""

@@ -9,10 +9,9 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
-from node.replication.engine.jobs import SyncMode
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
-from node.replication.models import Snapshot
+from node.replication.models import Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
 from node.replication.orders import DeleteOrder, OrderResult, SendOrder, SyncOffer
 from node.replication.records import MoveFailure, UnitRecord

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 
 from node.replication.engine import jobs
-from node.replication.engine.jobs import JobResult, PauseNotice, Request
+from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
 
 UNIT_SOCKET = "/run/tutti-replication.sock"
 """The socket of `edge-replication.socket`."""
@@ -32,7 +32,7 @@ class ReplicationProcess:
 
     async def run(
         self,
-        request: Request,
+        request: JobRequest,
         connection: socket.socket | None = None,
         on_pause: Callable[[bool], None] = lambda _: None,
         on_start: Callable[[socket.socket], None] = lambda _: None,
@@ -73,7 +73,7 @@ class ReplicationProcess:
         on_pause(False)  # noqa: FBT003 - the callback's only argument
         raise ConnectionError("it ended unexpectedly")
 
-    def _submit(self, request: Request, sockets: list[socket.socket]) -> None:
+    def _submit(self, request: JobRequest, sockets: list[socket.socket]) -> None:
         message, descriptors = [msgspec.msgpack.encode(request)], [e.fileno() for e in sockets]
         with suppress(ConnectionError):
             socket.send_fds(self._connect(), message, descriptors)

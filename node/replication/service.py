@@ -18,9 +18,9 @@ from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.replication import orders, podman_volumes
-from node.replication.coordinator import Coordinator
+from node.replication.coordinator import DataCoordinator
 from node.replication.engine import jobs
-from node.replication.engine.jobs import Job, JobResult, Request, Writer
+from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
 from node.replication.lineage import Position
 from node.replication.models import Snapshot, Unit
@@ -60,7 +60,7 @@ class ReplicationService:
         """The connection and the job's socket of each unit's sync, to cancel it."""
         self._omitted: dict[str, set[str]] = {}
         self._idle_timer: asyncio.TimerHandle | None = None
-        self.coordinator = Coordinator(
+        self.coordinator = DataCoordinator(
             loop=loop,
             driver=self,
             rng=SystemRandom(),
@@ -95,7 +95,7 @@ class ReplicationService:
         )
         job = jobs.BackupJob(volumes={"volume": str(folder)}, writers=self._writers(slots))
         try:
-            request = Request(store=str(store), name=name, job=job)
+            request = JobRequest(store=str(store), name=name, job=job)
             if problem := (
                 await self._process.run(request, None, partial(self._note_pause, slots))
             ).problem:
@@ -105,10 +105,10 @@ class ReplicationService:
         finally:
             self._note_pause(slots, False)  # noqa: FBT003 - as the callback
             self._spawn(
-                self._delete_backup(Request(store=str(store), name=name, job=jobs.DeleteJob()))
+                self._delete_backup(JobRequest(store=str(store), name=name, job=jobs.DeleteJob()))
             )
 
-    async def _delete_backup(self, request: Request) -> None:
+    async def _delete_backup(self, request: JobRequest) -> None:
         await self._process.run(request)
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
@@ -303,7 +303,7 @@ class ReplicationService:
     async def _run_job(
         self, unit: Unit, job: Job, connection: socket.socket | None = None
     ) -> JobResult:
-        request = Request(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
+        request = JobRequest(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
         on_start = self._sockets[unit.id].append if connection else lambda _: None
         return await self._process.run(
             request, connection, partial(self._note_pause, unit.slots), on_start

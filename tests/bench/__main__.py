@@ -30,6 +30,7 @@ BENCHES = {
     "once": "duplicate runs of a once-per-site schedule (simulated)",
     "machines": "boot time, memory overhead and shutdown time of a virtual machine",
     "failover": "time from a device failure until its workloads respond elsewhere",
+    "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
@@ -50,7 +51,7 @@ BENCHES = {
     "enrol": "time to enrol 20 devices at once",
     "broker": "time to resync after the broker loses its database",
 }
-FROM_CHECKOUT = frozenset({"drain", "hubs", "once", "pages", "sites", "upgrade"})
+FROM_CHECKOUT = frozenset({"drain", "hubs", "once", "pages", "replication", "sites", "upgrade"})
 """Benchmarks that simulate parts of Tutti or import them, and so use the checkout's modules."""
 
 

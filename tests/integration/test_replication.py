@@ -161,9 +161,10 @@ def test_drain_moves_an_anonymous_volume_and_keeps_a_host_folder(lab: Lab) -> No
     assert len(lab.containers(node, "fixed")) == 1
     assert not database.missing_rows(*others(node))
     wait(lambda: list(database.volumes()) == [(database.node(), "in-use")], "the source's cleanup")
-    assert "plain/" not in json.dumps(
-        [e for e in lab.rows("events") if e["kind"] == "data-left-behind"]
-    )
+    events = map(json.loads, lab.edgectl("events", "-o", "json").stdout.splitlines())
+    assert "plain/postgres.1" not in {
+        e["subject"] for e in events if e["kind"] == "data-left-behind"
+    }
     lab.edgectl("node", "uncordon", node)
     for name in ("fixed", "plain"):
         lab.edgectl("delete", name)

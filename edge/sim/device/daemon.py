@@ -28,7 +28,7 @@ from node.device.identity import Identity
 from node.device.wallclock import ClockJumpDetector
 from node.failover.loop import FailoverLoop
 from node.replication import activation
-from node.replication.coordinator import Coordinator
+from node.replication.coordinator import DataCoordinator
 from node.uplink.neighbours.exchange import DocumentSync
 
 MAIN_LOOP_WAKE_DELAY = 0.002
@@ -138,7 +138,7 @@ class SimDaemon:
                 wake=self.wake,
                 is_alive=lambda: not self.is_ended,
             )
-            self.site.data = self.driver.coordinator = Coordinator(
+            self.site.data = self.driver.coordinator = DataCoordinator(
                 loop=self.site,
                 driver=self.driver,
                 rng=rng,

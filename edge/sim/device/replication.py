@@ -13,7 +13,7 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimVolumes
 from node.containers.stored_volumes import StoredVolume
 from node.replication import orders
-from node.replication.coordinator import Coordinator
+from node.replication.coordinator import DataCoordinator
 from node.replication.models import Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
 
@@ -45,7 +45,7 @@ class SimDriver:
     """Runs an action after so many seconds, if the daemon is still alive."""
     wake: Callable[[], None]
     is_alive: Callable[[], bool]
-    coordinator: Coordinator = field(init=False)
+    coordinator: DataCoordinator = field(init=False)
     _transfer: SimTransfer | None = None
 
     @property

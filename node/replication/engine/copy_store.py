@@ -34,6 +34,8 @@ from node.replication.models import Snapshot
 
 SNAPSHOT_FILE, JOURNAL_FILE, PARTIAL_JOURNAL_FILE = "snapshot.json", "journal", "journal.partial"
 LENGTH_BYTES, CHECKSUM_BYTES = 4, 32
+SNAPSHOT_PADDING = 256
+"""Keeps the size of the snapshot file constant, so that overwriting it changes only its data."""
 RESERVED_BYTES = 256 * MIB
 """The disk space that a copy always leaves free for the device's own workloads."""
 RESERVED_INODES = 1000
@@ -189,9 +191,27 @@ class CopyStore:
                 problem = error.strerror or str(error)
             except (WireError, msgspec.MsgspecError):
                 problem = "it is damaged"
-        self.set_snapshot(snapshot)
-        files.remove(self.folder / JOURNAL_FILE)
+        if snapshot is not None and (self.folder / SNAPSHOT_FILE).exists():
+            self._overwrite_snapshot(snapshot)
+        else:
+            self.set_snapshot(snapshot)
+        # If a power cut undoes this, the journal is only applied again: whatever changes the copy
+        # next syncs the folder first.
+        (self.folder / JOURNAL_FILE).unlink()
         return problem
+
+    def _overwrite_snapshot(self, snapshot: Snapshot) -> None:
+        """Write in place, which the journal makes safe. A rename would cost 80 KiB more on ext4."""
+        content = msgspec.json.encode(snapshot)
+        content += b" " * (-len(content) % SNAPSHOT_PADDING)
+        digest = hashlib.sha256(content).hexdigest().encode()
+        with (self.folder / SNAPSHOT_FILE).open("r+b") as file:
+            file.write(content + checksum.TRAILER_PREFIX + digest + checksum.TRAILER_SUFFIX)
+            file.flush()
+            if os.fstat(file.fileno()).st_size > file.tell():
+                file.truncate()
+            os.fdatasync(file.fileno())
+        self.snapshot = snapshot
 
 
 def require_space(folder: Path, growth: Growth) -> None:

@@ -30,6 +30,7 @@ MIN_FREE_BYTES = 128 * MIB
 SCHEMA = """
 PRAGMA journal_mode = OFF;
 PRAGMA synchronous = OFF;
+PRAGMA cache_size = -512;
 PRAGMA locking_mode = EXCLUSIVE;
 CREATE TABLE entries (
     folder BLOB, name BLOB, shape BLOB, attributes BLOB, stamp TEXT, PRIMARY KEY (folder, name)
@@ -63,10 +64,15 @@ class CopyIndex:
     def close(self) -> None:
         self._db.close()
 
-    def entries(self, folder: bytes) -> dict[bytes, IndexEntry]:
-        """Return the entries of one folder by name."""
-        query = "SELECT name, shape, attributes, stamp FROM entries WHERE folder = ?"
-        return {row[0]: IndexEntry(*row[1:]) for row in self._db.execute(query, (folder,))}
+    def stamps(self, folder: bytes) -> dict[bytes, str]:
+        """Return the stamps of a folder's entries by name. Unchanged entries need nothing else."""
+        return dict(self._db.execute("SELECT name, stamp FROM entries WHERE folder = ?", (folder,)))
+
+    def entry(self, path: bytes) -> IndexEntry | None:
+        folder, _, name = path.rpartition(b"/")
+        query = "SELECT shape, attributes, stamp FROM entries WHERE folder = ? AND name = ?"
+        row = self._db.execute(query, (folder, name)).fetchone()
+        return IndexEntry(*row) if row else None
 
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:
         folder, _, name = path.rpartition(b"/")

@@ -1,22 +1,17 @@
 """The messages between the daemon and the replication process.
 
-The daemon sends a `Request` with a socket for the replies and, for a sync, the connection to the
+The daemon sends a `JobRequest` with a socket for the replies and, for a sync, the connection to the
 neighbour. The process replies with a `PauseNotice` around each pause, and ends with a `JobResult`.
 """
 
-from typing import Literal
-
 from msgspec import Struct
 
-from node.replication.models import Snapshot
+from node.replication.models import Snapshot, SyncMode
 
 STORE_FOLDER = ".tutti-replication"
 """Holds the copies. It is among Podman's volumes, so that a rename turns a copy into a volume."""
 DATA_FOLDER, BACKUPS_FOLDER = "data", "backups"
 MESSAGE_MAX_BYTES = 192 * 1024
-
-SyncMode = Literal["snapshot", "precopy", "final"]
-"""``snapshot`` pauses the writers, ``precopy`` commits nothing, ``final`` follows a stop."""
 
 
 class Writer(Struct, frozen=True, array_like=True):
@@ -75,7 +70,7 @@ class DeleteJob(Struct, frozen=True, tag=True):
 Job = SendJob | ReceiveJob | BackupJob | InspectJob | RenameJob | MarkJob | DeleteJob
 
 
-class Request(Struct, frozen=True, kw_only=True):
+class JobRequest(Struct, frozen=True, kw_only=True):
     """A job for the copy in folder ``name`` of the ``store``."""
 
     store: str

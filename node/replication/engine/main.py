@@ -28,7 +28,7 @@ from node.replication.engine import copy_store, freezer, jobs, transfer
 from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
-from node.replication.engine.jobs import JobResult, PauseNotice, Request
+from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
 from node.replication.engine.operations import Operation
 from node.replication.engine.snapshots import SnapshotTaker
 from node.replication.engine.transfer import ReceiverState, Sender, SenderState
@@ -50,7 +50,7 @@ class JobRunner:
     """Runs one job, and sends its replies to the daemon."""
 
     def __init__(
-        self, request: Request, state: UnitState, sockets: list[socket.socket], notes: Path
+        self, request: JobRequest, state: UnitState, sockets: list[socket.socket], notes: Path
     ) -> None:
         self._job, self._store, self._state = request.job, Path(request.store), state
         self._sockets, self._notes = sockets, notes
@@ -159,7 +159,7 @@ def serve(daemon: socket.socket, notes: Path) -> None:
         message, descriptors, _, _ = socket.recv_fds(daemon, jobs.MESSAGE_MAX_BYTES, 2)
         if not message:
             return
-        request = msgspec.msgpack.decode(message, type=Request)
+        request = msgspec.msgpack.decode(message, type=JobRequest)
         if request.store not in stores:  # backups that an earlier process left
             shutil.rmtree(Path(request.store, jobs.BACKUPS_FOLDER), ignore_errors=True)
             stores.add(request.store)

@@ -65,9 +65,10 @@ def open_entry(
 
 def list_folder(descriptor: int, path: bytes) -> Iterator[tuple[bytes, os.stat_result]]:
     """Yield the name and status of each entry; raise `StoreError` if it is nested too deeply."""
-    for name in map(os.fsencode, os.listdir(descriptor)):
-        if path.count(b"/") + 2 > MAX_DEPTH:
-            raise StoreError(f"{display(path)} is nested more than {MAX_DEPTH} folders deep")
+    names = os.listdir(descriptor)
+    if names and path.count(b"/") + 2 > MAX_DEPTH:
+        raise StoreError(f"{display(path)} is nested more than {MAX_DEPTH} folders deep")
+    for name in map(os.fsencode, names):
         try:
             status = os.lstat(name, dir_fd=descriptor)
         except FileNotFoundError:

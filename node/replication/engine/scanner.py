@@ -43,24 +43,24 @@ class ScanPass:
 
     def changes(self, volumes: Mapping[str, str]) -> Iterator[Operation]:
         """Yield the changes of the volumes, given as name → folder."""
-        known = self._index.entries(b"")
+        known = self._index.stamps(b"")
         for name, folder in sorted(volumes.items()):
             status = os.lstat(folder)
             if not stat.S_ISDIR(status.st_mode):
                 raise StoreError(f"{folder} is not a folder")
             path = name.encode()
-            yield from self._entry(None, os.fsencode(folder), path, status, known.pop(path, None))
+            known.pop(path, None)
+            yield from self._entry(None, os.fsencode(folder), path, status)
         yield from self._delete(known)
 
     def _folder(self, descriptor: int, path: bytes) -> Iterator[Operation]:
-        known = self._index.entries(path)
+        known = self._index.stamps(path)
         for name, status in reading.list_folder(descriptor, path):
-            old = known.get(name)
-            if old and old.stamp == _stamp(status) and not stat.S_ISDIR(status.st_mode):
+            if known.get(name) == _stamp(status) and not stat.S_ISDIR(status.st_mode):
                 del known[name]
             elif stat.S_IFMT(status.st_mode) in reading.KINDS:
                 known.pop(name, None)
-                yield from self._entry(descriptor, name, path + b"/" + name, status, old)
+                yield from self._entry(descriptor, name, path + b"/" + name, status)
             elif not stat.S_ISSOCK(status.st_mode):  # a socket is useless without its process
                 self.omitted["device files"] = reading.display(path + b"/" + name)
         yield from self._delete(path + b"/" + name for name in known)
@@ -71,14 +71,10 @@ class ScanPass:
             yield Delete(path)
 
     def _entry(
-        self,
-        parent: int | None,
-        name: bytes,
-        path: bytes,
-        listed: os.stat_result,
-        old: IndexEntry | None,
+        self, parent: int | None, name: bytes, path: bytes, listed: os.stat_result
     ) -> Iterator[Operation]:
         self._check()
+        old = self._index.entry(path)
         with reading.open_entry(parent, name, listed) as opened:
             if opened is None:
                 yield from self._delete([path] if old else [])

@@ -1,0 +1,66 @@
+"""Replication between two packaged devices, in the sandboxes of the real systemd units."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from tests.stock.device import Device
+from tests.support import packaged_fleet
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+NOTES = """\
+name = "notes"
+
+[workload.notes]
+image = "REGISTRY/web:1"
+entrypoint = ["sh", "-c", "trap exit TERM; while sleep 0.2; do date >> /data/notes; done"]
+volumes = ["data:/data"]
+failover = "none"
+replicate = { every = "10s" }
+"""
+DATA = "/var/lib/containers/storage/volumes/tutti-notes_data/_data"
+UNIT = "edge-replication.service"
+
+
+@pytest.fixture(scope="module")
+def devices(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Device]]:
+    folder = tmp_path_factory.mktemp("lab")
+    deb = packaged_fleet.build_package(folder)
+    with packaged_fleet.packaged_fleet(folder, 2) as (lab, devices):
+        for device in devices:
+            packaged_fleet.apt_install(device, deb)
+            device.join()
+        lab.edgectl("node", "approve", *(each.name for each in devices))
+        yield devices
+
+
+def wait_for_new_copy(device: Device) -> None:
+    def copy_age() -> float:
+        listed = device.lab.rows("volumes", "--on", device.name)["volumes"]
+        return next((e["age"] for e in listed if e["state"] == "copy" and e["age"]), 99.0)
+
+    device.wait(lambda: copy_age() > 3, "an older copy")
+    device.wait(lambda: copy_age() < 3, "a new copy")
+
+
+def test_data_is_copied_backed_up_and_moved_with_its_owners(devices: list[Device]) -> None:
+    assert not any(each.succeeds(f"systemctl is-active {UNIT}") for each in devices)
+    devices[0].deploy(NOTES)
+    lab = devices[0].lab
+    (row,) = lab.rows("ps", "notes")
+    source, target = sorted(devices, key=lambda each: each.name != row["node"])
+    source.run(f"mkdir -m 2750 {DATA}/own && echo x >{DATA}/own/f && chown -R 77:78 {DATA}/own")
+    wait_for_new_copy(target)
+    source.run(f"systemctl kill --signal=KILL {UNIT}")
+    wait_for_new_copy(target)
+    lab.edgectl("volumes", "backup", "notes/data", str(lab.folder / "notes.tar"))
+    before = source.run(f"cat {DATA}/notes")
+    lab.edgectl("node", "drain", source.name, "--wait")
+    assert target.run(f"cat {DATA}/notes").startswith(before)
+    assert target.run(f"stat -c '%u:%g %a' {DATA}/own") == "77:78 2750"
+
+
+def test_removing_the_package_stops_the_service(devices: list[Device]) -> None:
+    for device in devices:
+        device.run("apt-get purge -qy tutti-node")
+        assert not device.run("systemctl list-units --no-legend --state=active 'edge-*'")

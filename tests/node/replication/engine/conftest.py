@@ -1,0 +1,43 @@
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.replication.engine import scanner
+from node.replication.engine.applier import Applier
+from tests.support.replication import Pair, pair_in
+
+
+@pytest.fixture(autouse=True)
+def without_syncfs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would wait for the writes of all other tests. The power-cut tests cover durability."""
+    monkeypatch.setattr(Applier, "sync_file_system", lambda _: None)
+
+
+@pytest.fixture
+def pair(tmp_path: Path) -> Iterator[Pair]:
+    with pair_in(tmp_path, command=None) as pair:
+        yield pair
+
+
+@pytest.fixture
+def process_pair(tmp_path: Path) -> Iterator[Pair]:
+    with pair_in(tmp_path) as pair:
+        yield pair
+
+
+@pytest.fixture
+def disk_pair() -> Iterator[Pair]:
+    """A pair that is never on a tmpfs, where a write through mmap changes no file time."""
+    with (
+        tempfile.TemporaryDirectory(dir="/var/tmp") as folder,
+        pair_in(Path(folder), command=None) as pair,
+    ):
+        yield pair
+
+
+@pytest.fixture
+def short_settling(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the scanner trust file times after a few clock ticks instead of a second."""
+    monkeypatch.setattr(scanner, "SETTLE_NS", 25_000_000)

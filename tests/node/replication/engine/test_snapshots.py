@@ -1,0 +1,91 @@
+"""Volumes that change during a snapshot. tests/integration has the tests with a real freezer."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from node.replication.engine import freezer, jobs, reading, snapshots
+from tests.support.replication import VOLUME, Pair, tree
+
+
+def before_each_pause(monkeypatch: pytest.MonkeyPatch, action: Callable[[], object]) -> None:
+    paused = freezer.paused
+
+    @contextmanager
+    def act_and_pause(*arguments: object) -> Iterator[float]:
+        action()
+        with paused(*arguments) as deadline:
+            yield deadline
+
+    monkeypatch.setattr(freezer, "paused", act_and_pause)
+
+
+def assert_fails_and_recovers(pair: Pair, monkeypatch: pytest.MonkeyPatch, reason: str) -> None:
+    before = tree(pair.receiver.copy)
+    (pair.volume / "file").write_text("changed")
+    sync = pair.start_sync()
+    assert reason in sync.sent.problem
+    assert not sync.sent.is_remote
+    assert (sync.received.snapshot.sync, tree(pair.receiver.copy)) == (1, before)
+    assert not list(pair.sender.notes.iterdir())
+    monkeypatch.undo()
+    pair.sync()
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+def test_changes_up_to_the_pause_are_included(pair, monkeypatch):
+    (pair.volume / "early").write_text("early")
+    before_each_pause(monkeypatch, lambda: (pair.volume / "early").rename(pair.volume / "late"))
+    assert pair.sync().sending.pauses == 1
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+def test_too_many_changes_in_the_pause_leave_the_old_copy(pair, monkeypatch):
+    pair.sync()
+    monkeypatch.setattr(snapshots, "PAUSE_MAX_BYTES", 50_000)
+    before_each_pause(monkeypatch, lambda: (pair.volume / "big").write_bytes(os.urandom(60_000)))
+    assert_fails_and_recovers(pair, monkeypatch, snapshots.TOO_FAST)
+
+
+def test_a_pause_that_takes_too_long_leaves_the_old_copy(pair, monkeypatch):
+    pair.sync()
+    monkeypatch.setattr(freezer, "MAX_PAUSE", 0.0)
+    assert_fails_and_recovers(pair, monkeypatch, snapshots.TOO_FAST)
+
+
+def test_a_writer_that_is_not_paused_leaves_the_old_copy(pair, monkeypatch):
+    """Such as a container that has started since the sync began."""
+    pair.sync()
+    read_chunk = reading.read_chunk
+
+    def read_and_write(*arguments: int) -> bytes:
+        data = read_chunk(*arguments)
+        (pair.volume / "file").write_bytes(os.urandom(7))
+        return data
+
+    monkeypatch.setattr(reading, "read_chunk", read_and_write)
+    assert_fails_and_recovers(pair, monkeypatch, "another process")
+
+
+def test_a_backup_is_an_identical_tree(pair):
+    (pair.volume / "folder").mkdir()
+    (pair.volume / "folder" / "file").write_text("content")
+    (pair.volume / "link").symlink_to("/missing")
+    job, name = jobs.BackupJob(volumes={VOLUME: str(pair.volume)}, writers=()), "backups/one"
+    assert not pair.sender.submit(job, name=name).result().problem
+    assert tree(pair.sender.store / name / jobs.DATA_FOLDER / VOLUME) == tree(pair.volume)
+    pair.sender.restart()
+    pair.sender.inspect()
+    assert not (pair.sender.store / name).exists()
+
+
+def test_a_rename_can_be_repeated(pair, tmp_path):
+    (pair.volume / "file").write_text("content")
+    (target := tmp_path / "target").mkdir()
+    for _ in range(2):
+        pair.sender.run(jobs.RenameJob(str(pair.volume), str(target)))
+        assert (target / "file").read_text() == "content"
+    pair.volume.mkdir()
+    assert pair.sender.submit(jobs.RenameJob(str(pair.volume), str(target))).result().problem

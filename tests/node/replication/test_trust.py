@@ -1,0 +1,121 @@
+"""Data goes only to approved devices, and only an enrolled neighbour can offer any."""
+
+import asyncio
+import socket
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from edge import sealing
+from edge.errors import WireError
+from edge.model import Volume
+from edge.model.replication import Replicate
+from edge.sim import fleet
+from edge.sim.scenario.generators import fake_workload
+from edge.trust import Accepted, Ledger, judge
+from node.replication import admission, units
+from node.replication.handshake import Session
+from node.replication.lineage import Lineage, Position
+from node.replication.models import Snapshot, Unit, VolumeSpec
+from node.replication.orders import SyncOffer
+
+DEVICES = {e.name: e for e in fleet.device_specs({"a": 4, "b": 1}, {"n4": {"disk": "none"}})}
+DB = fake_workload(
+    "db", "available", 1, volumes=(Volume(source="data", target="/data"),), replicate=Replicate()
+)
+UNIT = Unit(id="shop/db.1", slots=("shop/db.1",), volumes=("data",))
+SNAPSHOT = Snapshot(unit=UNIT, volumes=(VolumeSpec(name="data"),), lineage=Lineage(), sync=1)
+
+
+def ledger_of(me, workload=DB):
+    """Return a device's documents; n3 has joined, but nobody has approved it."""
+    ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=DEVICES[me].id)
+    signed = [fleet.signed_trust_document(), *map(fleet.signed_join_token, "ab")]
+    signed += [fleet.signed_enrolment_record(e.name, e.site)[1] for e in DEVICES.values()]
+    signed += [fleet.signed_device_approval(e) for e in DEVICES.values() if e.name != "n3"]
+    for data in (*signed, fleet.signed_deployment("shop", (workload,))[1]):
+        verdict = judge(data, ledger, fleet.SIM_START_TIME)
+        assert isinstance(verdict, Accepted)
+        ledger.record(verdict)
+    return ledger
+
+
+def receivers(workload):
+    ledger = ledger_of("n1", workload)
+    spec = units.describe_unit(UNIT, ledger.deployments)
+    others = (each for each in DEVICES.values() if each.name != "n1")
+    return {e.name for e in others if not admission.receiver_refusal(ledger, spec, e.id)}
+
+
+def test_only_approved_devices_of_the_site_get_data():
+    assert receivers(DB) == {"n2", "n4"}
+
+
+def test_only_devices_that_match_the_placement_rules_get_data():
+    assert receivers(replace(DB, require={"disk": "none"})) == {"n4"}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"volumes": (VolumeSpec(name="other"),)},
+        {"volumes": (VolumeSpec(name="other", slot="shop/db.1", path="/data"),)},
+        {"unit": replace(UNIT, volumes=("data", "other"))},
+        {"unit": replace(UNIT, slots=("shop/db.1", "bank/db.1"))},
+        {"unit": replace(UNIT, id="bank/db.1")},
+    ],
+)
+def test_offer_must_stay_within_the_signed_deployment(changes):
+    deployments, forged = ledger_of("n2").deployments, replace(SNAPSHOT, **changes)
+    assert not admission.offer_problem(units.describe_unit(UNIT, deployments), SNAPSHOT)
+    assert admission.offer_problem(units.describe_unit(forged.unit, deployments), forged)
+
+
+def test_data_descends_only_from_the_syncs_that_it_began_from():
+    lineage = Lineage(epoch=1).branch(5, epoch=2, generation=2)
+    copies = [Position(1, 5), Position(1, 6), Position(2, 3), Position(2, 4), Position(9, 1)]
+    assert [lineage.descends_from(each, 3) for each in copies] == [True, False, True, False, False]
+
+
+def agent(name, key):
+    """Return a device whose ledger lists the key ``bytes([N]) * 32`` for each device nN."""
+    ledger = ledger_of(name)
+    for device, enrolled in ledger.members.items():
+        public = sealing.exchange_public(bytes([int(enrolled.member.name[1:])]) * 32)
+        member = replace(enrolled.member, keys=replace(enrolled.member.keys, mesh=public))
+        ledger.members[device] = replace(enrolled, member=member)
+    identity = SimpleNamespace(mesh=bytes([key]) * 32)
+    return SimpleNamespace(ledger=ledger, device=SimpleNamespace(identity=identity))
+
+
+async def exchange(sender, receiver):
+    """Return the offer that the receiver reads, and whether both ends derive the same key."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        client = socket.create_connection(server.getsockname())
+        with client, server.accept()[0] as accepted:
+            ours, theirs = Session(sender, client), Session(receiver, accepted)
+            offer = SyncOffer(snapshot=SNAPSHOT, mode="snapshot")
+            sending = asyncio.create_task(ours.make_offer(receiver.ledger.me, offer))
+            try:
+                await asyncio.get_running_loop().sock_recv(accepted, 1)
+                received = await theirs.read_offer()
+                await theirs.answer()
+                await sending
+            finally:
+                sending.cancel()
+    return received.snapshot, ours.key("data") == theirs.key("data")
+
+
+def test_neighbours_agree_on_a_key():
+    assert asyncio.run(exchange(agent("n1", 1), agent("n2", 2))) == (SNAPSHOT, True)
+
+
+@pytest.mark.parametrize(
+    ("sender", "receiver"),
+    [(("n1", 9), ("n2", 2)), (("n1", 1), ("n2", 9)), (("n5", 5), ("n2", 2))],
+    ids=["false-sender", "false-receiver", "another-site"],
+)
+def test_no_offer_is_read_without_the_enrolled_keys(sender, receiver):
+    with pytest.raises(WireError):
+        asyncio.run(exchange(agent(*sender), agent(*receiver)))
