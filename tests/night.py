@@ -73,9 +73,11 @@ PARTS = {
     ),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "workloads": Part(
-        15,
+        18,
         "Compose, autoscaling, VMs, the examples and the demo",
-        integration("compose ctl examples fleet workloads scaling virtual_machines demo"),
+        integration(
+            "compose ctl examples offsite_backup fleet workloads scaling virtual_machines demo"
+        ),
     ),
     "compose": Part(10, "the same Compose files under Docker Compose and Tutti", ("compose",)),
     "stacks": Part(
@@ -92,7 +94,14 @@ PARTS = {
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
     "replication": Part(
-        20, "replicated volumes, and drains under load", integration("replication lossless_drains")
+        20,
+        "replicated volumes, and drains under load",
+        integration("replication lossless_drains replication_systemd"),
+    ),
+    "replication-engine": Part(
+        8,
+        "replicated databases through 200 power cuts, and full disks",
+        integration("replication_power_cuts replication_engine"),
     ),
     "jobs": Part(
         15,
@@ -168,7 +177,8 @@ PARTS = {
     "interop": Part(25, "third-party programs", ("interop",)),
     "chaos": Part(15, "ten minutes of random faults in a lab", ("chaos 600",)),
     "soak-short": Part(5, "a real application through five fixed events", integration("soak")),
-    "soak": Part(30, "a real application through 150 random events", ("soak",)),
+    "soak-1": Part(30, "a real application through 100 random events", ("soak 100",)),
+    "soak-2": Part(30, "the same with another seed", ("soak 100 +1",)),
     "rounds": Part(20, "50 failovers of a strict replica", ("rounds 50",)),
     "stock-12": Part(20, "packages and units on Debian 12", stock(12, STOCK_SYSTEM)),
     "stock-13": Part(20, "the same on Debian 13", stock(13, STOCK_SYSTEM)),

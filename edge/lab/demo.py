@@ -8,6 +8,7 @@ even after Ctrl-C.
 import argparse
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -16,10 +17,13 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import TypeVar
+
+from edge.errors import LabError
+from edge.lab import programs
 
 DEFAULT_OCTET = 91
 """Second octet of the demo's subnet. The default lab uses 90."""
@@ -27,6 +31,10 @@ STEP_TIMEOUT = 60.0  # seconds; a device boots in about ten on one slow core
 POLL_INTERVAL = 0.5  # seconds
 HTTP_POLL_INTERVAL = 0.02  # short, because the demo prints how long it waited
 WEB_PORT, SHOP_PORT = 8080, 8081
+SALES_PATH = "/cgi-bin/sales"
+SALE_INTERVAL = 1.0  # seconds
+COPIED_SALES = 5
+"""The device fails once the copy has this many, so that some are older than the reported age."""
 DEMO_SECRET = "correct horse battery staple"  # noqa: S105 - shown on purpose
 
 WEB_MANIFEST = """name = "web"
@@ -42,11 +50,30 @@ health = { http = "http://:80/healthz", every = "1s", fail_after = 3 }
 SHOP_MANIFEST = """name = "shop"
 
 [workload.till]
-image = "REGISTRY/web:1"
+image = "REGISTRY/till:1"
 ports = ["8081:80"]
-replicas = 1
+volumes = ["data:/data"]
 failover = "available"
+replicate = { every = "10s", failover_after = "3s" }
 """
+TILL_INIT_SCRIPT = """\
+#!/bin/busybox sh
+trap exit TERM
+/bin/sqlite3 /data/sales.db 'CREATE TABLE IF NOT EXISTS sales (id INTEGER PRIMARY KEY)' || exit
+/bin/busybox httpd -f -p 80 -h /www &
+wait
+"""
+SALES_CGI_SCRIPT = """\
+#!/bin/busybox sh
+sql() { /bin/sqlite3 -cmd '.timeout 2000' /data/sales.db "$1"; }
+case $QUERY_STRING in
+'' | *[!0-9]*) ;;
+*) sql "INSERT OR IGNORE INTO sales VALUES ($QUERY_STRING)" ;;
+esac
+sales=$(sql 'SELECT id FROM sales') || exit
+printf 'Content-Type: text/plain\\r\\n\\r\\nsales: %s' "$sales"
+"""
+"""Records the sale whose number is the query string, if there is one, and lists all sales."""
 SENSOR_MANIFEST = """name = "sensor"
 
 [workload.reader]
@@ -74,6 +101,8 @@ class DemoSession:
         self.subnet = f"10.{octet}.0.0/24"
         self.registry = f"10.{octet}.0.1:5000"
         self.addresses = {f"n{each}": f"10.{octet}.0.{10 + each}" for each in (1, 2, 3)}
+        self.sales: dict[int, float] = {}
+        """Sale number → when the shop app confirmed it, by the monotonic clock."""
         home = {"EDGE_HOME": str(folder / "home"), "EDGE_LAB_HOME": str(folder / "labs")}
         self.environment = {**os.environ, **home}
 
@@ -118,7 +147,7 @@ def main() -> None:
     try:
         _run_steps(demo)
         _pause_for_user(demo)
-    except DemoError as error:
+    except (DemoError, LabError) as error:
         print(f"\ndemo: {error}", file=sys.stderr)
         sys.exit(1)
     except KeyboardInterrupt:
@@ -140,9 +169,10 @@ def _run_steps(demo: DemoSession) -> None:
     _secret(demo)
     _crash(demo)
     owner = _deploy_shop(demo)
-    successor = _fail_over(demo, owner)
+    successor, missing = _fail_over(demo, owner)
     _offline_reboot(demo, owner)
     _reconnect_hub(demo, successor)
+    _recover_sales(demo, owner, missing)
     demo.run_edgectl("delete", "sensor")
     demo.run_edgectl("ps")
 
@@ -196,32 +226,124 @@ def _crash(demo: DemoSession) -> None:
 
 def _deploy_shop(demo: DemoSession) -> str:
     """Deploy the demo's shop app, wait until it can fail over, and return its device."""
-    _narrate("5. Deploy a shop app: one replica that may fail over.")
+    _narrate("5. Deploy a shop app: its sales are in SQLite, and a neighbour keeps a copy.")
+    _write_till_image(demo.folder / "till")
+    demo.run_lab_command("image", "till", "till:1", "--command=/init")
+    demo.run_edgectl("node", "approve", *demo.addresses)
     demo.run_edgectl("plan", "shop.toml")
     demo.run_edgectl("deploy", "shop.toml", "--yes")
     (row,) = json.loads(demo.query_edgectl("ps", "shop", "-o", "json"))
     for node in demo.addresses:
         _wait(partial(_can_fail_over, demo, node), f"device {node} to receive its failover plan")
-    return str(row["node"])
+    owner = str(row["node"])
+    print("recording one sale a second, until the neighbour has a copy of the first few")
+    _wait(partial(_sell_until_copied, demo, owner), "a copy of the sales", SALE_INTERVAL)
+    demo.run_edgectl("volumes")
+    return owner
 
 
-def _fail_over(demo: DemoSession, owner: str) -> str:
-    """Stop hub and broker, power off the shop app's device, and return its new device."""
+def _write_till_image(root: Path) -> None:
+    """Write the shop app's root file system, with this machine's BusyBox and SQLite."""
+    sqlite = _find_program("sqlite3", "sqlite3")
+    libraries = re.findall(r"(/\S+) \(0x", programs.run_command("ldd", sqlite))
+    sources = {"bin/busybox": _find_program("busybox", "busybox-static"), "bin/sqlite3": sqlite}
+    sources |= {path.lstrip("/"): path for path in libraries}
+    contents = {name: Path(source).read_bytes() for name, source in sources.items()}
+    contents |= {"init": TILL_INIT_SCRIPT.encode(), f"www{SALES_PATH}": SALES_CGI_SCRIPT.encode()}
+    for name, content in contents.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_bytes(content)
+        (root / name).chmod(0o755)
+
+
+def _find_program(name: str, package: str) -> str:
+    if path := programs.find_program(name):
+        return path
+    raise DemoError(f"cannot find {name}: run apt-get install {package}")
+
+
+def _sell(demo: DemoSession, node: str) -> None:
+    """Record the next sale, and note when the shop app confirmed it."""
+    number = len(demo.sales) + 1
+    _wait(lambda: number in _fetch_sales(demo, node, str(number)), f"{node} to record a sale")
+    demo.sales[number] = time.monotonic()
+
+
+def _sell_until_copied(demo: DemoSession, node: str) -> bool:
+    """Record a sale; return whether a copy has the first `COPIED_SALES`."""
+    _sell(demo, node)
+    if len(demo.sales) < COPIED_SALES:
+        return False
+    elapsed = time.monotonic() - demo.sales[COPIED_SALES]
+    listing = json.loads(demo.query_edgectl("volumes", "-o", "json") or "{}")
+    ages = [each["age"] for each in listing.get("volumes", ()) if each["state"] == "copy"]
+    return any(age is not None and age < elapsed for age in ages)
+
+
+def _fetch_sales(demo: DemoSession, node: str, new_sale: str = "") -> list[int]:
+    """Return the sales in a device's database, or none if the shop app does not respond."""
+    response = _fetch(demo.addresses[node], SHOP_PORT, f"{SALES_PATH}?{new_sale}")
+    return [int(each) for each in response.split()[1:]]
+
+
+def _format_sales(sales: Collection[int]) -> str:
+    return " ".join(map(str, sorted(sales))) or "none"
+
+
+def check_lost_sales(
+    sales: Mapping[int, float], present: Collection[int], since: float
+) -> set[int]:
+    """Return the missing sales; raise `DemoError` if one was confirmed before ``since``."""
+    missing = set(sales) - set(present)
+    if older := [number for number in missing if sales[number] < since]:
+        raise DemoError(
+            f"sales older than the copy's reported age are lost: {_format_sales(older)}"
+        )
+    return missing
+
+
+def _reported_lag(demo: DemoSession, node: str) -> float:
+    """Return the most seconds of writes that a device's copy lacked when it took over."""
+    args = ("lab", "exec", "--name", demo.name, node, "--", "edge-node", "events", "-n", "500")
+    for event in reversed(json.loads(demo.query_edgectl(*args, "-o", "json") or "[]")):
+        if event["kind"] == "replication" and event.get("cause", "").startswith("lag "):
+            print(f"event on {node}: {event['subject']}: {event['text']}")
+            return float(event["cause"].removeprefix("lag "))
+    raise DemoError(f"{node} has no event with the age of its copy")
+
+
+def _fail_over(demo: DemoSession, owner: str) -> tuple[str, set[int]]:
+    """Stop hub and broker, and power off the shop app's device.
+
+    Returns its new device, and the sales that are missing there.
+    """
     _narrate(f"6. Fail over: hub and broker go offline, then {owner} loses power.")
     demo.run_lab_command("cut", "hub")
     demo.run_lab_command("cut", "broker")
+    _sell(demo, owner)
+    print(f"\nsales on {owner}: {_format_sales(_fetch_sales(demo, owner))}")
+    lost_at = time.monotonic()
     demo.run_lab_command("kill", owner)
     start = time.monotonic()
     others = [each for each in demo.addresses if each != owner]
     successor = _wait(
-        lambda: next((node for node in others if _fetch(demo.addresses[node], SHOP_PORT)), ""),
+        lambda: next((node for node in others if _is_shop_up(demo, node)), ""),
         "the shop app to fail over to another device",
         HTTP_POLL_INTERVAL,
     )
     took = time.monotonic() - start
     print(f"{successor} took over: the shop app is up {took:.2f} s after the power loss")
-    demo.run_lab_command("exec", successor, "--", "edge-node", "events", "-n", "4")
-    return successor
+    lag = _reported_lag(demo, successor)
+    present = _wait(partial(_fetch_sales, demo, successor), f"the sales on {successor}")
+    print(f"sales on {successor}: {_format_sales(present)}")
+    # The lag counts back from when the neighbour noticed the loss, which is after `lost_at`.
+    missing = check_lost_sales(demo.sales, present, since=lost_at - lag)
+    print(f"every sale older than {lag} s survived; newer and missing: {_format_sales(missing)}")
+    return successor, missing
+
+
+def _is_shop_up(demo: DemoSession, node: str) -> bool:
+    return bool(_fetch(demo.addresses[node], SHOP_PORT, SALES_PATH))
 
 
 def _offline_reboot(demo: DemoSession, node: str) -> None:
@@ -240,8 +362,26 @@ def _reconnect_hub(demo: DemoSession, successor: str) -> None:
     demo.run_lab_command("heal", "broker")
     _wait(lambda: _shop_device(demo) == successor, "the hub to report the shop app's new device")
     demo.run_edgectl("ps", "shop")
-    if not _fetch(demo.addresses[successor], SHOP_PORT):
+    if not _is_shop_up(demo, successor):
         raise DemoError(f"the shop app no longer responds on {successor}")
+
+
+def _recover_sales(demo: DemoSession, node: str, missing: set[int]) -> None:
+    _narrate(f"9. Recover: {node} has kept its data as a diverged volume, with the last sales.")
+
+    def find_diverged() -> str:
+        volumes = json.loads(demo.query_edgectl("volumes", "-o", "json") or "{}").get("volumes", ())
+        return next((each["volume"] for each in volumes if each["state"] == "diverged"), "")
+
+    volume = _wait(find_diverged, "the diverged volume")
+    demo.run_edgectl("volumes")
+    demo.run_edgectl("cp", f"volume/shop/{volume}@{node}:/", "recovered")
+    query = (str(demo.folder / "recovered/sales.db"), "SELECT id FROM sales")
+    output = programs.run_command(_find_program("sqlite3", "sqlite3"), *query)
+    recovered = {int(each) for each in output.split()}
+    print(f"sales in recovered/sales.db: {_format_sales(recovered)}")
+    if lost := missing - recovered:
+        raise DemoError(f"the diverged volume lacks sales: {_format_sales(lost)}")
 
 
 def _can_fail_over(demo: DemoSession, node: str) -> bool:
@@ -281,10 +421,10 @@ def _narrate(sentence: str) -> None:
     print(f"\n\033[1;36m{sentence}\033[0m", flush=True)
 
 
-def _fetch(address: str, port: int = WEB_PORT) -> str:
+def _fetch(address: str, port: int = WEB_PORT, path: str = "/") -> str:
     try:
-        with urllib.request.urlopen(f"http://{address}:{port}/", timeout=1) as response:
-            return str(response.read(200).decode(errors="replace").strip())
+        with urllib.request.urlopen(f"http://{address}:{port}{path}", timeout=1) as response:
+            return str(response.read(4096).decode(errors="replace").strip())
     except OSError:
         return ""
 

@@ -1,6 +1,7 @@
 """`./dev soak [EVENTS] [SEED]`: runs a real application through random events in a lab.
 
 EVENTS is a number, or a list such as ``update:db,link-break,power-cut:broker``.
+A SEED such as ``+1`` is added to the default seed, so that the parts of one night differ.
 """
 
 import os
@@ -17,21 +18,26 @@ from tests.soak.session import SoakError
 LAST_EVENT_AFTER = 25 * 60.0
 """Seconds. The rest of the half hour is for that event and for the alerts to resolve."""
 TIME_LIMIT = 29 * 60 + 30
+EVENTS_IN_TIME_LIMIT = 100
+"""A longer run gets proportionally more time."""
 
 
-def main(selection: str = "150", seed: str = "") -> int:
+def main(selection: str = "100", seed: str = "") -> int:
     """Return 1 if the run fails."""
-    stop_at = time.monotonic() + LAST_EVENT_AFTER
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    signal.signal(signal.SIGALRM, _time_out)
-    signal.alarm(TIME_LIMIT)
     if selection.isdigit():
-        seed = seed or os.environ.get("TUTTI_SEED") or str(secrets.randbelow(2**31))
+        if not seed or seed.startswith("+"):
+            default = int(os.environ.get("TUTTI_SEED") or secrets.randbelow(2**31))
+            seed = str(default + int(seed or 0))
         sequence = events.random_sequence(int(selection), int(seed))
         command = f"./dev soak {selection} {seed}"
         print(f"seed {seed}", flush=True)
     else:
         sequence, command = selection.split(","), f"./dev soak {selection}"
+    factor = max(len(sequence) / EVENTS_IN_TIME_LIMIT, 1)
+    stop_at = time.monotonic() + LAST_EVENT_AFTER * factor
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    signal.signal(signal.SIGALRM, _time_out)
+    signal.alarm(round(TIME_LIMIT * factor))
     try:
         for event in sequence:
             events.parse(event)
@@ -47,7 +53,7 @@ def main(selection: str = "150", seed: str = "") -> int:
 
 
 def _time_out(*_: object) -> None:
-    raise SoakError("the run has reached its time limit of 30 minutes")
+    raise SoakError("the run has reached its time limit")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 """The application of the soak test: three deployments, and their manifests.
 
 * ``db``: PostgreSQL with its data in the image's VOLUME, a migration, and a backup every minute.
+  It is replicated if the fleet has several devices.
 * ``broker``: Mosquitto with a named volume, saving on every change.
 * ``shop``: nginx in front of a Python service that uses ``db``, and a UDP echo service.
 """
@@ -14,6 +15,9 @@ HTTP_PORT, MQTT_PORT, UDP_PORT = 8080, 1884, 8125
 DEPLOYMENTS = ("db", "broker", "shop")
 NAMES = {"broker": ("mosquitto", "mqtt"), "shop": ("api", "backend")}
 """The two names of the workload that a rename changes."""
+SYNC_INTERVAL = 10
+FAILOVER_AFTER = 25
+"""Seconds. A device is back from a short outage before that, so such an outage loses nothing."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +32,8 @@ class Settings:
     """The image tag of the Python service."""
     is_broken: bool = False
     """Whether the migration fails, or Mosquitto has an invalid configuration."""
+    failover_after: int = FAILOVER_AFTER
+    """Seconds for which the database's standby waits for a lost device."""
 
 
 DB = """
@@ -40,9 +46,10 @@ env = {{ {reporting}, BUILD = "{build}" }}
 secrets = {{ password = "$POSTGRES_PASSWORD" }}
 serves = [5432]
 accepts = ["shop/api", "shop/backend"]
-failover = "none"
+failover = "{db_failover}"
 stop_after = "{stop_after}s"
 health = {{ tcp = ":5432", {health} }}
+{replicate}
 
 [workload.migrate]
 image = "{registry}/soak/postgres:1"
@@ -52,7 +59,7 @@ command = ["sh", "-ec", '''
 env = {{ PGHOST = "postgres", PGUSER = "postgres" }}
 secrets = {{ password = "$PGPASSWORD" }}
 needs = ["postgres"]
-failover = "none"
+failover = "{db_failover}"
 run = {{ retries = {retries} }}
 
 [workload.backup]
@@ -62,9 +69,10 @@ env = {{ PGHOST = "postgres", PGUSER = "postgres" }}
 secrets = {{ password = "$PGPASSWORD" }}
 volumes = ["backups:/backups"]
 needs = ["postgres"]
-failover = "none"
+failover = "{db_failover}"
 run = {{ at = "{backup_at}", retries = 2, timeout = "{stop_after}s" }}
 """
+REPLICATE = 'replicate = {{ every = "{every}s", failover_after = "{after}s", max_lag = "10m" }}'
 MIGRATION = "CREATE TABLE IF NOT EXISTS orders (id text PRIMARY KEY)"
 
 BROKER = """
@@ -164,6 +172,10 @@ def initial_settings() -> dict[str, Settings]:
 def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Settings) -> Path:
     """Write a deployment's manifest and configuration files into the fleet's folder."""
     timeout = 5 * fleet.slowdown
+    has_standby = len(fleet.devices) > 1
+    replicate = REPLICATE.format(
+        every=SYNC_INTERVAL * fleet.slowdown, after=settings.failover_after * fleet.slowdown
+    )
     text = MANIFESTS[deployment].format(
         registry=fleet.registry,
         reporting=f'SOAK_HOST = "{fleet.host_address}", SOAK_PORT = "{report_port}"',
@@ -171,6 +183,8 @@ def write_manifest(fleet: Fleet, report_port: int, deployment: str, settings: Se
         stop_after=4 * timeout,
         # An emulated device needs most of a minute to run one container.
         backup_at="* * * * *" if fleet.slowdown == 1 else "0 2 * * *",
+        replicate=replicate if has_standby else "",
+        db_failover="available" if has_standby else "none",
         web_replicas=min(2, len(fleet.devices)),
         migration="no SQL" if settings.is_broken else MIGRATION,
         retries=0 if settings.is_broken else 2,

@@ -11,6 +11,7 @@ from tests.soak.observations import (
     Diagnosis,
     Observations,
     ServerReport,
+    Takeover,
 )
 
 GRACE = 30.0
@@ -33,17 +34,26 @@ GROWTH_ALLOWED = {
     "duplicate_containers": 1,
     "volumes": 2,
     "images": 1,
+    "copies": 1,  # of replicated volumes; an old one stays until the new standby has its own
 }
 """What caches, bounded logs and a different number of replicas may add."""
 PROCESS_METRICS = frozenset({"memory_kib", "open_files"})
 
 
 def check_data(seen: Observations) -> Iterator[str]:
-    """1. No acknowledged row or message is lost, and none is out of reach without an alert."""
+    """1. No acknowledged row or message is lost, and none is out of reach without an alert.
+
+    A takeover may lose the rows that are younger than the age that it reports for the copy, if the
+    diverged volume has them.
+    """
+    for takeover in seen.takeovers:
+        yield from _takeover_losses(seen, takeover)
+    excused = frozenset().union(*(each.missing for each in seen.takeovers))
     for audit in seen.audits:
-        if not audit.missing:
+        keys = audit.missing - excused if audit.store == ROWS else audit.missing
+        if not keys:
             continue
-        missing = f"{len(audit.missing)} acknowledged {audit.store}, such as {min(audit.missing)},"
+        missing = f"{len(keys)} acknowledged {audit.store}, such as {min(keys)},"
         if not audit.is_displaced:
             yield f"{missing} are lost"
         elif "data-left-behind" not in audit.alerts:
@@ -167,6 +177,22 @@ def resource_series(seen: Observations) -> dict[tuple[str, str], list[int]]:
         for key, value in totals.items():
             series.setdefault(key, []).append(value)
     return series
+
+
+def _takeover_losses(seen: Observations, takeover: Takeover) -> Iterator[str]:
+    """The lag counts back from when the standby noticed the loss, which is after the power cut."""
+    copied_at = takeover.lost_at - takeover.lag
+    older = takeover.missing & {
+        row.key
+        for (work, _), attempts in seen.attempts.items()
+        for row in attempts
+        if work == ROWS and row.ended_at < copied_at
+    }
+    if older:
+        age = f"older than the reported {takeover.lag} s"
+        yield f"a takeover lost {len(older)} rows that are {age}, such as {min(older)}"
+    if gone := takeover.missing - takeover.diverged:
+        yield f"the diverged volume lacks {len(gone)} rows of a takeover, such as {min(gone)}"
 
 
 def _has_been_stable(seen: Observations) -> bool:

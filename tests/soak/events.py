@@ -9,14 +9,19 @@ import secrets
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
-from tests.soak import checks, images, transfers
-from tests.soak.application import DEPLOYMENTS, NAMES
+from tests.soak import checks, images, takeovers, transfers
+from tests.soak.application import DEPLOYMENTS, FAILOVER_AFTER, NAMES
 from tests.soak.observations import MESSAGES, Audit
-from tests.soak.session import FAILED_ROLLOUT, Session, SoakError
+from tests.soak.session import Session, SoakError
 
 SHORT_OUTAGE = 3.0
-"""Seconds without link or power: long enough for the other devices to start a failover."""
+"""Seconds without link or power: long enough for the other devices to start a failover.
+
+The database's standby waits longer, so the database must lose nothing.
+"""
+LONG_FAILOVER_AFTER = 3600
 ALERT_TIMEOUT = 30.0
 DEVICES = ("db", "broker", "other")
 """Devices are named by what they run, so that a list of events means the same in every run."""
@@ -89,18 +94,31 @@ def rotate_secret(session: Session, _: str) -> None:
 
 
 def drain(session: Session, role: str) -> None:
-    """Drain a device and uncordon it. A replica with data stays, and the exit code says so."""
+    """Drain a device and uncordon it. The database and the broker take their data along."""
     device = session.find_device(role)
-    has_data = device in {session.find_device("db"), session.find_device("broker")}
-    _drain(session, device, code=FAILED_ROLLOUT if has_data else 0)
+    _drain(session, device)
     session.settle()
+    if device in {session.find_device("db"), session.find_device("broker")}:
+        raise SoakError(f"the drain of {device} succeeded, but a replica with data is still there")
     session.edgectl("node", "uncordon", device)
 
 
+def move(session: Session, deployment: str) -> None:
+    """Move the database or the broker to the next device, which may already have the other."""
+    devices = list(session.fleet.devices)
+    target = devices[devices.index(session.find_device(deployment)) - 1]
+    session.edgectl("move", deployment, f"--to={target}", session.timeout_option)
+    if (device := session.find_device(deployment)) != target:
+        raise SoakError(f"the move of {deployment} to {target} succeeded, but it is on {device}")
+
+
 def drain_leaving_data(session: Session, _: str) -> None:
-    """Move the broker away from its data, expect an alert, and follow the alert's advice."""
+    """Move the broker away from its data, expect an alert, and follow the alert's advice.
+
+    If the database is on the same device, it must lose nothing, because it is replicated.
+    """
     home, since = session.find_device("broker"), time.monotonic()
-    _drain(session, home, "--leave-data", code=0)
+    _drain(session, home, "--leave-data")
     session.settle()
     missing, interim = session.find_missing(MESSAGES), session.find_device("broker")
     deadline = time.monotonic() + ALERT_TIMEOUT * session.fleet.slowdown
@@ -137,22 +155,46 @@ def break_link(session: Session, role: str) -> None:
 
 
 def cut_power(session: Session, role: str) -> None:
-    _cut_power(session, role, lambda: time.sleep(SHORT_OUTAGE))
+    _cut_power(session, session.find_device(role), lambda: time.sleep(SHORT_OUTAGE))
+
+
+def take_over(session: Session, _: str) -> None:
+    """Leave the database's device off until a neighbour serves from its copy."""
+    takeovers.wait_for_copy(session)
+    _lose_database_device(session, session.find_device("db"), lambda: None)
 
 
 def long_power_cut(session: Session, role: str) -> None:
-    """Leave a device with data off until check 4 applies."""
-    _cut_power(session, role, lambda: _wait_for_long_outage(session))
+    """Leave a device with data off until check 4 applies.
+
+    For ``db``, the standby is first configured to wait that long, so nothing may be lost.
+    """
+    stay_off = partial(_wait_for_long_outage, session)
+    if role == "db":
+        session.deploy("db", failover_after=LONG_FAILOVER_AFTER)
+        session.history["db"].pop()  # a rollback must not return to it
+        session.settle()
+        takeovers.wait_for_copy(session)
+        _cut_power(session, session.find_device(role), stay_off)
+        session.settle()
+        session.deploy("db", failover_after=FAILOVER_AFTER)
+    elif (device := session.find_device(role)) == session.find_device("db"):
+        takeovers.wait_for_copy(session)
+        _lose_database_device(session, device, stay_off)
+    else:
+        _cut_power(session, device, stay_off)
 
 
 def cut_power_during_transfer(session: Session, _: str) -> None:
     """Cut the power of the only device that needs an image, while it downloads the image."""
     with transfers.deploy_slowly(session, replicas=1) as transfer:
-        _cut_device_power(session, transfer.device, transfer.confirm_interrupted)
+        _cut_power(session, transfer.device, transfer.confirm_interrupted)
 
 
 def lose_fetching_device(session: Session, _: str) -> None:
     """Leave the device that downloads for the site off until the others run the image."""
+    takeovers.wait_for_copy(session)
+    database_device = session.find_device("db")
     with transfers.deploy_slowly(session, replicas=len(session.fleet.devices)) as transfer:
 
         def stay_off() -> None:
@@ -160,7 +202,10 @@ def lose_fetching_device(session: Session, _: str) -> None:
             others = set(session.fleet.devices) - {transfer.device}
             session.wait(lambda: others <= transfers.healthy_devices(session), "another download")
 
-        _cut_device_power(session, transfer.device, stay_off)
+        if transfer.device == database_device:
+            _lose_database_device(session, transfer.device, stay_off)
+        else:
+            _cut_power(session, transfer.device, stay_off)
 
 
 def long_bad_update(session: Session, deployment: str) -> None:
@@ -170,16 +215,32 @@ def long_bad_update(session: Session, deployment: str) -> None:
     session.change("rollout", "undo", deployment)
 
 
-def _drain(session: Session, device: str, *options: str, code: int) -> None:
-    options = ("--wait", session.timeout_option, *options)
-    session.edgectl("node", "drain", device, *options, codes=(code,))
+def spare_device(session: Session, event: str, device: str) -> None:
+    """Move a deployment off ``device`` if the event would otherwise restart its daemon."""
+    kind, target = parse(event)
+    if kind.restarts_daemon and target != "other" and session.find_device(target) == device:
+        move(session, target)
+        session.settle()
 
 
-def _cut_power(session: Session, role: str, stay_off: Callable[[], None]) -> None:
-    _cut_device_power(session, session.find_device(role), stay_off)
+def _drain(session: Session, device: str, *options: str) -> None:
+    session.edgectl("node", "drain", device, "--wait", session.timeout_option, *options)
 
 
-def _cut_device_power(session: Session, device: str, stay_off: Callable[[], None]) -> None:
+def _lose_database_device(session: Session, device: str, stay_off: Callable[[], None]) -> None:
+    """Leave the device off until ``stay_off`` has returned and a neighbour has taken over."""
+    lost_at = time.monotonic()
+
+    def stay_off_until_takeover() -> None:
+        off_at = time.monotonic()
+        stay_off()
+        takeovers.wait_for_rows(session, since=off_at)
+
+    _cut_power(session, device, stay_off_until_takeover)
+    takeovers.audit(session, device, lost_at)
+
+
+def _cut_power(session: Session, device: str, stay_off: Callable[[], None]) -> None:
     session.fleet.power_off(device)
     session.clients.drop_stream(device)
     stay_off()
@@ -221,6 +282,8 @@ class Kind:
     is_seamless: bool = False
     """Whether clients must not notice it at all."""
     is_long_outage: bool = False
+    restarts_daemon: bool = False
+    """Whether it restarts edge-node on the device of its target."""
 
 
 KINDS = {
@@ -232,21 +295,28 @@ KINDS = {
     "rename": Kind(rename, tuple(NAMES)),
     "rotate-secret": Kind(rotate_secret),
     "drain": Kind(drain, DEVICES),
+    "move": Kind(move, ("db", "broker")),
     "drain-leaving-data": Kind(drain_leaving_data, weight=1),
-    "daemon-restart": Kind(restart_daemon, DEVICES, is_seamless=True),
+    "daemon-restart": Kind(restart_daemon, DEVICES, is_seamless=True, restarts_daemon=True),
     "hub-restart": Kind(restart_hub, is_seamless=True),
     "link-break": Kind(break_link, DEVICES),
-    "power-cut": Kind(cut_power, DEVICES),
+    "power-cut": Kind(cut_power, DEVICES, restarts_daemon=True),
+    "takeover": Kind(take_over, ("db",), weight=1, restarts_daemon=True),
     "transfer-power-cut": Kind(cut_power_during_transfer, weight=1),
     "transfer-device-loss": Kind(lose_fetching_device, weight=1),
-    "long-power-cut": Kind(long_power_cut, ("db", "broker"), weight=0, is_long_outage=True),
+    "long-power-cut": Kind(
+        long_power_cut, ("db", "broker"), weight=0, is_long_outage=True, restarts_daemon=True
+    ),
     "long-bad-update": Kind(long_bad_update, ("broker",), weight=0, is_long_outage=True),
 }
 FIRST_HALF_ONLY = frozenset(
     {"hub-restart", "daemon-restart:other", "power-cut:other"}
     | {"transfer-power-cut", "transfer-device-loss"}  # they can hit any device
 )
-"""The hub and one device then run long enough for check 5 to see a leak in their process."""
+"""The hub and one device then run long enough for check 5 to see a leak in their process.
+
+The runner keeps the other restarts away from that device with `spare_device`.
+"""
 
 
 def parse(event: str) -> tuple[Kind, str]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from edge.ctl.lab.lab_fleet import HUB_PORT, HUB_PROGRAM, NODE_PROGRAM, LabFleet
 from edge.lab.controller import LabController
 from edge.lab.layout import HUB_MACHINE_NAME
+from node.replication.engine.jobs import DATA_FOLDER, STORE_FOLDER
 from tests.soak import resources
 from tests.support import labs
 from tests.support.labs import Lab
@@ -76,6 +77,8 @@ class SoakLab:
             containers = node.podman_storage_dir / "*-containers"
             sample |= self._sample_daemon(node.name, NODE_PROGRAM, node.state, node.run, containers)
             sample |= resources.sample_device(partial(self._shell, node.name), node.name)
+            copies = (node.podman_storage_dir / "volumes" / STORE_FOLDER).glob(f"*/{DATA_FOLDER}")
+            sample[node.name, "copies"] = len(list(copies))
         return sample
 
     def logs(self) -> str:

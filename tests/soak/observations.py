@@ -43,6 +43,20 @@ class Audit:
 
 
 @dataclass(frozen=True, slots=True)
+class Takeover:
+    """The loss of the database's device, after which a neighbour started from its copy."""
+
+    lost_at: float
+    """Just before the power was cut."""
+    lag: float
+    """The most seconds of writes that the copy lacked, according to the neighbour's event."""
+    missing: frozenset[str]
+    """The acknowledged rows that the database lacks since then."""
+    diverged: frozenset[str]
+    """The rows in the volume that the lost device kept as diverged."""
+
+
+@dataclass(frozen=True, slots=True)
 class ServerReport:
     """A line from app/supervise.sh: ``started``, ``stopped`` or ``exited``."""
 
@@ -79,6 +93,7 @@ class Observations:
     """(kind of work, device that the client talks to) → its attempts."""
     connections: list[Connection] = field(default_factory=list)
     audits: list[Audit] = field(default_factory=list)
+    takeovers: list[Takeover] = field(default_factory=list)
     reports: list[ServerReport] = field(default_factory=list)
     boots: list[tuple[str, float]] = field(default_factory=list)
     """Each device that was powered on after a power cut, and when."""

@@ -4,7 +4,7 @@ import math
 import time
 from collections.abc import Sequence
 
-from tests.soak import application, checks, clients, events, images, transfers
+from tests.soak import application, checks, clients, events, images, takeovers, transfers
 from tests.soak.fleet import Fleet
 from tests.soak.observations import Observations
 from tests.soak.session import Session, SoakError
@@ -38,6 +38,8 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
                     if time.monotonic() > stop_at:
                         break
                     started.append(event)
+                    if len(sequence) >= RESOURCE_SAMPLES and number > len(sequence) / 2:
+                        events.spare_device(session, event, max(fleet.devices))
                     seconds = _run_event(session, event)
                     print(f"{number:4}/{len(sequence)} {event:<24}{seconds:5.1f} s", flush=True)
                     if number % math.ceil(len(sequence) / RESOURCE_SAMPLES) == 0:
@@ -50,6 +52,7 @@ def run(fleet: Fleet, sequence: Sequence[str], *, stop_at: float = math.inf) -> 
 
 
 def _deploy(session: Session) -> None:
+    session.edgectl("node", "approve", *session.fleet.devices)  # or they get no copies
     session.set_password("first")
     for deployment in application.DEPLOYMENTS:
         session.deploy(deployment)
@@ -71,6 +74,8 @@ def _run_event(session: Session, event: str) -> float:
 
 def _finish(session: Session, *, has_long_outage: bool) -> None:
     """Check the backup, the quiet half of check 4, and check 5."""
+    if unexpected := takeovers.diverged_volumes(session):
+        raise SoakError(f"data has diverged without a takeover: {', '.join(unexpected)}")
     if has_long_outage:
         quiet = "doctor and the alerts to go quiet"
         session.wait(lambda: checks.is_quiet(session.diagnose()), quiet, checks.QUIET_AFTER + 20)

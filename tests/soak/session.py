@@ -35,6 +35,8 @@ class Session:
         """Each deployment's successful revisions, oldest first."""
         self.discarded: set[str] = set()
         """The messages in volumes that the operator has deleted."""
+        self.last_lag_event = 0
+        """The ID of the event that reported the last takeover of the database."""
         self.timeout_option = f"--timeout={TIMEOUT * fleet.slowdown:.0f}s"
         self._checks = checks.CHECKS[:-1]  # growth shows only at the end
 

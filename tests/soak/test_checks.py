@@ -14,6 +14,7 @@ from tests.soak.observations import (
     Observations,
     Placement,
     ServerReport,
+    Takeover,
 )
 
 NOW = 400
@@ -68,6 +69,34 @@ def test_a_healthy_run_passes():
 def test_data_may_be_missing_only_while_moved_and_with_an_alert(is_displaced, alerts, is_failure):
     seen = healthy(audits=[Audit(ROWS, frozenset("7"), is_displaced, alerts)])
     assert failed_checks(seen) == ({checks.check_data} if is_failure else set())
+
+
+def after_takeover(missing, diverged, **changes):
+    """Return a run whose database was lost at 100, with a copy that lacked at most 10 s."""
+    takeover = Takeover(100, 10.0, frozenset(missing), frozenset(diverged))
+    return healthy(**{"audits": [Audit(ROWS, takeover.missing)], "takeovers": [takeover]} | changes)
+
+
+@pytest.mark.parametrize(
+    ("missing", "diverged", "is_failure"),
+    [
+        ((), (), False),
+        (("90", "100"), ("89", "90", "100"), False),
+        (("89", "100"), ("89", "90", "100"), True),  # older than reported
+        (("90", "100"), ("89", "90"), True),  # not in the diverged volume
+    ],
+)
+def test_a_takeover_may_lose_only_recent_rows_that_have_diverged(missing, diverged, is_failure):
+    seen = after_takeover(missing, diverged)
+    assert failed_checks(seen) == ({checks.check_data} if is_failure else set())
+
+
+@pytest.mark.parametrize(
+    "audit", [Audit(ROWS, frozenset({"95", "96"})), Audit(MESSAGES, frozenset({"95"}))]
+)
+def test_a_takeover_excuses_no_other_loss(audit):
+    seen = after_takeover(["95"], ["95", "96"], audits=[audit])
+    assert failed_checks(seen) == {checks.check_data}
 
 
 def test_an_open_connection_that_misses_rows_fails():
