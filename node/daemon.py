@@ -139,16 +139,7 @@ class _Daemon:
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
         self.replication = ReplicationActivator(self._build_replication)
-        self.failover = FailoverService(
-            agent=self.agent,
-            runtime=self.runtime,
-            settings=settings,
-            wakeups=self.wakeup,
-            report_due=self.report_due,
-            status_due=self.site_changed,
-            accept_documents=self._receive_documents,
-            load_data_rules=self.replication.load_if_needed,
-        )
+        self.failover = self._build_failover()
         self.calls = self._build_call_server()
         self.hub = HubConnection(
             agent=self.agent,
@@ -172,6 +163,18 @@ class _Daemon:
         self.bundles = self._build_bundles()
         self.hub_proxy = self._build_hub_proxy()
         self.upgrades = self._build_upgrades()
+
+    def _build_failover(self) -> FailoverService:
+        return FailoverService(
+            agent=self.agent,
+            runtime=self.runtime,
+            settings=self.settings,
+            wakeups=self.wakeup,
+            report_due=self.report_due,
+            status_due=self.site_changed,
+            accept_documents=self._receive_documents,
+            load_data_rules=self.replication.load_if_needed,
+        )
 
     def _build_replication(self, loop: FailoverLoop) -> "ReplicationService":
         from node.replication.service import ReplicationService  # saves memory
