@@ -54,14 +54,13 @@ def is_listening(address: str) -> bool:
 
 
 def push_postgres(lab: Lab, root: Path) -> None:
-    """Like the official image, it runs other commands as root, and trusts local connections."""
+    """Like the official image, it starts as root by default, and trusts local connections."""
     copy_with_libraries(root, [max(INSTALL_DIR.glob("*/bin/pg_dump"))])
     config = postgres_image.write_root(root)
     trust = "sed -i '1i host all all 127.0.0.1/32 trust' \"$PGDATA/pg_hba.conf\"\nexec postgres"
     script = postgres_image.ENTRYPOINT.replace("exec postgres", f"busybox {trust}")
     (root / "entrypoint").write_text(script)
-    command = ("busybox", "su", "postgres", "-pc", "exec /entrypoint")
-    images.build_and_push(lab.layout, root, POSTGRES, replace(config, command=command, user=""))
+    images.build_and_push(lab.layout, root, POSTGRES, replace(config, user=""))
 
 
 def push_restic(lab: Lab, root: Path) -> None:
