@@ -32,6 +32,7 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether no container runs, and the reconciler has confirmed that it will start none."""
     is_healthy: bool = False
     has_running_job: bool = False
+    """Whether a job runs, or its container is being started or removed."""
     problem: str = ""
     """Why a service keeps failing, or ""."""
     is_prepared: bool = False

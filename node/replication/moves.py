@@ -120,6 +120,8 @@ class Move(Struct, kw_only=True):
             self.problem = f"{inputs.name(self.target)}: {standbys.UNREACHABLE}"
         elif self.is_overdue(inputs.now):
             self.problem = "the containers did not stop"
+        elif inputs.local.has_running_job:  # it started just then, and may need the services
+            self.is_stopping, self._deadline = False, inputs.now + PREPARATION_TIMEOUT
         elif inputs.local.is_stopped:
             return "final"
         return None

@@ -110,7 +110,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_running=bool(running),
             is_stopped=not running and is_confirmed and observed.busy.isdisjoint(slots),
             is_healthy=all(observed.healthy_revision(each) for each in services),
-            has_running_job=any(each.attempt is not None for each in running),
+            has_running_job=any(each.attempt is not None for each in running)
+            or not observed.busy.isdisjoint(e for e, w in spec.workloads.items() if w.run),
             problem=next((e.reason or e.state for e in failing if e.slot in services), ""),
             is_prepared=agent.could_start_replicas(spec.anchors),
             stop_time=max((each.stop_after for each in spec.workloads.values()), default=0.0),
