@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.documents import Deployment
 from edge.model import VolumeStatus
+from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
 from edge.placement import volumes
 from edge.placement.views import NodeView
@@ -67,8 +68,8 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
-        if any(slot in each.slots and each.role == "primary" for each in node.data or ()):
-            continue  # the device moves or replicates this data
+        if any(slot in each.slots and _is_followed_by_data(each) for each in node.data or ()):
+            continue
         if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
             left.append(
                 LeftBehindVolume(volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on)
@@ -93,6 +94,11 @@ def unused_image_volumes(
             if volume.replaced or workload_of(volume.slot) not in workloads:
                 names.append(f"{volume.deployment}/{volume.volume}@{node.name}")
     return tuple(sorted(names))
+
+
+def _is_followed_by_data(data: DataStatus) -> bool:
+    """Return whether a device replicates or moves the original, so that it follows its replicas."""
+    return data.role == "primary" and (bool(data.copies) or data.move not in {"", "failed"})
 
 
 def _likely_user(

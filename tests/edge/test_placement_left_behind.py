@@ -1,8 +1,14 @@
 """Only data that a replica moved away from is called left behind."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
+from edge.model import VolumeStatus
+from edge.model.replication import DataStatus
+from edge.placement import NodeView
+from edge.placement.left_behind import find_left_behind_volumes
 from hub.alerts import rules
 from hub.alerts.inputs import AlertInput
 from tests.support.builders import NOW
@@ -84,3 +90,12 @@ def forget_users(fleet):
     for stored in fleet.stored.values():
         stored.update({key: replace(each, slot="") for key, each in stored.items()})
     fleet.settle()
+
+
+@pytest.mark.parametrize(("move", "count"), [("", 1), ("failed", 1), ("copying", 0)])
+def test_an_original_is_left_behind_unless_it_follows_its_replica(move, count):
+    original = DataStatus(slots=(DB,), role="primary", move=move)
+    volume = VolumeStatus(deployment="notes", volume="data", slot=DB)
+    node = NodeView(name="n1", site="shop", volumes=(volume,), data=(original,))
+    deployments = {"notes": SimpleNamespace(name="notes", workloads=(database(),))}
+    assert len(find_left_behind_volumes(deployments, [node], {DB: "n2"})) == count
