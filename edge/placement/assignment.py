@@ -329,7 +329,8 @@ def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
     if name is None or slot_kinds.is_per_device(ask.workload):
         return False
     node = fleet.nodes[name]
-    if volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node):
+    is_moved = any(data_moves.is_moved_by_device(node, e.workload) for e in (ask, *ask.beside))
+    if not is_moved and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False
     members = colocation.colocated_replicas(ask, slot)
     return any(volumes.data_on_node(node, s, e.workload) for s, e in members)

@@ -30,7 +30,11 @@ _DIVERGED_SUFFIX = re.compile(r"-diverged-[1-9][0-9]{0,3}\Z")
 
 def drain_moves_data(scheduling: str, labels: Mapping[str, str], workload: Workload) -> bool:
     """Return whether a device is drained, and its replicas of a workload take their data along."""
-    mode = labels.get(DRAIN_MOVE_DATA_LABEL) if scheduling == "drained" else None
+    if scheduling != "drained":
+        return False
+    if workload.replicate and volumes.DRAIN_LEAVE_DATA_LABEL in labels:
+        return True  # a replicated workload never starts empty
+    mode = labels.get(DRAIN_MOVE_DATA_LABEL)
     return mode == MOVE_ALL or (mode == MOVE_WITHOUT_FAILOVER and workload.failover == "none")
 
 

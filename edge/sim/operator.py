@@ -16,6 +16,8 @@ from edge.sim.scenario.scenario import Scenario
 DEPLOY_TIME = 4.0
 """The simulated time in seconds at which the operator deploys. All devices are online by then."""
 
+DRAIN_LABELS = {data_moves.DRAIN_MOVE_DATA_LABEL: data_moves.MOVE_ALL}
+
 
 @dataclass(slots=True, kw_only=True)
 class SimOperator:
@@ -64,7 +66,7 @@ class SimOperator:
         """Drain a device with its data, or uncordon it."""
         spec = self.nodes[name].spec
         before = self.hub.state.ledger.nodes[spec.id]
-        moving = {data_moves.DRAIN_MOVE_DATA_LABEL: data_moves.MOVE_ALL} if is_drained else {}
+        moving = DRAIN_LABELS if is_drained else {}
         document = replace(
             before,
             version=before.version + 1,

@@ -6,6 +6,8 @@ import pytest
 
 from edge.model import Volume
 from edge.model.replication import Replicate
+from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
+from edge.sim import operator
 from edge.sim.device import replication
 from edge.sim.results import runner
 from edge.sim.scenario import faults, generators
@@ -119,6 +121,14 @@ def test_drains_lose_nothing(failover, replicate):
     )
     first, second, third = simulation.container_runs
     assert max(second.began_at - first.ended_at, third.began_at - second.ended_at) < 6
+
+
+@pytest.mark.parametrize("failover", MODES)
+def test_replicated_data_moves_even_if_a_drain_may_leave_data(failover, monkeypatch):
+    monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
+    simulation = simulate(fault("drain", "n1@30s"), failover=failover, until=45.0)
+    assert running(simulation) in (["n2"], ["n3"])
+    assert (missing_rows(simulation), diverged(simulation)) == ([], set())
 
 
 @pytest.mark.parametrize("failover", MODES)

@@ -25,6 +25,7 @@ from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
 
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
+KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
@@ -115,7 +116,7 @@ def uncordon(opts: GlobalOptions, names: tuple[str, ...]) -> None:
 @click.option(
     "--leave-data",
     is_flag=True,
-    help="Move all replicas without their data, which stays on the devices.",
+    help="Move replicas without their data, which stays on the devices, unless it is replicated.",
 )
 @global_options
 def drain(
@@ -160,12 +161,13 @@ def drain(
                 old_failures=move_progress.failed_moves(node_rows, names),
             )
             staying = watch.wait_until_moved(fleet.hub, tracker, f"the drain of {subject}", timeout)
+    advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
         problem = f"{subject} still runs {move_progress.format_problems(staying)}"
-        message = f"cannot finish draining: {problem}; {LEAVE_DATA_HINT}"
+        message = f"cannot finish draining: {problem}; {advice}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
     if staying:
-        terminal.print_message(f"{subject} still runs {join_truncated(staying)}; {LEAVE_DATA_HINT}")
+        terminal.print_message(f"{subject} still runs {join_truncated(staying)}; {advice}")
     elif wait:
         terminal.print_message(f"{subject}: drained")
 
@@ -252,7 +254,7 @@ def _submit_drain(
         document = approval.with_scheduling_state(
             _next_document(fleet, device), "drained", leave_data=leave_data, move_data=mode
         )
-        is_retry = bool(mode and move_progress.failed_moves(rows, (device.name,)))
+        is_retry = (mode or leave_data) and move_progress.failed_moves(rows, (device.name,))
         if device.node and _is_unchanged(device, document) and not is_retry:
             terminal.print_message(f"{device.name} is drained already")
             document = device.node
