@@ -28,7 +28,12 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> Prepared
     name = deployment_of(volume.slot)
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
     rows = planner.fetch_fleet_state(opened, name, opened.ledger.deployments[name].workloads)
-    problem = f"cannot reattach {volume.name}"
+    problem, deployment = f"cannot reattach {volume.name}", opened.ledger.deployments[name]
+    users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
+    if any(data_moves.replication_settings(deployment, each) for each in users):
+        why = f"{volume.slot} is replicated, so it would bring its current data along"
+        advice = f"back this volume up, and restore it on {volume.runs_on}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
     return prepare_reassignment(opened, rows, volume.slot, volume.node, problem)
 
 

@@ -3,10 +3,13 @@
 import posixpath
 from pathlib import Path
 
+from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import CommandExit
+from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, volumes
+from edge.names import deployment_of, workload_of
+from edge.placement.volumes import named_volumes
 from edge.remote.bodies import RestoreVolumeRequest, VolumeRequest
 
 
@@ -48,6 +51,7 @@ def restore_volume(
     """Fill a volume from an archive or a local folder."""
     names = ["."] if source.is_dir() else archive.require_complete_tar(source)
     volume, node = volumes.locate_volume(fleet, name)
+    _check_restore_target(fleet, volume, node)
     request = RestoreVolumeRequest(
         deployment=volume.deployment,
         volume=volume.volume,
@@ -63,6 +67,33 @@ def restore_volume(
         stream.send_eof()
         stream.wait_for_end()
     terminal.print_message(f"restored {volume.title} on {node} from {source}")
+
+
+def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
+    """Refuse a device where a replicated workload would not use the restored data."""
+    fleet.fetch("deployment/")
+    deployment = fleet.ledger.deployments.get(volume.deployment)
+    workloads = deployment.workloads if deployment else ()
+    unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
+    holders = {
+        view.name: data.role
+        for view in device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
+        for data in view.data or ()
+        for slot in data.slots
+        if view.reporting and data.role in {"primary", "copy"}
+        if deployment_of(slot) == volume.deployment and workload_of(slot) not in unrelated
+    }
+    if holders.pop(node, "") == "primary":
+        return
+    if primary := next((name for name, role in holders.items() if role == "primary"), ""):
+        problem = (
+            f"cannot restore {volume.title} on {node}: its workload uses the data on {primary}"
+        )
+        advice = f"restore {volume.title}@{primary}, and then run `edgectl move`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    for name in holders:
+        advice = f"first run `edgectl volumes remove {volume.title}@{name}`"
+        terminal.print_message(f"warning: the workload may start from the copy on {name}; {advice}")
 
 
 def _archive_path(volume: VolumeRequest, target: Path) -> Path:

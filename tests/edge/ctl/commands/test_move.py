@@ -14,14 +14,16 @@ from msgspec.structs import replace
 
 from edge import sealing
 from edge.ctl import main
-from edge.ctl.deploy import watch
+from edge.ctl.deploy import reattach, watch
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import contexts, keys
+from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import call_client
 from edge.documents import schemas
 from edge.model import Volume, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, DataStatus, Replicate
 from edge.placement import data_moves
+from edge.placement.left_behind import LeftBehindVolume
 from tests.support import blob_hub, builders, offline_hub
 
 pytestmark = pytest.mark.slow
@@ -323,6 +325,24 @@ def test_backup_reads_the_original_and_restore_sends_it_back(site, tmp_path):
     _, name, body, call = site.calls[-1]
     assert (name, body.merge, call.sent) == ("volume-restore", True, whole)
     assert {call[0] for call in site.calls} == {"n1"}
+
+
+def test_replicated_data_is_restored_only_where_the_workload_uses_it(site, tmp_path):
+    site.deploy(db(replicate=Replicate()))
+    site.report("n1", DB, data=[data_status()])
+    (tmp_path / "b.tar").write_bytes(site.archive)
+    assert site.run("volumes restore b.tar shop/data@n2") == 1
+    assert "volume-restore" not in [call[1] for call in site.calls]
+    assert site.run("volumes restore b.tar shop/data@n1") == 0
+
+
+def test_a_replicated_workload_is_not_reattached(site):
+    site.deploy(db(replicate=Replicate()))
+    left = LeftBehindVolume(volume=VolumeStatus(**LISTED), node="n2", slot=DB, runs_on="n1")
+    with open_fleet(None) as fleet:
+        fleet.fetch("deployment/")
+        with pytest.raises(CommandExit, match="replicated"):
+            reattach.prepare_volume_reattach(fleet, left)
 
 
 def test_a_copy_can_be_removed_but_not_read(site):
