@@ -75,7 +75,7 @@ def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> Non
     deployment = fleet.ledger.deployments.get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
     unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
-    holders = {
+    holders: dict[str, str] = {
         view.name: data.role
         for view in device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
         for data in view.data or ()
