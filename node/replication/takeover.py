@@ -1,4 +1,4 @@
-"""Tells the failover rules which devices may take over a replicated unit, and when."""
+"""Decides which devices may take over a replicated unit, and when."""
 
 from node.replication.inputs import UnitInput
 from node.replication.records import Notice, device_hash
