@@ -181,6 +181,7 @@ failover = "none"
 """
     lab.edgectl("deploy", "--yes", lab.manifest("picky", text))
     (row,) = lab.rows("ps", "picky")
+    lab.edgectl("exec", "picky/web", "--", "sh", "-c", "echo kept > /data/marker")
     lab.edgectl("move", "picky", "--to", others(row["node"])[0], code=6)
     wait(
         lambda: (
@@ -188,4 +189,5 @@ failover = "none"
         ),
         "its return",
     )
+    assert lab.edgectl("exec", "picky/web", "--", "cat", "/data/marker").stdout.strip() == "kept"
     lab.edgectl("delete", "picky")
