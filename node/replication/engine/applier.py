@@ -35,7 +35,9 @@ class Applier:
     it. Each operation therefore replaces whatever is in its way.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, keeps_set_id: bool = False) -> None:
+        """``keeps_set_id`` is only for local data: a peer must not plant a set-ID program."""
+        self._file_mode_mask = 0o7777 if keeps_set_id else 0o7777 & ~SET_ID_BITS
         self._root = os.open(folder, FOLDER_FLAGS)
         self._parent: tuple[bytes, int] = (b"", os.dup(self._root))
         self._touched: set[bytes] = set()
@@ -65,7 +67,7 @@ class Applier:
                 case Write(offset=offset, data=data):
                     _write(parent, name, offset, data)
                 case SetAttributes(attributes=attributes):
-                    _set_attributes(parent, name, attributes)
+                    _set_attributes(parent, name, attributes, self._file_mode_mask)
                 case Delete():
                     _remove_unless(parent, name, "")
                 case _:
@@ -159,12 +161,12 @@ def _write(parent: int, name: bytes, offset: int, data: bytes) -> None:
             written += os.pwrite(descriptor, data[written:], offset + written)
 
 
-def _set_attributes(parent: int, name: bytes, attributes: Attributes) -> None:
+def _set_attributes(parent: int, name: bytes, attributes: Attributes, file_mask: int) -> None:
     if (kind := _kind(parent, name)) in {"", "other"}:
         return  # a later operation has deleted it, or it is a device file of a former volume
     os.chown(name, attributes.uid, attributes.gid, dir_fd=parent, follow_symlinks=False)
     if kind != "link":
-        allowed = 0o7777 if kind == "folder" else 0o1777  # a peer must not plant a set-ID program
+        allowed = 0o7777 if kind == "folder" else file_mask
         os.chmod(name, attributes.mode & allowed, dir_fd=parent)
     times = (attributes.mtime_ns, attributes.mtime_ns)
     os.utime(name, ns=times, dir_fd=parent, follow_symlinks=False)

@@ -112,7 +112,7 @@ class JobRunner:
         index = CopyIndex(self._store)
         with ExitStack() as stack:
             stack.callback(index.close)
-            applier = stack.enter_context(Applier(copy.data))
+            applier = stack.enter_context(Applier(copy.data, keeps_set_id=True))
 
             def emit(batch: list[Operation]) -> None:
                 copy_store.require_space(copy.data, Growth().plus(batch))
@@ -125,6 +125,7 @@ class JobRunner:
                 check=self._check,
                 on_pause=self._notify_pause,
                 notes=self._notes,
+                keeps_set_id=True,
             )
             taker.precopy()
             taker.finish_paused(controls)

@@ -32,10 +32,15 @@ class ScanPass:
     """Compares volumes with an index, and updates the index to match what it yields."""
 
     def __init__(
-        self, index: CopyIndex, check: Callable[[], None], *, is_frozen: bool = False
+        self,
+        index: CopyIndex,
+        check: Callable[[], None],
+        *,
+        is_frozen: bool = False,
+        keeps_set_id: bool = False,
     ) -> None:
         """``check`` may raise to end the pass. With ``is_frozen``, nothing may write meanwhile."""
-        self._index, self._check = index, check
+        self._index, self._check, self._keeps_set_id = index, check, keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self.read_bytes = self.unsettled_bytes = 0
         self.omitted: dict[str, str] = {}
@@ -90,7 +95,7 @@ class ScanPass:
                 yield operation
             self._require_unchanged(path, status if descriptor < 0 else os.fstat(descriptor))
         attributes = reading.attributes_of(status)
-        if shape.kind == "file" and attributes.mode & SET_ID_BITS:
+        if shape.kind == "file" and attributes.mode & SET_ID_BITS and not self._keeps_set_id:
             self.omitted["set-user-ID and set-group-ID bits"] = reading.display(path)
             attributes = msgspec.structs.replace(attributes, mode=attributes.mode & ~SET_ID_BITS)
         stamp = _stamp(status) if is_settled and shape.kind != "folder" else ""

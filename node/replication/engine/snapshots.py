@@ -56,6 +56,7 @@ class SnapshotTaker(Struct, kw_only=True):
     on_pause: Callable[[bool], None]
     notes: Path
     """The folder in which paused containers are noted."""
+    keeps_set_id: bool = False
     has_changes: bool = False
     taken_at: float = 0.0
     _paused: float = 0.0
@@ -74,18 +75,18 @@ class SnapshotTaker(Struct, kw_only=True):
     def precopy(self) -> None:
         """Copy changes while the containers run. If there are none, the copy is current."""
         self.taken_at = seconds_since_boot()
-        last = self._run(ScanPass(self.index, self.check))
+        last = self._run(self._new_pass(self.check))
         for _ in range(MAX_REPEATED_PASSES):
             if not self.has_changes or last.read_bytes < PAUSE_MAX_BYTES:
                 return
             if last.unsettled_bytes >= PAUSE_MAX_BYTES:
                 time.sleep(scanner.SETTLE_NS / 1e9)  # a checkpoint may be about to end
-            last = self._run(ScanPass(self.index, self.check))
+            last = self._run(self._new_pass(self.check))
 
     def finish_stopped(self) -> None:
         """Copy the last changes of volumes that no container writes to."""
         self.taken_at = seconds_since_boot()
-        self._run(ScanPass(self.index, self.check, is_frozen=True))
+        self._run(self._new_pass(self.check, is_frozen=True))
 
     def finish_paused(self, controls: Sequence[Path]) -> None:
         """Copy the last changes while the containers are paused; they never wait for ``emit``."""
@@ -108,7 +109,7 @@ class SnapshotTaker(Struct, kw_only=True):
                 limit = f"its changing files cannot be read in {freezer.MAX_PAUSE:.0f} s"
                 raise TemporaryError(f"{TOO_FAST}: {limit}")
 
-        changes, size, scan = [], 0, ScanPass(self.index, check, is_frozen=True)
+        changes, size, scan = [], 0, self._new_pass(check, is_frozen=True)
         for operation in scan.changes(self.volumes):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
@@ -116,6 +117,9 @@ class SnapshotTaker(Struct, kw_only=True):
         check()  # otherwise the containers have been resumed already
         self._omitted |= scan.omitted
         return changes
+
+    def _new_pass(self, check: Callable[[], None], *, is_frozen: bool = False) -> ScanPass:
+        return ScanPass(self.index, check, is_frozen=is_frozen, keeps_set_id=self.keeps_set_id)
 
     def _run(self, scan: ScanPass) -> ScanPass:
         self._emit_all(scan.changes(self.volumes))

@@ -72,6 +72,7 @@ def test_a_writer_that_is_not_paused_leaves_the_old_copy(pair, monkeypatch):
 def test_a_backup_is_an_identical_tree(pair):
     (pair.volume / "folder").mkdir()
     (pair.volume / "folder" / "file").write_text("content")
+    (pair.volume / "folder" / "file").chmod(0o6755)
     (pair.volume / "link").symlink_to("/missing")
     job, name = jobs.BackupJob(volumes={VOLUME: str(pair.volume)}, writers=()), "backups/one"
     assert not pair.sender.submit(job, name=name).result().problem
