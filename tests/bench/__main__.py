@@ -31,6 +31,7 @@ BENCHES = {
     "machines": "boot time, memory overhead and shutdown time of a virtual machine",
     "failover": "time from a device failure until its workloads respond elsewhere",
     "replication": "disk writes, traffic and pauses of volume replication, compared with rsync",
+    "data_moves": "downtime of a database in a drain, compared with its own stop and start",
     "plan": "duration of edgectl plan for 1,000 devices, and 10,000 replicas",
     "apply": "duration of edgectl apply for 100 unchanged manifests",
     "hub": "hub CPU and memory with 1,000 devices and 50 wall displays",
