@@ -70,10 +70,13 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         if volumes.services_sharing_volume(workloads.values(), workload):
             continue
         name = index.newest_data_location(change.slot, workload)
-        if name is not None and name != change.node:
+        is_replicated = replicated_data.replicating_workload(inputs.after, workload)
+        if name is not None and name != change.node and is_replicated:
+            effect = f"is down until its data has moved from {name} to {change.node}"
+            yield f"{replica_of(change.slot)} {effect}; `edgectl move` copies the data first"
+        elif name is not None and name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
         elif name in inputs.unavailable:
-            is_replicated = replicated_data.replicating_workload(inputs.after, workload)
             stays = workload.failover == "none" or workload.every or is_replicated
             effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
             yield (

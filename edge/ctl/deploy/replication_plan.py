@@ -4,7 +4,7 @@ The device that has the original chooses its standbys itself, so the preview onl
 site has enough suitable devices.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -53,14 +53,16 @@ def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[
         hosts = sorted({e.node for e in plan.changes if e.workload == workload.name and e.node})
         if not hosts:
             continue
-        texts = _describe(deployment, workload, settings)
-        lines += (f"{workload.name}: {text}" for text in texts)
         primaries = (inputs.nodes[NodeName(name)] for name in hosts)
-        shortages = [w for e in primaries if (w := _shortage(inputs, workload, e, approved))]
+        sites = [_devices_by_reason(inputs, workload, each, approved) for each in primaries]
+        if any("" in by_reason for _, by_reason in sites):
+            texts = _describe(deployment, workload, settings)
+            lines += (f"{workload.name}: {text}" for text in texts)
+        shortages = [text for each in sites if (text := _shortage(deployment, workload, *each))]
         warnings += shortages[:MAX_SITES_SHOWN]
         if more := len(shortages[MAX_SITES_SHOWN:]):
-            sites = pluralise(more, "more site")
-            warnings.append(f"{workload.name}: too few devices can hold a copy at {sites}")
+            others = pluralise(more, "more site")
+            warnings.append(f"{workload.name}: too few devices can hold a copy at {others}")
     return replace(plan, prospects=(*plan.prospects, *lines), warnings=(*plan.warnings, *warnings))
 
 
@@ -91,27 +93,35 @@ def _describe(deployment: Deployment, workload: Workload, settings: Replicate) -
     yield NOT_A_BACKUP
 
 
-def _shortage(
+def _devices_by_reason(
     inputs: ImpactInput, workload: Workload, primary: NodeView, approved: Collection[str]
-) -> str:
-    """Return a warning if too few devices at the site of ``primary`` can hold a copy, or ""."""
-    wanted = workload.replicate.copies if workload.replicate else 0
+) -> tuple[str, dict[str, list[str]]]:
+    """Return the site of ``primary``, and its other devices by `_unsuitable_reason`."""
     by_reason: dict[str, list[str]] = {}
     for name, node in sorted(inputs.nodes.items()):
         if node.site == primary.site and name != primary.name:
             reason = _unsuitable_reason(inputs.after, workload, node, approved)
             by_reason.setdefault(reason, []).append(name)
+    return primary.site, by_reason
+
+
+def _shortage(
+    deployment: Deployment, workload: Workload, site: str, devices: Mapping[str, list[str]]
+) -> str:
+    """Return a warning if too few devices of a site can hold a copy, or ""."""
+    wanted = workload.replicate.copies if workload.replicate else 0
+    by_reason = dict(devices)
     suitable = len(by_reason.pop("", ()))
     if suitable >= wanted:
         return ""
-    problem = f"no other device at site {primary.site} can hold a copy, so its data is unprotected"
+    problem = f"no other device at site {site} can hold a copy, so its data is unprotected"
     if suitable:
-        problem = f"site {primary.site} has a device for only {suitable} of {wanted} copies"
+        problem = f"site {site} has a device for only {suitable} of {wanted} copies"
     reasons = "; ".join(f"{why} ({join_truncated(names)})" for why, names in by_reason.items())
     advice = "add a suitable device to the site"
     if unapproved := by_reason.get(NOT_APPROVED, [])[: wanted - suitable]:
         advice = f"run `edgectl node approve {' '.join(unapproved)}`"
-        if any(each.secrets for each in data_moves.replicated_workloads(inputs.after, workload)):
+        if any(each.secrets for each in data_moves.replicated_workloads(deployment, workload)):
             advice += ", then `edgectl secret sync`"
     return f"{workload.name}: {problem}{f': {reasons}' if reasons else ''}; {advice}"
 

@@ -50,6 +50,11 @@ def test_states_the_loss_and_the_recovery_time():
     assert "edgectl volumes backup" in not_a_backup
 
 
+def test_no_recovery_is_promised_without_a_standby():
+    result = preview(replicated(), nodes=NODES[:1])
+    assert (result.prospects, len(result.warnings)) == ((), 1)
+
+
 def test_without_failover_it_names_the_promote_command():
     summary, _ = preview(replicated(failover="none")).prospects
     assert "edgectl volumes promote notes/data@NODE" in summary
