@@ -26,9 +26,10 @@ class CopyCommands:
         """Yield each volume of this device's copies."""
         now = self._coordinator.loop.clock()
         for name, record in sorted(self._coordinator.records.items()):
-            if record.role != "copy" or name not in self._coordinator.machines:
+            machine = self._coordinator.machines.get(name)
+            if record.role != "copy" or machine is None or machine.standby.is_deleted:
                 continue
-            rules = self._coordinator.machines[name].standby
+            rules = machine.standby
             age = (
                 max(0.0, now - rules.taken_at)
                 if rules.copy and rules.taken_at is not None

@@ -98,7 +98,7 @@ class DataCoordinator(Struct, kw_only=True):
         inputs = replace(self.inputs[unit.id], now=self.loop.clock())
         self.machines[unit.id].finish(inputs, result)
         for note in result.notes:
-            self.loop.agent.emit_event("replication", unit.slots[0], note)
+            self._emit_event(unit, note)
         self.loop.wakeup.set()
 
     def accept(self, sender: str, offer: SyncOffer, connection: object) -> None:
@@ -132,9 +132,8 @@ class DataCoordinator(Struct, kw_only=True):
         """Make this device's version of a volume the original; raise `ConfigError` if it cannot."""
         inputs = self.find_unit(deployment, volume)
         if inputs is None:
-            raise ConfigError(
-                f"cannot promote {deployment}/{volume}: it is not replicated at this site"
-            )
+            problem = f"cannot promote {deployment}/{volume}"
+            raise ConfigError(f"{problem}: no replicated workload at this site uses it now")
         change = self.machines[inputs.unit.id].promote(inputs, allow_empty=allow_empty)
         if not self._save(inputs, change):
             raise ConfigError(
@@ -274,23 +273,29 @@ class DataCoordinator(Struct, kw_only=True):
             agent.emit_event("failed", "store", str(error))
             return False
         self.records = new
-        if change.lag is not None:
-            agent.emit_event(
-                "replication", unit.slots[0], change.event, cause=f"lag {change.lag:.1f}"
-            )
-        elif change.event:
-            agent.emit_event("replication", unit.slots[0], change.event)
+        if change.event:
+            cause = "" if change.lag is None else f"lag {change.lag:.1f}"
+            self._emit_event(unit, change.event, cause)
         return True
+
+    def _emit_event(self, unit: Unit, text: str, cause: str = "") -> None:
+        agent = self.loop.agent
+        service = units.describe_unit(unit, agent.ledger.deployments).anchors[0]
+        agent.emit_event("replication", service, text, cause=cause)
 
     def _sender_problem(
         self, site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str
     ) -> str:
-        """Only the replicas' device may send, or the one that had the data before."""
-        is_known = sender in {self._owner(site, spec), inputs.record.peer if inputs.record else ""}
+        """Only the replicas' device may send, or the one that had the data before.
+
+        Stopped replicas have no device, so the one that announces the original may send.
+        """
+        owner = self._owner(site, spec) or (inputs.primary.device if inputs.primary else "")
+        is_known = sender in {owner, inputs.record.peer if inputs.record else ""}
         is_awaited = inputs.local.is_assigned and admission.may_have_data(
             site.agent.ledger, spec, sender
         )
-        return "" if is_known or is_awaited else "does not know that the replicas run on the sender"
+        return "" if is_known or is_awaited else "has not learned yet where the workload runs"
 
     def _capacity_problem(
         self, site: SiteObservation, spec: UnitSpec, inputs: UnitInput, offer: SyncOffer

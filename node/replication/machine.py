@@ -245,7 +245,8 @@ class UnitMachine(Struct, kw_only=True):
             raise ConfigError(
                 f"{problem}: the device has no complete copy; --empty starts without data"
             )
-        return RecordChange(standby.new_primary(inputs), "an operator let it start without a copy")
+        source = "from the volumes here" if inputs.local.has_volumes else "without data"
+        return RecordChange(standby.new_primary(inputs), f"an operator let it start {source}")
 
     def notice(self, inputs: UnitInput) -> Notice | None:
         """Return this device's gossip about the unit, or None if it has nothing to announce."""

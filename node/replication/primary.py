@@ -97,6 +97,7 @@ class PrimaryRules(Struct, kw_only=True):
         if all(created.get(name) == record.created[name] for name in known):
             return RecordChange(new)
         lineage = Lineage(epoch=inputs.new_epoch, generation=record.lineage.generation + 1)
+        self.schedule.forget_copies()
         text = "a volume was deleted, so the standbys keep their copies as diverged"
         return RecordChange(replace(new, lineage=lineage), text)
 

@@ -17,7 +17,7 @@ from edge import files
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
-from node.replication import orders, podman_volumes
+from node.replication import orders, podman_volumes, standbys
 from node.replication.coordinator import DataCoordinator
 from node.replication.engine import jobs
 from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
@@ -96,11 +96,12 @@ class ReplicationService:
         job = jobs.BackupJob(volumes={"volume": str(folder)}, writers=self._writers(slots))
         try:
             request = JobRequest(store=str(store), name=name, job=job)
-            if problem := (
-                await self._process.run(request, None, partial(self._note_pause, slots))
-            ).problem:
+            result = await self._process.run(request, None, partial(self._note_pause, slots))
+            if result.problem:
                 advice = "stop the workload to back it up without a snapshot"
-                raise ConfigError(f"cannot take a snapshot: {problem}; {advice}")
+                raise ConfigError(f"cannot take a snapshot: {result.problem}; {advice}")
+            for kind, example in result.omitted.items():
+                raise ConfigError(f"cannot back up {kind}, such as {example}; remove them")
             yield store / name / jobs.DATA_FOLDER / "volume"
         finally:
             self._note_pause(slots, False)  # noqa: FBT003 - as the callback
@@ -210,7 +211,7 @@ class ReplicationService:
         if (created := {name: each.created for name, each in local.items()}) != order.created:
             return OrderResult(created=created)
         if not local and order.offer.mode == "snapshot":
-            return OrderResult(problem="its volumes have not been created yet")
+            return OrderResult(problem=standbys.NO_VOLUMES)
         snapshot = replace(
             order.offer.snapshot, volumes=tuple(each.spec for each in local.values())
         )
@@ -221,8 +222,7 @@ class ReplicationService:
                     order.peer, replace(order.offer, snapshot=snapshot)
                 )
         except (OSError, EdgeError) as error:
-            problem = (isinstance(error, OSError) and error.strerror) or str(error) or "timed out"
-            return OrderResult(problem=problem, is_remote=True)
+            return OrderResult(problem=_describe_connection_error(error), is_remote=True)
         if answer.refusal:
             is_refused = not answer.is_temporary
             return OrderResult(problem=answer.refusal, is_remote=True, is_refused=is_refused)
@@ -320,3 +320,9 @@ class ReplicationService:
 
     def _container_ids(self) -> frozenset[str]:
         return frozenset(each.id for each in self._agent.observed.containers)
+
+
+def _describe_connection_error(error: OSError | EdgeError) -> str:
+    if isinstance(error, OSError) and error.errno:
+        return f"{standbys.UNREACHABLE} over TCP: {os.strerror(error.errno).lower()}"
+    return str(error) or f"{standbys.UNREACHABLE} over TCP: timed out"

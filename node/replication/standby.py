@@ -194,6 +194,8 @@ class StandbyRules(Struct, kw_only=True):
             if copies:
                 there = f"{inputs.volume_name.partition('@')[0]}@{copies[0]}"
                 return f"{holder} is lost; to start from a copy: edgectl volumes promote {there}"
+            if inputs.local.has_volumes:
+                return f"{holder} is lost; to start from the volumes here: {promote}"
             return f"no reachable device has its data; to start without it: {promote} --empty"
         lag = self.lag(inputs.now)
         lacks = (

@@ -18,7 +18,11 @@ refuses, for example because it is drained, is replaced as soon as a new one.
 """
 RETRY_CANDIDATE_AFTER = 300.0
 MAX_RETRY_DELAY = 30.0
+MISSING_COPY_TIMEOUT = 10.0
+"""Seconds for which a standby's gossip may lack its copy, because it lags or the daemon starts."""
 UNREACHABLE = "cannot be reached"
+NO_VOLUMES = "its volumes have not been created yet"
+"""Not reported while the replica is starting, because its own state says more."""
 
 
 class StandbyState(Struct):
@@ -32,6 +36,24 @@ class StandbyState(Struct):
     failing_since: float | None = None
     """Set only for problems that another standby would not have."""
     is_refused: bool = False
+    missing_since: float | None = None
+    """Since when the device has not announced the copy that it had."""
+
+    def due_at(self, every: float) -> float:
+        """Return when the next sync is due."""
+        if self.taken_at is None:
+            return self.retry_at
+        gone_at = float("inf") if self.missing_since is None else self.missing_since
+        return max(self.retry_at, min(self.taken_at + every, gone_at + MISSING_COPY_TIMEOUT))
+
+    def check_copy(self, now: float, *, is_announced: bool) -> None:
+        """Forget a copy that a reachable standby has removed, or has kept as diverged."""
+        if is_announced or self.taken_at is None:
+            self.missing_since = None
+        elif self.missing_since is None:
+            self.missing_since = now
+        elif now >= self.missing_since + MISSING_COPY_TIMEOUT:
+            self.taken_at = self.missing_since = None
 
 
 class StandbySchedule(Struct):
@@ -45,16 +67,18 @@ class StandbySchedule(Struct):
     def choose(self, inputs: UnitInput, current: tuple[str, ...], count: int) -> tuple[str, ...]:
         """Return the devices that should have a copy."""
         now = inputs.now
+        with_copy = {each.device for each in inputs.peers if each.notice.role == "copy"}
         for device in current:
             state = self.states.setdefault(device, StandbyState())
-            if device not in inputs.reachable and inputs.has_met_peers:
+            if device in inputs.reachable:
+                state.check_copy(now, is_announced=device in with_copy)
+            elif inputs.has_met_peers:
                 state.problem, state.failing_since = UNREACHABLE, state.failing_since or now
         self.states = {
             device: state
             for device, state in self.states.items()
             if device in current or now < (state.failing_since or 0.0) + RETRY_CANDIDATE_AFTER
         }
-        with_copy = {each.device for each in inputs.peers if each.notice.role == "copy"}
         allowed = [each for each in current if each in inputs.receivers]
         working = [each for each in allowed if not self._has_given_up(inputs, each, with_copy)]
         others = [e for e in inputs.receivers if e in inputs.reachable and e not in current]
@@ -75,10 +99,7 @@ class StandbySchedule(Struct):
     ) -> dict[str, float]:
         """Return when each reachable standby's next sync is due."""
         states = {e: self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable}
-        return {
-            device: max(state.retry_at, 0.0 if state.taken_at is None else state.taken_at + every)
-            for device, state in states.items()
-        }
+        return {device: state.due_at(every) for device, state in states.items()}
 
     def record(self, device: str, result: OrderResult, now: float, every: float) -> None:
         """Record the end of a sync."""
@@ -92,6 +113,10 @@ class StandbySchedule(Struct):
         # A local failure may have paused the workload, so it is repeated less often.
         delay = 2.0 ** min(state.failures - 1, 20) * (0.5 if result.is_remote else 2.0)
         state.retry_at = now + min(delay, MAX_RETRY_DELAY if result.is_remote else every)
+
+    def forget_copies(self) -> None:
+        """Note that the standbys' copies are not of the current data."""
+        self.states, self.inherited = {}, ()
 
     def is_complete(self, standbys: tuple[str, ...], count: int) -> bool:
         """Return whether enough standbys have a copy, and their last sync worked."""
@@ -122,6 +147,7 @@ class StandbySchedule(Struct):
             f"cannot copy its data to {inputs.name(device)}: {state.problem}"
             for device in standbys
             if (state := self.states.get(device)) and state.problem
+            if state.problem != NO_VOLUMES or not inputs.local.is_assigned
             if state.failures > 1 or state.problem == UNREACHABLE
         ]
         if len(standbys) < count and inputs.has_met_peers:

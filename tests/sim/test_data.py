@@ -109,6 +109,15 @@ def test_standby_that_stays_away_is_replaced():
     assert simulation.environment.data.devices[third].snapshot is not None
 
 
+def test_removed_copy_is_made_again_before_the_next_sync_is_due():
+    simulation = simulate(replicate=Replicate(every=3600.0, max_lag=7200.0), until=40.0)
+    copy = standby(simulation)
+    assert simulation.nodes[copy].daemon.driver.coordinator.delete_copy("db", "data")
+    simulation.run(45.0)
+    assert simulation.environment.data.devices[copy].snapshot is None
+    assert standby(simulation.run(70.0)) == copy
+
+
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
 @pytest.mark.parametrize("failover", MODES)
 def test_drains_lose_nothing(failover, replicate):

@@ -12,7 +12,7 @@ from edge.placement import data_moves
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimVolumes
 from node.containers.stored_volumes import StoredVolume
-from node.replication import orders
+from node.replication import orders, standbys
 from node.replication.coordinator import DataCoordinator
 from node.replication.models import Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
@@ -111,7 +111,7 @@ class SimDriver:
 
     def _offer(self, unit: Unit, order: SendOrder, attempts: int) -> None:
         if self.data.volume is None and order.offer.mode == "snapshot":
-            self.finish(unit, OrderResult(problem="its volumes have not been created yet"))
+            self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
             return
         receiver = self.context.connect(order.peer)
         if receiver is None:
