@@ -83,9 +83,14 @@ class VolumeRequest(Value, frozen=True):
     volume: Name
 
     @property
+    def reference(self) -> str:
+        """Return the volume's name as commands take it."""
+        return f"{self.deployment}/{self.volume}"
+
+    @property
     def title(self) -> str:
         """Return the volume's name for messages."""
-        return f"volume {self.deployment}/{self.volume}"
+        return f"volume {self.reference}"
 
 
 class CopyVolumeRequest(VolumeRequest, frozen=True):

@@ -117,7 +117,7 @@ def promote(
 
     wanted, node = volumes.parse_reference(name)
     if not node:
-        raise click.UsageError(f"name the device too: {wanted.deployment}/{wanted.volume}@NODE")
+        raise click.UsageError(f"name the device too: {wanted.reference}@NODE")
     request = PromoteVolumeRequest(
         deployment=wanted.deployment, volume=wanted.volume, allow_empty=empty
     )
@@ -148,7 +148,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
 
     wanted, node = volumes.parse_reference(name)
     if not node:
-        raise click.UsageError(f"name the device too: {wanted.title}@NODE")
+        raise click.UsageError(f"name the device too: {wanted.reference}@NODE")
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
         row, hub = volumes.find_volume(listing, wanted), fleet.hub

@@ -46,6 +46,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     deployment = fleet.require_deployment(request.deployment)
     fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
+    _refuse_diverged(deployment, request, node)
     workload = _find_owner(deployment, request, rows.nodes)
     site = next(row.site for row in rows.nodes if row.name == node)
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
@@ -53,7 +54,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
     if replica.node not in {"", node}:
         effect = "its data there is kept as a diverged volume, and is not merged"
-        notes.append(f"{replica.slot} moves from {replica.node} to {node}; {effect}")
+        notes.append(f"{replica.slot} would move from {replica.node} to {node}; {effect}")
     draft = None
     if workload.failover == "none" and replica.node != node:
         problem = f"cannot promote {request.title} on {node}"
@@ -105,13 +106,19 @@ def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: s
     return f"{state}, so the workload starts with empty volumes, without any of its data"
 
 
+def _refuse_diverged(deployment: Deployment, request: PromoteVolumeRequest, node: str) -> None:
+    is_mounted = any(request.volume in named_volumes(each) for each in deployment.workloads)
+    if data_moves.is_diverged_volume(request.volume) and not is_mounted:
+        problem = f"cannot promote {request.title} on {node}: it has diverged"
+        advice = "save it with `edgectl volumes backup`, and restore that over the original"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; to use it, {advice}")
+
+
 def _find_owner(
     deployment: Deployment, request: PromoteVolumeRequest, nodes: Sequence[NodeRow]
 ) -> Workload:
-    """Return the workload that mounts a volume, or the volume that it diverged from."""
-    named = sorted({name for each in deployment.workloads for name in named_volumes(each)})
-    originals = (e for e in named if data_moves.diverged_versions(e, (request.volume,)))
-    volume = request.volume if request.volume in named else next(originals, request.volume)
+    """Return the workload that mounts a volume."""
+    volume = request.volume
     image_users = {
         workload_of(each.slot)
         for row in nodes

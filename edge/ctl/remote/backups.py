@@ -3,13 +3,10 @@
 import posixpath
 from pathlib import Path
 
-from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import archive, call_client, volumes
-from edge.names import deployment_of, workload_of
-from edge.placement.volumes import named_volumes
+from edge.ctl.remote import archive, call_client, data_holders, volumes
 from edge.remote.bodies import RestoreVolumeRequest, VolumeRequest
 
 
@@ -51,7 +48,7 @@ def restore_volume(
     """Fill a volume from an archive or a local folder."""
     names = ["."] if source.is_dir() else archive.require_complete_tar(source)
     volume, node = volumes.locate_volume(fleet, name)
-    _check_restore_target(fleet, volume, node)
+    needs_promotion = _check_restore_target(fleet, volume, node)
     request = RestoreVolumeRequest(
         deployment=volume.deployment,
         volume=volume.volume,
@@ -67,33 +64,29 @@ def restore_volume(
         stream.send_eof()
         stream.wait_for_end()
     terminal.print_message(f"restored {volume.title} on {node} from {source}")
+    if needs_promotion:
+        command = f"edgectl volumes promote {volume.reference}@{node}"
+        terminal.print_message(f"once all its volumes are restored, start from them: {command}")
 
 
-def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> None:
-    """Refuse a device where a replicated workload would not use the restored data."""
-    fleet.fetch("deployment/")
-    deployment = fleet.ledger.deployments.get(volume.deployment)
-    workloads = deployment.workloads if deployment else ()
-    unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
-    holders: dict[str, str] = {
-        view.name: data.role
-        for view in device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
-        for data in view.data or ()
-        for slot in data.slots
-        if view.reporting and data.role in {"primary", "copy"}
-        if deployment_of(slot) == volume.deployment and workload_of(slot) not in unrelated
-    }
-    if holders.pop(node, "") == "primary":
-        return
-    if primary := next((name for name, role in holders.items() if role == "primary"), ""):
-        problem = (
-            f"cannot restore {volume.title} on {node}: its workload uses the data on {primary}"
-        )
-        advice = f"restore {volume.title}@{primary}, and then run `edgectl move`"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
-    for name in holders:
-        advice = f"first run `edgectl volumes remove {volume.title}@{name}`"
-        terminal.print_message(f"warning: the workload may start from the copy on {name}; {advice}")
+def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> bool:
+    """Refuse a device where a replicated workload would not use the restored data.
+
+    Returns whether the original is on an offline device, so that the data needs promotion.
+    """
+    holders = data_holders.find_holders(fleet, volume, node)
+    if any(each.is_primary for each in holders if each.node == node):
+        return False
+    problem = f"cannot restore {volume.title} on {node}"
+    if primary := data_holders.online_primary(holders):
+        advice = f"restore {volume.reference}@{primary}, and then run `edgectl move`"
+        why = f"its workload uses the data on {primary}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+    for copy in (each.node for each in holders if each.is_online):
+        advice = f"first run `edgectl volumes remove {volume.reference}@{copy}`"
+        why = f"its workload would start from the copy on {copy}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
+    return bool(holders)
 
 
 def _archive_path(volume: VolumeRequest, target: Path) -> Path:

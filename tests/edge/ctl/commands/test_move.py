@@ -336,6 +336,20 @@ def test_replicated_data_is_restored_only_where_the_workload_uses_it(site, tmp_p
     assert site.run("volumes restore b.tar shop/data@n1") == 0
 
 
+def test_data_is_not_restored_while_a_copy_would_be_used_instead(site, tmp_path):
+    site.deploy(db(replicate=Replicate()))
+    site.report("n3", data=[data_status(role="copy")])
+    (tmp_path / "b.tar").write_bytes(site.archive)
+    assert (site.run("volumes restore b.tar shop/data@n2"), site.calls) == (1, [])
+    assert "edgectl volumes remove shop/data@n3" in site.err
+
+
+def test_a_diverged_volume_is_not_promoted(site):
+    site.deploy(db(replicate=Replicate()))
+    site.listed["n2"] = [{**LISTED, "volume": "data-diverged-1"}]
+    assert (site.run("volumes promote shop/data-diverged-1@n2 --yes"), site.calls) == (1, [])
+
+
 def test_a_replicated_workload_is_not_reattached(site):
     site.deploy(db(replicate=Replicate()))
     left = LeftBehindVolume(volume=VolumeStatus(**LISTED), node="n2", slot=DB, runs_on="n1")

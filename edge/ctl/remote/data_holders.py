@@ -1,0 +1,44 @@
+"""Finds the devices that report the original or a copy of a replicated volume."""
+
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from edge.ctl.fleet import device_rows
+from edge.ctl.fleet.fleet import Fleet
+from edge.names import deployment_of, workload_of
+from edge.placement.volumes import named_volumes
+from edge.remote.bodies import VolumeRequest
+
+
+class DataHolder(Struct, frozen=True, kw_only=True):
+    """A device that has a version of a volume, according to its last report."""
+
+    node: str
+    is_primary: bool
+    is_online: bool
+
+
+def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
+    """Return the devices at the site of ``node`` that have the original or a complete copy."""
+    fleet.fetch("deployment/")
+    deployment = fleet.ledger.deployments.get(volume.deployment)
+    workloads = deployment.workloads if deployment else ()
+    unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
+    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
+    sites = {view.site for view in views if view.name == node}
+    return tuple(
+        DataHolder(node=view.name, is_primary=data.role == "primary", is_online=view.reporting)
+        for view in views
+        for data in view.data or ()
+        if view.site in sites and data.role in {"primary", "copy"}
+        if any(
+            deployment_of(slot) == volume.deployment and workload_of(slot) not in unrelated
+            for slot in data.slots
+        )
+    )
+
+
+def online_primary(holders: Iterable[DataHolder]) -> str:
+    """Return the online device that has the original, or ""."""
+    return next((each.node for each in holders if each.is_primary and each.is_online), "")
