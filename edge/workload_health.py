@@ -22,6 +22,8 @@ FUNCTION_FAILURES_TOLERATED = 2
 """Consecutive failed runs that are not yet a function's fault: any caller can send bad input."""
 RUN_START_MAX = 2 * MINUTE
 """Seconds that a run may take to start on a slow device before its job counts as unhealthy."""
+CRASH_LOOP_RESTARTS, CRASH_LOOP_UPTIME = 3, 30.0
+"""After this many restarts, a replica must stay healthy for these seconds to be trusted."""
 START_TIME_TOLERANCE = 5.0
 """Seconds by which a run may seem to start early, because reported times are rounded."""
 
@@ -120,6 +122,15 @@ def is_starting_run(row: ReplicaRow, now: float) -> bool:
     if row.job is None or row.state != "starting":
         return False
     return now - max(row.since, row.job.ended_at) <= RUN_START_MAX
+
+
+def is_crash_looping(row: ReplicaRow, now: float) -> bool:
+    """Return whether a healthy service is probably only between two crashes.
+
+    Without a health check, a container counts as healthy after one second.
+    """
+    is_recent = abs(now - row.since) < CRASH_LOOP_UPTIME
+    return row.healthy and row.job is None and row.restarts >= CRASH_LOOP_RESTARTS and is_recent
 
 
 def _is_available(row: ReplicaRow, now: float) -> bool:

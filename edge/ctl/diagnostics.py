@@ -377,7 +377,14 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     if len(unhealthy) > MAX_LISTED:
         text = f"and {len(unhealthy) - MAX_LISTED} more replicas that are not healthy"
         yield problem_finding("replicas", text, "edgectl ps")
-    if not (unhealthy or tolerated):
+    now = fleet.hub_clock or fleet.now
+    looping = [each for each in replicas if workload_health.is_crash_looping(each, now)]
+    for row in looping[:MAX_LISTED]:
+        text = (
+            f"{row.slot} on {row.node} has restarted {row.restarts} times, the last time just now"
+        )
+        yield problem_finding("replicas", text, f"edgectl logs {row.deployment}/{row.replica}")
+    if not (unhealthy or tolerated or looping):
         count = pluralise(len(replicas), "replica")
         yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
 

@@ -59,6 +59,14 @@ def test_healthy_fleet_passes_every_check():
     assert {each.level for each in diagnostics.run_checks(HEALTHY)} == {"ok"}
 
 
+@pytest.mark.parametrize(
+    ("restarts", "uptime", "levels"), [(34, 1, ["problem"]), (34, 120, []), (1, 1, [])]
+)
+def test_a_replica_between_two_crashes_is_not_passed_as_healthy(restarts, uptime, levels):
+    row = replica(state="running", healthy=True, restarts=restarts, since=a.NOW - uptime)
+    assert [each.level for each in issues(replicas=(row,))] == levels
+
+
 def test_warns_if_hub_keys_are_not_backed_up():
     """An older release adopted the hub without backing up its keys."""
     (result,) = issues(are_hub_keys_backed_up=False)
