@@ -67,6 +67,11 @@ class Move(Struct, kw_only=True):
         self._began_at = inputs.now
         return "precopy"
 
+    @property
+    def needs_verification(self) -> bool:
+        """Return whether the target must check its copy first. A shutdown has no time for that."""
+        return not self._copies and self.goal.cause != "shutdown"
+
     def is_overdue(self, now: float) -> bool:
         """Return whether the replicas have been stopped for too long."""
         return self.is_stopping and now >= self._deadline

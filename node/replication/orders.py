@@ -26,6 +26,8 @@ class SendOrder(Struct, frozen=True, kw_only=True):
     offer: SyncOffer
     created: dict[str, str]
     """As in `UnitRecord`. If it is out of date, nothing is sent."""
+    verify: bool = False
+    """Whether the neighbour must read its whole copy, so that any damage is repaired."""
 
 
 class ReceiveOrder(Struct, frozen=True):

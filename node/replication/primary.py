@@ -236,7 +236,8 @@ class PrimaryRules(Struct, kw_only=True):
         sync = self.next_sync - 1
         snapshot = Snapshot(unit=inputs.unit, volumes=(), lineage=record.lineage, sync=sync)
         offer = SyncOffer(snapshot=snapshot, mode=mode, return_reason=record.return_reason)
-        return SendOrder(peer=peer, offer=offer, created=record.created)
+        verify = mode == "precopy" and self.move is not None and self.move.needs_verification
+        return SendOrder(peer=peer, offer=offer, created=record.created, verify=verify)
 
 
 def with_highest_generation(inputs: UnitInput, record: UnitRecord) -> UnitRecord:

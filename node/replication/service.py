@@ -232,6 +232,7 @@ class ReplicationService:
             volumes={name: each.folder for name, each in local.items()},
             mode=order.offer.mode,
             writers=self._writers(unit.slots),
+            verify=order.verify,
         )
         result = await self._run_job(unit, job, session.connection)
         if job.mode == "final" and not result.problem:

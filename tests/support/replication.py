@@ -169,13 +169,16 @@ class Pair:
     writers: tuple[Writer, ...] = ()
     more_volumes: dict[str, str] = field(default_factory=dict)
     syncs: int = 0
+    verify: bool = False
 
     def start_sync(
         self, mode: SyncMode = "snapshot", ends: tuple[socket.socket, socket.socket] | None = None
     ) -> Sync:
         self.syncs += 1
         volumes, ends = {VOLUME: str(self.volume), **self.more_volumes}, ends or tcp_pair()
-        send = jobs.SendJob(peer="n2", key=KEY, volumes=volumes, mode=mode, writers=self.writers)
+        send = jobs.SendJob(
+            peer="n2", key=KEY, volumes=volumes, mode=mode, writers=self.writers, verify=self.verify
+        )
         receive = jobs.ReceiveJob(key=KEY, snapshot=snapshot(self.syncs, tuple(volumes)))
         return Sync(
             self.syncs, self.sender.submit(send, ends[0]), self.receiver.submit(receive, ends[1])

@@ -30,6 +30,8 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
     """Volume name → its folder."""
     mode: SyncMode
     writers: tuple[Writer, ...] = ()
+    verify: bool = False
+    """Whether to compare with the copy on disk, and not with the index of the last sync."""
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):

@@ -36,6 +36,8 @@ ERROR_DELIVERY_TIMEOUT = 5.0
 MAX_CLOCK_DRIFT = 0.0002
 """By how much the clocks of two devices may differ in speed."""
 MAX_LISTING_ITEMS = 20_000_000
+VERIFY_INTERVAL = 86_400.0
+"""Seconds after which a copy is read again, to find damage on the standby's disk."""
 
 
 class End(Struct, frozen=True, array_like=True):
@@ -55,6 +57,8 @@ class SenderState(Struct):
 
     index: CopyIndex | None = None
     token: bytes = b""
+    listed_at: float = 0.0
+    """When the index was built from the copy's contents, in seconds since boot."""
 
     def clear(self) -> None:
         if self.index is not None:
@@ -116,11 +120,14 @@ class Sender(Struct, kw_only=True):
     def _open(self, channel: SealedChannel) -> tuple[CopyIndex, bool]:
         """Return an index of the copy, and whether the copy needs a commit even without changes."""
         token, self.state.token = self.state.token, b""
+        is_old = seconds_since_boot() >= self.state.listed_at + VERIFY_INTERVAL
+        if self.job.verify or (is_old and self.job.mode == "snapshot"):
+            token = b""
         channel.send(OPEN, token, HANDSHAKE_TIMEOUT)
         kind, body = _expect(channel, RESET + READY)
         if kind == RESET or self.state.index is None:
             self.state.clear()
-            self.state.index = CopyIndex(self.folder)
+            self.state.index, self.state.listed_at = CopyIndex(self.folder), seconds_since_boot()
         count = 0
         while kind != READY:
             kind, body = _expect(channel, LISTING + READY)

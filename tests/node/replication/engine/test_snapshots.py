@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from node.replication.engine import freezer, jobs, reading, snapshots
+from node.replication.engine import freezer, jobs, reading, snapshots, transfer
 from tests.support.replication import VOLUME, Pair, tree
 
 
@@ -67,6 +67,20 @@ def test_a_writer_that_is_not_paused_leaves_the_old_copy(pair, monkeypatch):
 
     monkeypatch.setattr(reading, "read_chunk", read_and_write)
     assert_fails_and_recovers(pair, monkeypatch, "another process")
+
+
+@pytest.mark.parametrize("cause", ["move", "age"])
+def test_verification_repairs_a_damaged_copy(pair, monkeypatch, cause):
+    for name in ("removed", "changed"):
+        (pair.volume / name).write_text("content")
+    pair.sync()
+    (pair.receiver.copy / "removed").unlink()
+    (pair.receiver.copy / "changed").write_text("CONTENT")
+    pair.verify = cause == "move"
+    if cause == "age":
+        monkeypatch.setattr(transfer, "VERIFY_INTERVAL", 0.0)
+    pair.sync()
+    assert tree(pair.receiver.copy) == tree(pair.volume)
 
 
 def test_a_backup_is_an_identical_tree(pair):
