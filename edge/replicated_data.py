@@ -151,6 +151,41 @@ def find_diverged_volumes(
                 yield DivergedVolume(name=name, site=device.site)
 
 
+def recovery_advice(
+    deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
+) -> dict[str, str]:
+    """Return how to start each replica whose replicated or moved data is on an offline device."""
+    lost: dict[str, DeviceData] = {}
+    copies: dict[str, str] = {}
+    online: set[str] = set()
+    for device in devices:
+        for status in device.data:
+            for slot in (each for each in status.slots if deployment_of(each) in deployments):
+                if status.role == "primary" and not device.is_reporting:
+                    lost[slot] = device
+                elif status.role == "primary":
+                    online.add(slot)
+                elif status.role == "copy" and device.is_reporting:
+                    copies.setdefault(slot, device.name)
+    return {
+        slot: _describe_recovery(deployments[deployment_of(slot)], slot, e.name, copies.get(slot))
+        for slot, e in lost.items()
+        if slot not in online and (slot in copies or _sets_replicate(deployments, slot))
+    }
+
+
+def _describe_recovery(deployment: Deployment, slot: str, lost: str, standby: str | None) -> str:
+    own = (each for each in deployment.workloads if each.name == workload_of(slot))
+    volume = min((name for each in own for name in volumes.named_volumes(each)), default="VOLUME")
+    promote = f"`edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}`"
+    if standby:
+        return f"its data is on {lost}; to start from the copy on {standby} now, run {promote}"
+    return (
+        f"its data is on {lost}, and no online device has a copy; if {lost} does not return,"
+        f" restore a backup on another device, and run {promote}"
+    )
+
+
 def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:
     """Return whether a replica is of the workload that stands for its replicated unit."""
     deployment = deployments.get(deployment_of(slot))

@@ -96,7 +96,7 @@ PARTS = {
     "replication": Part(
         20,
         "replicated volumes, and drains under load",
-        integration("replication lossless_drains replication_systemd"),
+        integration("replication replication_recovery lossless_drains replication_systemd"),
     ),
     "replication-engine": Part(
         8,

@@ -179,6 +179,9 @@ class ReplicaRow(Struct, frozen=True, kw_only=True, gc=False):
     scale: Annotated[str, doc("with autoscaling: the replica count and load")] = ""
     job: JobRow | None = None
     data_left_on: Annotated[str, doc("a device on which this replica left its data behind")] = ""
+    data_note: Annotated[
+        str, doc("why a copy of its data is behind, or the data has not moved")
+    ] = ""
     rotation: Annotated[
         str,
         doc(

@@ -59,3 +59,15 @@ class DataStatus(Value, frozen=True):
     """The device that the hub should assign the replicas to, because it has their data."""
     term: Counter = 0
     """The highest takeover counter of the replicas here, so that an old `hand_to` is ignored."""
+
+    @property
+    def note(self) -> str:
+        """Return why the replicas' data is behind or has not moved, or ""."""
+        if self.move == "failed":
+            return f"cannot move its data: {self.problem}"
+        if self.move == "copying" and self.target:
+            return f"copying its data to {self.target}"
+        if self.move == "copying":
+            return "looking for a device for its data"
+        is_slow = self.is_behind and not self.problem
+        return "its copy is behind: no sync has finished yet" if is_slow else self.problem

@@ -47,7 +47,15 @@ def find_left_behind_volumes(
 
     ``places`` maps each replica to its assigned device.
     """
+    nodes = tuple(nodes)
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
+    # Their data did not stay behind: another version is a restored backup, which awaits promotion.
+    lost = {
+        (slot, node.name)
+        for node in nodes
+        for data in (() if node.reporting else node.data or ())
+        for slot in (data.slots if data.role == "primary" else ())
+    }
     slots: dict[tuple[str, str], list[Slot]] = {}
     present: set[tuple[str, str, NodeName]] = set()
     for slot, holder in places.items() if stored else ():
@@ -69,6 +77,8 @@ def find_left_behind_volumes(
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
         if any(slot in each.slots and _is_followed_by_data(each) for each in node.data or ()):
+            continue
+        if (slot, runs_on) in lost:
             continue
         if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
             left.append(

@@ -5,10 +5,11 @@ wins:
 
 1. the device that `edgectl volumes reattach` named;
 2. the device of a renamed workload that mounted the same volume until now;
-3. the device that the replica ran on last, or the one to which that device handed its data;
-4. a device with a replicated copy;
-5. a device with a volume that this replica used earlier;
-6. a device with a volume of that name that no replica of this workload used.
+3. the only online device that reports the original of a replicated volume;
+4. the device that the replica ran on last, or the one to which that device handed its data;
+5. a device with a replicated copy;
+6. a device with a volume that this replica used earlier;
+7. a device with a volume of that name that no replica of this workload used.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -85,8 +86,12 @@ class VolumeIndex:
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
         self._copies: dict[str, list[NodeName]] = {}
+        self._originals: dict[str, list[NodeName]] = {}
         for name, node in nodes.items():
             for data in node.data or ():
+                is_original = data.role == "primary" and node.reporting and not data.hand_to
+                for replica in data.slots if is_original else ():
+                    self._originals.setdefault(replica, []).append(name)
                 for replica in data.slots if data.role in {"primary", "copy"} else ():
                     self._copies.setdefault(replica, []).append(name)
             for volume in node.volumes or ():
@@ -148,6 +153,8 @@ class VolumeIndex:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
         for member, workload in members:
+            yield from self._original(member, workload)
+        for member, workload in members:
             yield from self._last_device(member, workload)
         for member, workload in members:
             for name in self._copies.get(member, ()) if workload.replicate else ():
@@ -157,6 +164,10 @@ class VolumeIndex:
                 stored = self._nodes[name].volumes or ()
                 if any(volumes.replica_mounts_volume(each, member, workload) for each in stored):
                     yield ReplicaDataLocation(node=name)
+
+    def _original(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
+        if workload.replicate and len(names := self._originals.get(slot, [])) == 1:
+            yield ReplicaDataLocation(node=names[0])
 
     def _last_device(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
         held = self._current.get(slot)

@@ -11,6 +11,7 @@ from msgspec import Meta
 
 from edge.errors import WireError
 from edge.model import Value
+from edge.model.replication import MAX_UNIT_REPLICAS
 from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Text
 
 TERMINAL_SIZE_MAX = 10_000
@@ -113,6 +114,8 @@ class PromoteVolumeRequest(VolumeRequest, frozen=True):
 
     allow_empty: bool = False
     """Whether the workload may start with empty volumes if the device has no data for it."""
+    slots: Annotated[tuple[SlotName, ...], Meta(max_length=MAX_UNIT_REPLICAS)] = ()
+    """The replicas that used the data, which a device does not know while they are stopped."""
 
 
 class ImageRequest(Value, frozen=True):
@@ -141,7 +144,9 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     is_copy: bool = False
     """Whether this is a standby's copy. The device may also have a volume of the same name."""
     age: Seconds | None = None
-    """For a copy: the seconds since its snapshot; None if it is incomplete."""
+    """For a copy: the seconds since its snapshot; None if it is incomplete, or that is unknown."""
+    is_incomplete: bool = False
+    """Whether a copy's first sync has not finished, so that it cannot be promoted."""
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):

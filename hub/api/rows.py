@@ -36,6 +36,7 @@ from edge.text_utils import join_truncated
 from edge.upgrades.states import UpgradeState
 from hub.api import takeover_reasons
 from hub.api.takeover_reasons import FailoverCandidates
+from hub.fleet import replication
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
 from hub.store.state import FleetView
@@ -172,6 +173,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
+    rows = replication.with_recovery_advice(rows, view.ledger.deployments, view.statuses)
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 
@@ -269,6 +271,7 @@ def _replicas_on(
     link = device_connectivity(view, device)
     is_unreachable = _is_unreachable(device, link)
     alarm = view.alarms.get(device.device, "")
+    data_notes = {slot: each.note for each in device.data or () for slot in each.slots}
     for slot in {**reported, **wanted}:
         if not slot.startswith(prefix):
             continue
@@ -294,6 +297,7 @@ def _replicas_on(
             wanted=wanted[slot].version if slot in wanted else 0,
             scale=view.scales.get(f"{status.deployment}/{status.workload}", ""),
             job=JobRow(**structs.asdict(status.job)) if status.job else None,
+            data_note="" if is_unreachable else data_notes.get(slot, ""),
             ended=status.ended,
             old_running=status.old_running and not is_unreachable,
         )

@@ -2,7 +2,10 @@
 
 from collections.abc import Iterable, Mapping
 
+from msgspec.structs import replace
+
 from edge import replicated_data
+from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.replicated_data import DeviceData, ReplicatedUnit
@@ -36,3 +39,24 @@ def device_data(devices: Iterable[DeviceStatus], now: float) -> list[DeviceData]
         for device in devices
         if device.latest and not device.is_revoked
     ]
+
+
+def with_recovery_advice(
+    rows: list[ReplicaRow],
+    deployments: Mapping[str, Deployment],
+    devices: Mapping[NodeName, DeviceStatus],
+) -> list[ReplicaRow]:
+    """Add the command that starts a replica whose original data is on an offline device."""
+    stranded = [
+        at for at, e in enumerate(rows) if e.wanted and (e.state == "unknown" or not e.node)
+    ]
+    if not stranded:
+        return rows
+    holders = device_data((each for each in devices.values() if each.data), now=0.0)
+    advice = replicated_data.recovery_advice(deployments, holders)
+    rows = list(rows)
+    for at in stranded:
+        if text := advice.get(rows[at].slot):
+            reason = f"{rows[at].reason}; {text}" if rows[at].node else text
+            rows[at] = replace(rows[at], reason=reason)
+    return rows

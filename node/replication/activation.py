@@ -58,3 +58,4 @@ class ReplicationActivator:
         """Note that a remote call may have created or removed a volume."""
         if self.service:
             self.service.volumes.invalidate()
+            self.service.coordinator.loop.wakeup.set()

@@ -72,13 +72,14 @@ def volume_conflict(spec: UnitSpec, assigned: Iterable[Replica]) -> str:
     return ""
 
 
-def diverged_limit(spec: UnitSpec, stored: Collection[StoredVolume]) -> str:
+def diverged_limit(spec: UnitSpec, stored: Collection[StoredVolume], node: str) -> str:
     """Return why a device has too much diverged data to be a standby, or ""."""
     names = [each.volume for each in stored if each.deployment == spec.unit.deployment]
     for volume in spec.unit.volumes:
         versions = data_moves.diverged_versions(volume, names)
         if len(versions) >= data_moves.MAX_DIVERGED_VOLUMES:
-            return f"has too many diverged volumes; remove {spec.unit.deployment}/{versions[0]}"
+            name = f"{spec.unit.deployment}/{versions[0]}@{node}"
+            return f"has too many diverged volumes; remove one: edgectl volumes remove {name}"
     return ""
 
 

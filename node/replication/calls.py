@@ -39,7 +39,11 @@ class CopyCommands:
                 [e.name for e in rules.copy.volumes] if rules.copy else record.unit.volumes
             ):
                 yield ListedVolume(
-                    deployment=record.unit.deployment, volume=volume, is_copy=True, age=age
+                    deployment=record.unit.deployment,
+                    volume=volume,
+                    is_copy=True,
+                    age=age,
+                    is_incomplete=rules.copy is None,
                 )
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
@@ -58,9 +62,7 @@ class CopyCommands:
 
     def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version the original; return a line for the user."""
-        return self._coordinator.promote(
-            request.deployment, request.volume, allow_empty=request.allow_empty
-        )
+        return self._coordinator.promote(request)
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         return self._service.snapshot(folder, slots)

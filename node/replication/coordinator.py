@@ -13,6 +13,7 @@ from edge.model import ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import Slot
 from edge.placement import Load
+from edge.remote.bodies import PromoteVolumeRequest
 from node.containers.stored_volumes import StoredVolume
 from node.desired.decide import DataDecision
 from node.failover import takeover_order
@@ -128,13 +129,14 @@ class DataCoordinator(Struct, kw_only=True):
         self.inputs[unit.id] = replace(inputs, record=self.records[unit.id])
         self._start(machine, unit, ReceiveOrder(offer, connection))
 
-    def promote(self, deployment: str, volume: str, *, allow_empty: bool) -> str:
+    def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; raise `ConfigError` if it cannot."""
-        inputs = self.find_unit(deployment, volume)
+        deployment, volume = request.deployment, request.volume
+        inputs = self.find_unit(deployment, volume) or self._find_stopped_unit(request)
         if inputs is None:
             problem = f"cannot promote {deployment}/{volume}"
             raise ConfigError(f"{problem}: no replicated workload at this site uses it now")
-        change = self.machines[inputs.unit.id].promote(inputs, allow_empty=allow_empty)
+        change = self.machines[inputs.unit.id].promote(inputs, allow_empty=request.allow_empty)
         if not self._save(inputs, change):
             raise ConfigError(
                 f"cannot promote {inputs.volume_name}: the device cannot save its state"
@@ -163,6 +165,14 @@ class DataCoordinator(Struct, kw_only=True):
                 return replace(inputs, record=self.records.get(name), new_epoch=self._new_epoch())
         return None
 
+    def _find_stopped_unit(self, request: PromoteVolumeRequest) -> UnitInput | None:
+        if (site := self._site) is None or site.stored is None:
+            return None
+        for spec in units.replicated_units(site.agent.ledger.deployments, request.slots):
+            if spec.unit.deployment == request.deployment and request.volume in spec.unit.volumes:
+                return self._refresh_input(site, spec, None)
+        return None
+
     def statuses(self) -> tuple[DataStatus, ...]:
         """Return the units' entries for the status report."""
         now = self.loop.clock()
@@ -173,7 +183,7 @@ class DataCoordinator(Struct, kw_only=True):
 
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         """Add to each replica's status why its data is behind or has not moved."""
-        notes = {slot: _describe(each) for each in self.statuses() for slot in each.slots}
+        notes = {slot: each.note for each in self.statuses() for slot in each.slots}
         return tuple(replace(e, reason=e.reason or notes.get(e.slot, "")) for e in statuses)
 
     def _find_units(
@@ -307,7 +317,7 @@ class DataCoordinator(Struct, kw_only=True):
         if inputs.local.is_assigned or is_return:
             return ""
         if offer.mode == "snapshot" and (
-            problem := admission.diverged_limit(spec, site.stored or ())
+            problem := admission.diverged_limit(spec, site.stored or (), inputs.name(inputs.me))
         ):
             return problem
         node = failover.nodes.get(inputs.me)
@@ -400,17 +410,3 @@ class DataCoordinator(Struct, kw_only=True):
         if is_due or essence != self._reported[0]:
             self._reported = (essence, now)
             self.loop.request_report()
-
-
-def _describe(status: DataStatus) -> str:
-    if status.move == "failed":
-        return f"cannot move its data: {status.problem}"
-    if status.move == "copying":
-        return (
-            f"copying its data to {status.target}"
-            if status.target
-            else "looking for a device for its data"
-        )
-    return status.problem or (
-        "its copy is behind: a sync takes too long" if status.is_behind else ""
-    )

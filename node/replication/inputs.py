@@ -39,6 +39,8 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether the images and secrets are here."""
     has_volumes: bool | None = None
     """Whether Podman has any of its volumes; None until they have been listed."""
+    missing_volumes: tuple[str, ...] = ()
+    """The named volumes that Podman does not have."""
     stop_time: float = 0.0
     """The most seconds that the containers may take to stop."""
     start_time: float = 0.0
@@ -99,7 +101,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     @property
     def volume_name(self) -> str:
         """Return the name that `edgectl volumes promote` takes for this unit on this device."""
-        volume = self.unit.volumes[0] if self.unit.volumes else "VOLUME"
+        present = (each for each in self.unit.volumes if each not in self.local.missing_volumes)
+        volume = next(present, self.unit.volumes[0] if self.unit.volumes else "VOLUME")
         return f"{self.unit.deployment}/{volume}@{self.name(self.me)}"
 
     @property

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edge.errors import ConfigError
 from edge.model.replication import CopyStatus, DataStatus
+from edge.text_utils import join_truncated
 from node.replication import primary, standby
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
@@ -245,6 +246,10 @@ class UnitMachine(Struct, kw_only=True):
             raise ConfigError(
                 f"{problem}: the device has no complete copy; --empty starts without data"
             )
+        if inputs.local.missing_volumes and not allow_empty:
+            missing = join_truncated(inputs.local.missing_volumes)
+            advice = "restore that too, or use --empty to start without it"
+            raise ConfigError(f"{problem}: the device lacks volume {missing}; {advice}")
         source = "from the volumes here" if inputs.local.has_volumes else "without data"
         return RecordChange(standby.new_primary(inputs), f"an operator let it start {source}")
 

@@ -117,15 +117,15 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             stop_time=max((each.stop_after for each in spec.workloads.values()), default=0.0),
             start_time=max((each.start_period for each in checks), default=0.0),
         )
-        return (
-            local
-            if self.stored is None
-            else replace(local, has_volumes=_has_volumes(spec.unit, self.stored))
-        )
+        return local if self.stored is None else _with_volumes(local, spec.unit, self.stored)
 
 
-def _has_volumes(unit: Unit, stored: Collection[StoredVolume]) -> bool:
-    return any(e.deployment == unit.deployment and e.volume in unit.volumes for e in stored)
+def _with_volumes(
+    local: LocalReplicas, unit: Unit, stored: Collection[StoredVolume]
+) -> LocalReplicas:
+    present = {each.volume for each in stored if each.deployment == unit.deployment}
+    missing = tuple(each for each in unit.volumes if each not in present)
+    return replace(local, has_volumes=missing != unit.volumes, missing_volumes=missing)
 
 
 def _is_reachable(peer: Peer, now: float) -> bool:

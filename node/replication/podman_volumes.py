@@ -71,24 +71,29 @@ class PodmanVolumes:
         self._listing: VolumeListing | None = None
         self._stored: tuple[StoredVolume, ...] | None = None
         self._listed_for: object = None
+        self._invalidations = 0
         self._refresh: asyncio.Task[None] | None = None
         self._store_folder: Path | None = None
 
     def invalidate(self) -> None:
-        self._listed_for = None
+        self._invalidations += 1
+
+    def _state(self) -> object:
+        """Return a value that changes whenever the listing may be out of date."""
+        return self._activity(), self._invalidations
 
     def stored(self) -> tuple[StoredVolume, ...] | None:
         """Return the last listing, and refresh it in the background if it may be out of date."""
-        if self._listed_for != self._activity() and (self._refresh is None or self._refresh.done()):
+        if self._listed_for != self._state() and (self._refresh is None or self._refresh.done()):
             self._refresh = asyncio.get_running_loop().create_task(self._refresh_listing())
         return self._stored
 
     async def listing(self, *, is_fresh: bool = True) -> VolumeListing:
         """Return the volumes. Each query starts Podman, so a recent listing may be good enough."""
-        activity = self._activity()
-        if is_fresh or self._listing is None or self._listed_for != activity:
+        state = self._state()
+        if is_fresh or self._listing is None or self._listed_for != state:
             self._listing = await run_in_thread(self._store.list_volumes)
-            self._listed_for, self._stored = activity, self._listing.deployment_volumes()
+            self._listed_for, self._stored = state, self._listing.deployment_volumes()
         return self._listing
 
     async def store_folder(self) -> Path:

@@ -78,7 +78,8 @@ class StandbyRules(Struct, kw_only=True):
         if not inputs.has_met_peers or local.has_volumes is None:
             return UnitDecision(wait=CHECKING)
         is_known = any(each.notice.role != "none" for each in inputs.peers)
-        if not is_known and (local.has_volumes or local.term <= 1):
+        is_complete = local.has_volumes and not local.missing_volumes
+        if not is_known and (is_complete or local.term <= 1):
             return RecordChange(new_primary(inputs))
         return self._wait(inputs)
 

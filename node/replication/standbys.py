@@ -16,7 +16,8 @@ NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
 A new standby may still lack the deployment, and an established one may be rebooting. One that
 refuses, for example because it is drained, is replaced as soon as a new one.
 """
-RETRY_CANDIDATE_AFTER = 300.0
+RETRY_CANDIDATE_AFTER, RETRY_REFUSAL_AFTER = 30.0, 120.0
+"""Seconds until a device that failed or refused is tried again, if the standby fails too."""
 MAX_RETRY_DELAY = 30.0
 MISSING_COPY_TIMEOUT = 10.0
 """Seconds for which a standby's gossip may lack its copy, because it lags or the daemon starts."""
@@ -38,6 +39,12 @@ class StandbyState(Struct):
     is_refused: bool = False
     missing_since: float | None = None
     """Since when the device has not announced the copy that it had."""
+
+    @property
+    def forget_at(self) -> float:
+        """Return when the failures of a device that is no standby any more stop counting."""
+        delay = RETRY_REFUSAL_AFTER if self.is_refused else RETRY_CANDIDATE_AFTER
+        return (self.failing_since or 0.0) + delay
 
     def due_at(self, every: float) -> float:
         """Return when the next sync is due."""
@@ -77,7 +84,7 @@ class StandbySchedule(Struct):
         self.states = {
             device: state
             for device, state in self.states.items()
-            if device in current or now < (state.failing_since or 0.0) + RETRY_CANDIDATE_AFTER
+            if device in current or now < state.forget_at
         }
         allowed = [each for each in current if each in inputs.receivers]
         working = [each for each in allowed if not self._has_given_up(inputs, each, with_copy)]

@@ -145,39 +145,6 @@ def test_copy_that_needs_promotion_never_starts_by_itself(lab: Lab) -> None:
     lab.edgectl("delete", "manual")
 
 
-def test_backup_is_restored_on_another_device_after_the_original_is_lost(lab: Lab) -> None:
-    database = LoadedDatabase(lab, "rescue", 5436).create(REPLICATED + 'failover = "none"')
-    with database.under_load():
-        node = database.node()
-    archive, standby = str(lab.folder / "rescue.tar"), database.standby()
-    (third,) = set(others(node)) - {standby}
-    lab.edgectl("volumes", "backup", "rescue/data", archive)
-    lab.lab("kill", node)
-    wait(lambda: sites.peers(lab, third)[node] == "dead", "the loss to be noticed")
-    restore = ("volumes", "restore", archive, f"rescue/data@{third}")
-    removal = f"edgectl volumes remove rescue/data@{standby}"
-    wait(lambda: removal in lab.edgectl(*restore, code=1).stderr, "the hub to notice the loss")
-    lab.edgectl(*removal.split()[1:], "--yes")
-    wait(lambda: not lab.edgectl(*restore, code=None).returncode, "the restore")
-    lab.edgectl("volumes", "promote", f"rescue/data@{third}", "--yes")
-    assert not database.missing_rows(third)
-    assert database.standby() == standby
-    lab.lab("boot", node)
-    remove_diverged(database, node)
-    lab.edgectl("delete", "rescue")
-
-
-def test_stopped_workload_gets_a_new_standby(lab: Lab) -> None:
-    database = LoadedDatabase(lab, "resting", 5437).create(REPLICATED)
-    node, standby = database.node(), database.standby()
-    (third,) = set(others(node)) - {standby}
-    lab.edgectl("stop", "resting")
-    lab.edgectl("node", "cordon", standby)
-    wait(lambda: database.volumes().get((third, "copy"), {}).get("age"), "a new copy", within=120)
-    lab.edgectl("node", "uncordon", standby)
-    lab.edgectl("delete", "resting")
-
-
 def test_drain_moves_an_anonymous_volume_and_keeps_a_host_folder(lab: Lab) -> None:
     database = LoadedDatabase(lab, "plain", 5435).create("")
     node = database.node()

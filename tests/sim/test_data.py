@@ -7,6 +7,7 @@ import pytest
 from edge.model import Volume
 from edge.model.replication import Replicate
 from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
+from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim import operator
 from edge.sim.device import replication
 from edge.sim.results import runner
@@ -57,7 +58,8 @@ def standby(simulation):
 
 def promote(simulation, node, *, allow_empty=False):
     daemon = simulation.nodes[node].daemon
-    daemon.driver.coordinator.promote("db", "data", allow_empty=allow_empty)
+    request = PromoteVolumeRequest(deployment="db", volume="data", allow_empty=allow_empty)
+    daemon.driver.coordinator.promote(request)
     daemon.wake()
     return simulation.run(simulation.kernel.now + 20)
 

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge import units
 from edge.api.nodes import NodeRow, ReplicaRow
@@ -11,7 +12,7 @@ from edge.ctl.deploy.planner import PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.ctl.remote import call_client, volumes
+from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.remote.volumes import FleetVolumes
 from edge.ctl.rollout.move_progress import MoveTracker
 from edge.documents import Deployment
@@ -48,6 +49,8 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
     _refuse_diverged(deployment, request, node)
     workload = _find_owner(deployment, request, rows.nodes)
+    holders = data_holders.find_holders(fleet, request, node)
+    request = replace(request, slots=next((each.slots for each in holders), ()))
     site = next(row.site for row in rows.nodes if row.name == node)
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
     if replica is None:
@@ -98,8 +101,8 @@ def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: s
         if row.is_copy and row.age is not None:
             age = units.format_duration(row.age)
             return f"the copy on {node} is {age} old; it lacks everything written since then"
-    if any(not row.is_copy for row in rows):
-        return f"the age of the volume on {node} is unknown; it lacks what other devices wrote"
+    if any(not row.is_incomplete for row in rows):
+        return f"the age of the data on {node} is unknown; it lacks what other devices wrote since"
     state = f"{node} has no {'complete ' if rows else ''}copy"
     if not request.allow_empty:
         raise not_found(f"{problem}: {state}; to start without any data, use --empty")

@@ -108,6 +108,7 @@ REPLICA_FIELDS = _fields(
     """deployment workload replica revision node site state healthy address since slot
     term restarts device wanted scale data_left_on rotation old_running ended""",
     reason=FREE_TEXT,
+    data_note=FREE_TEXT,
     job=JOB_FIELDS,
 )
 ROLLOUT_FIELDS = _fields(

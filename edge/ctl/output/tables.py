@@ -199,7 +199,8 @@ def _replica_note(row: ReplicaRow) -> str:
         is_usual = row.rotation in {"", "current"} and not row.reason.endswith(RUNS_COPY_REASON)
         note = row.scale if is_usual else row.reason
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
-    return "; ".join(filter(None, (note, left)))
+    data = "" if row.data_note in note else row.data_note
+    return "; ".join(filter(None, (note, data, left)))
 
 
 def format_replica_state(row: ReplicaRow) -> str:

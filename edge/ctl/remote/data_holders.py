@@ -17,6 +17,7 @@ class DataHolder(Struct, frozen=True, kw_only=True):
     node: str
     is_primary: bool
     is_online: bool
+    slots: tuple[str, ...]
 
 
 def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
@@ -28,7 +29,12 @@ def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHo
     views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
     sites = {view.site for view in views if view.name == node}
     return tuple(
-        DataHolder(node=view.name, is_primary=data.role == "primary", is_online=view.reporting)
+        DataHolder(
+            node=view.name,
+            is_primary=data.role == "primary",
+            is_online=view.reporting,
+            slots=data.slots,
+        )
         for view in views
         for data in view.data or ()
         if view.site in sites and data.role in {"primary", "copy"}

@@ -45,7 +45,9 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     scope: str
     """The permission scope that owns the volume. Unrestricted operators also have access."""
     age: float | None = None
-    """Seconds since a copy's snapshot; None for an incomplete copy and for other volumes."""
+    """Seconds since a copy's snapshot; None if that is unknown, and for other volumes."""
+    is_incomplete: bool = False
+    """Whether a copy's first sync has not finished."""
 
     @property
     def is_copy(self) -> bool:
@@ -154,6 +156,7 @@ def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
         used_by=volume.used_by,
         scope=ledger.owner(f"deployment/{volume.deployment}") or "",
         age=volume.age,
+        is_incomplete=volume.is_incomplete,
     )
 
 
@@ -234,5 +237,5 @@ def format_volumes(listing: FleetVolumes) -> str:
 
 def _format_age(row: VolumeRow) -> str:
     if row.age is None:
-        return "incomplete" if row.is_copy else ""
+        return "incomplete" if row.is_incomplete else "unknown" if row.is_copy else ""
     return tables.format_age(1.0, 1.0 + row.age)  # a time of 0 would mean "never"

@@ -304,9 +304,17 @@ def test_promote_signs_a_revision_only_without_failover(site, failover, revision
     assert (site.revision.version, len(site.steps)) == (revision, 0)
 
 
+def test_a_complete_copy_of_unknown_age_can_be_promoted(site):
+    """The source of a move has such a copy, which is the only one if the target is lost."""
+    site.deploy(db())
+    site.listed["n2"] = [{**COPY, "age": None}]
+    site.steps += [lambda: site.report("n1"), lambda: site.report("n2", DB, term=2)]
+    assert site.run("volumes promote shop/data@n2 --yes") == 0
+
+
 def test_promote_starts_empty_only_on_request(site):
     site.deploy(db(replicate=Replicate()))
-    site.listed["n2"] = [{**COPY, "age": None}]
+    site.listed["n2"] = [{**COPY, "age": None, "is_incomplete": True}]
     assert site.run("volumes promote shop/data@n2 --yes") == 3
     assert site.run("volumes promote shop/typo@n2 --yes --empty") == 3
     assert site.run("volumes promote shop/data@n2 --yes --empty --timeout 1s") == 7
