@@ -46,6 +46,8 @@ class UnitMachine(Struct, kw_only=True):
     """The order in progress."""
     decision: UnitDecision = field(default_factory=UnitDecision)
     is_inspected: bool = False
+    _is_rechecked: bool = False
+    """Whether the copy has been inspected again since the original was lost."""
     _is_done: bool = False
     """Whether the order of a role that only passes, such as ``promoting``, has succeeded."""
     _problem: str = ""
@@ -75,6 +77,10 @@ class UnitMachine(Struct, kw_only=True):
         is_undated = self.standby.copy and self.standby.taken_at is None and not self.order
         if is_undated and self.standby.lost_at is not None and inputs.now >= self._retry_at:
             self.is_inspected = False  # the clock may have been set by now
+        is_due = inputs.now >= self.standby.takeover_at(inputs)
+        if is_due and not self._is_rechecked and not self.order:
+            self.is_inspected = False  # the copy may have been deleted since the last sync
+        self._is_rechecked = is_due and (self._is_rechecked or not self.is_inspected)
         if not self.is_inspected:
             return self._with_retry(inputs, InspectOrder(), UnitDecision(wait="checking its copy"))
         result = self.standby.step(inputs, record)
@@ -251,7 +257,9 @@ class UnitMachine(Struct, kw_only=True):
             advice = "restore that too, or use --empty to start without it"
             raise ConfigError(f"{problem}: the device lacks volume {missing}; {advice}")
         source = "from the volumes here" if inputs.local.has_volumes else "without data"
-        return RecordChange(standby.new_primary(inputs), f"an operator let it start {source}")
+        return RecordChange(
+            standby.new_primary(inputs), f"promoted by an operator; it starts {source}"
+        )
 
     def notice(self, inputs: UnitInput) -> Notice | None:
         """Return this device's gossip about the unit, or None if it has nothing to announce."""

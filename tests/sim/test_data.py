@@ -104,6 +104,13 @@ def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
     assert running(simulation) == []
 
 
+def test_nothing_starts_from_a_copy_that_was_deleted_from_the_disk():
+    simulation = simulate(fault("kill", "n1@50s"), until=55.0)
+    disk = simulation.environment.data.devices[standby(simulation)]
+    disk.copy = disk.snapshot = None
+    assert running(simulation.run(150.0)) == []
+
+
 def test_standby_that_stays_away_is_replaced():
     copy = standby(simulate(until=40.0))
     simulation = simulate(fault("kill", f"{copy}@40s"), until=260.0)

@@ -102,7 +102,9 @@ class CopyStore:
         with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
             content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
             if content and self.data.is_dir():
-                self.snapshot = msgspec.json.decode(content, type=Snapshot)
+                snapshot = msgspec.json.decode(content, type=Snapshot)
+                is_whole = all((self.data / each.name).is_dir() for each in snapshot.volumes)
+                self.snapshot = snapshot if is_whole else None
         if self.snapshot is None:
             self.set_snapshot(None)
 
@@ -121,6 +123,17 @@ class CopyStore:
         descriptor = os.open(self.data, FOLDER_FLAGS)
         try:
             yield from reading.list_copy(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def fingerprint(self) -> int | None:
+        """Return the `reading.fingerprint` of the copy, or None if its folder is gone."""
+        try:
+            descriptor = os.open(self.data, FOLDER_FLAGS)
+        except FileNotFoundError:
+            return None
+        try:
+            return reading.fingerprint(descriptor) + (self.folder / SNAPSHOT_FILE).exists()
         finally:
             os.close(descriptor)
 

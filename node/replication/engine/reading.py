@@ -134,6 +134,18 @@ def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
                 yield Digests(child, chunk, operations.block_digests(data))
 
 
+def fingerprint(descriptor: int, path: bytes = b"") -> int:
+    """Return a number that changes if anything below a folder is added, removed or written to."""
+    total = 0
+    for name, status in list_folder(descriptor, path):
+        child = path + b"/" + name if path else name
+        total += hash((child, status.st_ino, status.st_size, status.st_ctime_ns))
+        if stat.S_ISDIR(status.st_mode):
+            with open_entry(descriptor, name, status) as opened:
+                total += fingerprint(opened[0], child) if opened else 0
+    return total
+
+
 def display(path: bytes) -> str:
     """Return a path for messages. It may be long, and need not be UTF-8."""
     return ascii(path[:120].decode(errors="replace"))

@@ -71,6 +71,8 @@ class ReceiverState(Struct):
 
     store: CopyStore
     token: bytes = b""
+    fingerprint: int | None = None
+    """The copy's after the last sync, to notice that another program has changed it."""
 
 
 class Sender(Struct, kw_only=True):
@@ -164,7 +166,8 @@ def describe_error(error: Exception) -> str:
 
 def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> JobResult:
     store, known, state.token = state.store, state.token, b""
-    if _expect(channel, OPEN)[1] != known or not known:
+    is_known = _expect(channel, OPEN)[1] == known and bool(known)
+    if not (is_trusted := is_known and store.fingerprint() == state.fingerprint):
         store.recover()
         channel.send(RESET, b"", FRAME_TIMEOUT)
         for items in snapshots.batches(store.listing()):
@@ -195,6 +198,8 @@ def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> J
     with suppress(OSError):  # the copy is up to date even if the sender does not learn that
         channel.send(DONE, token, FRAME_TIMEOUT)
         state.token = token
+    if not (end.is_unchanged and is_trusted):
+        state.fingerprint = store.fingerprint()
     return JobResult(taken_at=taken_at)
 
 

@@ -1,12 +1,13 @@
 """Volumes that change during a snapshot. tests/integration has the tests with a real freezer."""
 
 import os
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
 
-from node.replication.engine import freezer, jobs, reading, snapshots, transfer
+from node.replication.engine import freezer, jobs, reading, scanner, snapshots, transfer
 from tests.support.replication import VOLUME, Pair, tree
 
 
@@ -73,6 +74,7 @@ def test_a_writer_that_is_not_paused_leaves_the_old_copy(pair, monkeypatch):
 def test_verification_repairs_a_damaged_copy(pair, monkeypatch, cause):
     for name in ("removed", "changed"):
         (pair.volume / name).write_text("content")
+    monkeypatch.setattr(reading, "fingerprint", lambda _: 0)  # a failing disk changes no times
     pair.sync()
     (pair.receiver.copy / "removed").unlink()
     (pair.receiver.copy / "changed").write_text("CONTENT")
@@ -81,6 +83,24 @@ def test_verification_repairs_a_damaged_copy(pair, monkeypatch, cause):
         monkeypatch.setattr(transfer, "VERIFY_INTERVAL", 0.0)
     pair.sync()
     assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+@pytest.mark.parametrize("deleted", ["folder", "..", "../.."])
+def test_next_sync_repairs_a_copy_that_another_program_has_changed(pair, monkeypatch, deleted):
+    monkeypatch.setattr(scanner, "SETTLE_NS", 0)
+    (pair.volume / "folder").mkdir()
+    (pair.volume / "folder" / "file").write_text("content")
+    pair.sync()
+    shutil.rmtree((pair.receiver.copy / deleted).resolve())
+    pair.sync()
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+    assert pair.receiver.inspect()
+
+
+def test_a_copy_without_one_of_its_volumes_is_incomplete(pair):
+    pair.sync()
+    pair.receiver.copy.rmdir()
+    assert pair.receiver.inspect() is None
 
 
 def test_a_backup_is_an_identical_tree(pair):
