@@ -164,6 +164,8 @@ def drain(
     advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
         problem = f"{subject} still runs {move_progress.format_problems(staying)}"
+        if staying.keys() - plan.staying.keys():
+            advice = "drain again to retry the move"
         message = f"cannot finish draining: {problem}; {advice}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
     if staying:
@@ -278,6 +280,12 @@ def _describe_drain(
     deployments = fleet.ledger.deployments
     for line in drain_status.describe_drain(rows, frozenset(modes), deployments, data, outcomes):
         terminal.print_message(f"  {line}")
+    for node_view in (fleet.nodes[name] for name in modes if name in fleet.nodes):
+        if kept := drain_status.volumes_of_stopped_workloads(node_view, deployments):
+            problem = (
+                f"{node_view.name} keeps the data of stopped workloads: {join_truncated(kept)}"
+            )
+            terminal.print_message(f"  warning: {problem}; `edgectl start` them to move it")
     leaving = {
         fleet.current[slot].node for slot in fleet.current.keys() - outcomes if data.get(slot)
     }

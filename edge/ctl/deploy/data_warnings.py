@@ -11,7 +11,7 @@ from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
-from edge.placement import Held, locality, volumes
+from edge.placement import Held, data_moves, locality, volumes
 from edge.text_utils import join_truncated
 
 
@@ -71,9 +71,11 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
             continue
         name = index.newest_data_location(change.slot, workload)
         is_replicated = replicated_data.replicating_workload(inputs.after, workload)
+        if name in inputs.nodes and data_moves.is_moved_by_device(inputs.nodes[name], workload):
+            continue
         if name is not None and name != change.node and is_replicated:
-            effect = f"is down until its data has moved from {name} to {change.node}"
-            yield f"{replica_of(change.slot)} {effect}; `edgectl move` copies the data first"
+            effect = f"is down while its data moves from {name} to {change.node}"
+            yield f"{replica_of(change.slot)} {effect}; `edgectl move` shortens that time"
         elif name is not None and name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
         elif name in inputs.unavailable:

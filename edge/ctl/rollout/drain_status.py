@@ -14,7 +14,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet import approval
 from edge.documents import Deployment
 from edge.model import Failover
-from edge.names import Slot, deployment_of
+from edge.names import Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
 from edge.text_utils import join_truncated, pluralise
 
@@ -50,13 +50,28 @@ def describe_drain(
             notes.append(f"{row.deployment}/{row.replica} stays on {row.node} with its data: {why}")
             continue
         if row.slot in outcomes:
-            what = f"its data in {stored}" if stored else "a co-located replica that has data"
+            what = f"its data ({stored})" if stored else "a co-located replica that has data"
             notes.append(f"{subject} moves with {what}")
             continue
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
         if stored:
-            notes.append(f"warning: {subject} leaves its data in {stored} behind")
+            notes.append(f"warning: {subject} leaves its data behind: {stored}")
     return tuple(notes)
+
+
+def volumes_of_stopped_workloads(
+    node: NodeView, deployments: Mapping[str, Deployment]
+) -> tuple[str, ...]:
+    """Return a device's volumes that no drain moves, because their workloads have no replicas."""
+    names = []
+    for stored in (each for each in node.volumes or () if each.deployment in deployments):
+        workloads = deployments[stored.deployment].workloads
+        owners = volumes.workloads_owning_volume(workloads, stored.volume)
+        if stored.from_image and not stored.replaced:
+            owners = tuple(each for each in workloads if each.name == workload_of(stored.slot))
+        if owners and not any(each.replicas or each.every for each in owners):
+            names.append(f"{stored.deployment}/{stored.volume}")
+    return tuple(sorted(names))
 
 
 def simulate_drain(

@@ -312,6 +312,13 @@ def test_a_complete_copy_of_unknown_age_can_be_promoted(site):
     assert site.run("volumes promote shop/data@n2 --yes") == 0
 
 
+def test_drain_names_the_data_of_a_stopped_workload(site):
+    site.deploy(db())
+    assert not site.hub.submit(builders.deployment("shop", 2, workloads=(db(replicas=0),)))
+    assert site.run("node drain n1") == 0
+    assert "shop/data" in site.err
+
+
 def test_promote_starts_empty_only_on_request(site):
     site.deploy(db(replicate=Replicate()))
     site.listed["n2"] = [{**COPY, "age": None, "is_incomplete": True}]
