@@ -17,6 +17,8 @@ from tests.soak.observations import (
 GRACE = 30.0
 """Seconds for clients to recover once `ps` is green. TCP's retransmissions need some of them."""
 OUTAGE_REPORTED_AFTER = 90.0
+RECOVERY_NOTICED_AFTER = 3.0
+"""Seconds in which every client makes another attempt."""
 QUIET_AFTER = 200.0
 """An alert resolves 120 s after its cause, and a failed backup is repeated within 60 s."""
 HISTORY_ALERTS = frozenset({"flapping"})
@@ -88,7 +90,7 @@ def check_alerts(seen: Observations) -> Iterator[str]:
     """4. Doctor and the alerts report an outage of 90 s, and go quiet when it is over."""
     for diagnosis in seen.diagnoses:
         outage = outage_length(seen, diagnosis.at)
-        if outage >= OUTAGE_REPORTED_AFTER:
+        if is_within_long_outage(seen, diagnosis):
             if not diagnosis.problems:
                 yield f"clients have failed for {outage:.0f} s, and doctor finds no problem"
             if OUTAGE_ALERTS.isdisjoint(diagnosis.alerts):
@@ -133,6 +135,14 @@ def outage_length(seen: Observations, now: float) -> float:
         last = next(successes, attempts[0].started_at if attempts else now)
         last_successes[work] = max(last, last_successes.get(work, last))
     return now - min(last_successes.values(), default=now)
+
+
+def is_within_long_outage(seen: Observations, diagnosis: Diagnosis) -> bool:
+    """Whether clients kept failing afterwards. If not, doctor may have seen the recovery first."""
+    until = diagnosis.at + diagnosis.duration + RECOVERY_NOTICED_AFTER * seen.slowdown
+    has_passed = any(each and each[-1].ended_at >= until for each in seen.attempts.values())
+    outages = (outage_length(seen, diagnosis.at), outage_length(seen, until))
+    return has_passed and min(outages) >= OUTAGE_REPORTED_AFTER
 
 
 def working_time(seen: Observations, now: float) -> float:

@@ -251,12 +251,13 @@ def _cut_power(session: Session, device: str, stay_off: Callable[[], None]) -> N
 
 def _wait_for_long_outage(session: Session) -> None:
     def is_diagnosed() -> bool:
-        seen = session.seen
-        recent = [each for each in seen.diagnoses[-1:] if each.at > since]
-        return any(checks.outage_length(seen, e.at) >= checks.OUTAGE_REPORTED_AFTER for e in recent)
+        recent = (each for each in session.seen.diagnoses if each.at > since)
+        return any(checks.is_within_long_outage(session.seen, each) for each in recent)
 
     since = time.monotonic()
-    session.wait(is_diagnosed, "the clients to fail for 90 s")
+    session.wait(
+        is_diagnosed, "the clients to fail for 90 s", within=2 * checks.OUTAGE_REPORTED_AFTER
+    )
 
 
 def _wait_for_devices(session: Session, *devices: str) -> None:

@@ -82,6 +82,7 @@ class Diagnosis:
     at: float
     problems: tuple[str, ...]
     alerts: tuple[str, ...]
+    duration: float = 0.0
 
 
 @dataclass(slots=True)

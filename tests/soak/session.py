@@ -115,7 +115,7 @@ class Session:
         if not diagnoses or now - diagnoses[-1].at >= DIAGNOSIS_INTERVAL:
             findings = self.query("doctor") or ()
             problems = tuple(each["text"] for each in findings if each["level"] == "problem")
-            diagnoses.append(Diagnosis(now, problems, self.alerts()))
+            diagnoses.append(Diagnosis(now, problems, self.alerts(), time.monotonic() - now))
         return diagnoses[-1]
 
     def alerts(self) -> tuple[str, ...]:

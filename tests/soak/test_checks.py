@@ -168,6 +168,11 @@ def test_doctor_and_an_alert_must_report_a_long_outage(problems, alerts, is_repo
     assert failed_checks(seen) == (set() if is_reported else {checks.check_alerts})
 
 
+def test_doctor_may_see_the_recovery_before_the_clients():
+    diagnoses = [Diagnosis(295, (), (), duration=4)]
+    assert not failed_checks(failing(MESSAGES, range(200, 300), diagnoses=diagnoses))
+
+
 def test_a_short_outage_needs_no_alert():
     assert not failed_checks(failing(ROWS, range(220, 300), diagnoses=[Diagnosis(295, (), ())]))
 
