@@ -71,7 +71,8 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
             continue
         name = index.newest_data_location(change.slot, workload)
         is_replicated = replicated_data.replicating_workload(inputs.after, workload)
-        if name in inputs.nodes and data_moves.is_moved_by_device(inputs.nodes[name], workload):
+        source = inputs.nodes.get(name) if name else None
+        if source and data_moves.is_moved_by_device(source, workload):
             continue
         if name is not None and name != change.node and is_replicated:
             effect = f"is down while its data moves from {name} to {change.node}"
