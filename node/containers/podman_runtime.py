@@ -35,6 +35,7 @@ from node.containers.actions import ContainerAction, Create, Pull, Reload, Remov
 from node.containers.config import run_files
 from node.containers.config.config_files import ConfigFiles
 from node.containers.container_spec import HostSettings
+from node.containers.creations import CreationTracker
 from node.containers.exit_status import ExitTracker, ProcessInfo
 from node.containers.image_store import ImageStore
 from node.containers.image_volume_mounts import ImageVolumeMounts
@@ -114,6 +115,7 @@ class PodmanRuntime:
         self._image_volumes = ImageVolumeMounts(self._api, host.fleet)
         self.logs = LogRotator(host.logs)
         self._files = ConfigFiles(host.files)
+        self._creations = CreationTracker()
         self._secrets = SecretSetup(self._api, host)
         self._decrypt, self._seed_lock = decrypt, Lock()
         self._running_commands: dict[str, str] = {}
@@ -174,6 +176,12 @@ class PodmanRuntime:
 
         The new container may reuse the `VOLUME` data of the containers in ``replaces``.
         """
+        with self._creations.creating(container_spec.container_name(replica)):
+            return await self._prepare_and_create(replica, replaces)
+
+    async def _prepare_and_create(
+        self, replica: Replica, replaces: Collection[Container]
+    ) -> tuple[str, ...]:
         await self.image_folder()
         for image_id in container_spec.image_ids(replica, self._host.architecture):
             await run_in_thread(self._images.check_layers, image_id)
@@ -361,16 +369,18 @@ class PodmanRuntime:
         return await run_in_thread(self._api.send_request, request, missing_is_fine=missing_is_fine)
 
     def _observe(self, images: tuple[str, ...]) -> RuntimeSnapshot:
-        answer = self._api.send_request(podman_api.LIST_CONTAINERS_REQUEST)
-        try:
-            listed = msgspec.json.decode(answer.body, type=list[_Listed])
-        except msgspec.MsgspecError as error:
-            raise RuntimeFailure(f"cannot parse Podman's container list: {error}") from error
-        self._exits.prune(entry.id for entry in listed)
-        self.logs.prune(name for entry in listed for name in entry.names or ())
-        self._files.prune(name for entry in listed for name in entry.names or ())
-        ours = [each for entry in listed if (each := self._container(entry))]
-        self.veths.sync_with_containers(ours)
+        with self._creations.listing() as creating:
+            answer = self._api.send_request(podman_api.LIST_CONTAINERS_REQUEST)
+            try:
+                listed = msgspec.json.decode(answer.body, type=list[_Listed])
+            except msgspec.MsgspecError as error:
+                raise RuntimeFailure(f"cannot parse Podman's container list: {error}") from error
+            names = [name for entry in listed for name in entry.names or ()]
+            self._exits.prune(entry.id for entry in listed)
+            self.logs.prune(names)
+            self._files.prune(name for name in names if name not in creating)
+            ours = [each for entry in listed if (each := self._container(entry))]
+            self.veths.sync_with_containers(each for each in ours if each.name not in creating)
         present = frozenset(image for image in images if self._images.has_image_cached(image))
         return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),

@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import threading
 import time
 from pathlib import Path
 
@@ -40,6 +41,43 @@ async def test_a_new_revision_replaces_the_old_one(device, web):
     await device.settle(replica(web))
     newer = a_replica(version=2, workload=Workload(name="web", image=web, env={"V": "2"}))
     assert (await device.running(newer)).name == "tutti-web_web.1_r2"
+
+
+async def test_slow_listing_keeps_the_files_of_a_container_that_is_recreated(
+    device, web, monkeypatch
+):
+    """The first listing still has the old container, and the second lacks the new one."""
+    runtime, wanted = device.runtime, replica(web, command=SLEEP, files={"/etc/greeting": "hello"})
+    name, describe = container_spec.container_name(wanted), runtime._container  # noqa: SLF001
+    has_listed, is_prepared, may_create = (threading.Event() for _ in range(3))
+    create = runtime._create_with_volumes  # noqa: SLF001 - to hold it at this step
+
+    def describe_late(entry):
+        has_listed.set()
+        assert is_prepared.wait(30)
+        return describe(entry)
+
+    def create_late(*arguments):
+        is_prepared.set()
+        assert may_create.wait(30)
+        return create(*arguments)
+
+    runtime.veths.folder, runtime.veths.is_ready = device.box.folder / "network", True
+    await device.look()
+    await runtime.create(wanted)
+    monkeypatch.setattr(runtime, "_container", describe_late)
+    monkeypatch.setattr(runtime, "_create_with_volumes", create_late)
+    listing = asyncio.create_task(runtime.list_containers_and_images(()))
+    assert await asyncio.to_thread(has_listed.wait, 30)
+    await runtime.remove(name)
+    creation = asyncio.create_task(runtime.create(wanted))
+    await listing
+    await runtime.list_containers_and_images(())
+    may_create.set()
+    await creation
+    sources = device.box.podman("inspect", "--format={{range .Mounts}}{{.Source}} {{end}}", name)
+    assert len(sources.split()) >= 3
+    assert all(Path(each).exists() for each in sources.split())
 
 
 async def test_foreign_containers_are_counted_and_left_alone(device, web):
