@@ -376,9 +376,12 @@ class HubConnection(Struct, kw_only=True):
             self._expect_notice()
             if message.topic in {topics.plan(fleet, name), topics.desired(fleet, name)}:
                 self.on_work()  # both topics announce a deploy; either may come first
+            previous = self.agent.ledger.beacon
             self.receive_documents(message.payload)
             beacon = self.agent.ledger.beacon
-            if message.topic == topics.beacon(fleet) and not message.retain and beacon is not None:
+            # A retained or repeated heartbeat may be half an hour old.
+            is_live = message.topic == topics.beacon(fleet) and not message.retain
+            if is_live and beacon is not None and beacon != previous:
                 self.clock_offset = beacon.at - self.agent.device.clock()
 
     def _take_notice(self, payload: bytes) -> None:

@@ -206,3 +206,28 @@ async def test_a_device_that_stops_does_not_wait_for_a_silent_broker(tmp_path):
             await asyncio.wait_for(link.announce_offline(), 14)
         finally:
             os.kill(mosquitto.pid, signal.SIGCONT)
+
+
+async def test_a_repeated_heartbeat_does_not_change_the_clock_offset(tmp_path):
+    """After it reconnects to the broker, the hub publishes its last heartbeat again."""
+    site, work = long_lived_site(tmp_path), asyncio.Event()
+
+    async def publish(seq, at):
+        beacon = builders.signed(builders.beacon(seq, at=at))
+        work.clear()
+        assert await hub.publish(topics.beacon(FLEET), envelope.bundle([beacon]))
+        assert await hub.publish(topics.soon(FLEET), b"{}")  # arrives after the heartbeat
+        await asyncio.wait_for(work.wait(), TIMEOUT)
+
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), REPORT) as hub,
+        linked(site, on_work=work.set) as link,
+    ):
+        await publish(1, builders.NOW + 3)
+        assert link.clock_offset == 3
+        link.agent.device = replace(link.agent.device, clock=lambda: builders.NOW + 228)
+        await publish(1, builders.NOW + 3)
+        assert link.clock_offset == 3
+        await publish(2, builders.NOW + 230)
+        assert link.clock_offset == 2
