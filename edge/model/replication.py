@@ -70,4 +70,4 @@ class DataStatus(Value, frozen=True):
         if self.move == "copying":
             return "looking for a device for its data"
         is_slow = self.is_behind and not self.problem
-        return "its copy is behind: no sync has finished yet" if is_slow else self.problem
+        return "its copy is behind: the current sync has not finished" if is_slow else self.problem
