@@ -14,7 +14,7 @@ import re
 import shutil
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from edge.errors import LabError
@@ -114,8 +114,18 @@ def _kill(machine: LabMachine, containers: frozenset[str]) -> frozenset[str]:
         namespaces |= switch.container_namespaces(machine)
         processes.kill_matching_processes(in_machine)
     if containers:
-        processes.kill_matching_processes(processes.match_container_processes(containers))
+        in_containers = processes.match_container_processes(containers)
+        processes.suspend_matching_processes(in_containers)
+        _thaw(containers)
+        processes.kill_matching_processes(in_containers)
     return namespaces
+
+
+def _thaw(containers: frozenset[str]) -> None:
+    """Resume paused containers, because SIGKILL does not end a frozen process with cgroup v1."""
+    for cgroup in _cgroups(containers):
+        with suppress(FileNotFoundError), (cgroup / "freezer.state").open("r+") as state:
+            state.write("THAWED")
 
 
 def _unescape(match: re.Match[bytes]) -> bytes:

@@ -390,6 +390,17 @@ def test_containers_can_start_again_after_power_loss(lab: LabDriver) -> None:
     assert b"OK" in lab.ping("n1")
 
 
+def test_power_loss_ends_a_paused_container(lab: LabDriver) -> None:
+    """Each sync of a replicated volume pauses its container for a moment."""
+    pid = int(lab.podman("n1", "inspect", "--format={{.State.Pid}}", "web"))
+    lab.podman("n1", "pause", "web")
+    lab.substrate.kill("n1")
+    assert processes.read_process_identity(pid) is None
+    lab.substrate.boot("n1")
+    lab.podman("n1", "start", "web")
+    assert eventually(lambda: lab.answers("n2", "n1"))
+
+
 def test_boot_rejects_a_running_machine(lab: LabDriver) -> None:
     with pytest.raises(LabError, match="cannot boot n1: it is already on"):
         lab.substrate.boot("n1")
