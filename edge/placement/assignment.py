@@ -329,7 +329,7 @@ def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
     if name is None or slot_kinds.is_per_device(ask.workload):
         return False
     node = fleet.nodes[name]
-    is_moved = any(data_moves.is_moved_by_device(node, e.workload) for e in (ask, *ask.beside))
+    is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     if not is_moved and (volumes.may_leave_data_behind(node) or not _needs_its_data(ask, node)):
         return False
     members = colocation.colocated_replicas(ask, slot)
@@ -338,9 +338,13 @@ def _holds_data(fleet: _Fleet, ask: Ask, slot: Slot) -> bool:
 
 def _needs_its_data(ask: Ask, node: NodeView) -> bool:
     """Return whether a replica with data on a device must not start elsewhere without it."""
-    is_replicated = any(each.workload.replicate for each in (ask, *ask.beside))
-    is_moved = data_moves.is_moved_by_device(node, ask.workload)
+    is_replicated = any(each.replicate for each in _colocated_workloads(ask))
+    is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     return ask.workload.failover == "none" or is_replicated or is_moved
+
+
+def _colocated_workloads(ask: Ask) -> tuple[Workload, ...]:
+    return (ask.workload, *(each.workload for each in ask.beside))
 
 
 def _tied(ask: Ask) -> Ask:
@@ -413,7 +417,8 @@ def _place_at_data(
 ) -> None:
     name, node = location.node, fleet.nodes[location.node]
     is_fixed = location.is_handed_over or _needs_its_data(ask, node)
-    is_moving = location.is_handed_over or data_moves.is_moved_by_device(node, ask.workload)
+    is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
+    is_moving = location.is_handed_over or is_moved
     if is_moving or (location.is_renamed and is_fixed):
         ask = _tied(ask)
     why = fleet.reason(ask, name)

@@ -6,7 +6,7 @@ them on the source. Labels are used because older devices reject documents with 
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -28,20 +28,23 @@ MAX_DIVERGED_VOLUMES = 2
 _DIVERGED_SUFFIX = re.compile(r"-diverged-[1-9][0-9]{0,3}\Z")
 
 
-def drain_moves_data(scheduling: str, labels: Mapping[str, str], workload: Workload) -> bool:
-    """Return whether a device is drained, and its replicas of a workload take their data along."""
+def drain_moves_data(
+    scheduling: str, labels: Mapping[str, str], group: Collection[Workload]
+) -> bool:
+    """Return whether a device is drained, and co-located workloads take their data along."""
     if scheduling != "drained":
         return False
-    if workload.replicate and volumes.DRAIN_LEAVE_DATA_LABEL in labels:
+    if volumes.DRAIN_LEAVE_DATA_LABEL in labels and any(each.replicate for each in group):
         return True  # a replicated workload never starts empty
     mode = labels.get(DRAIN_MOVE_DATA_LABEL)
-    return mode == MOVE_ALL or (mode == MOVE_WITHOUT_FAILOVER and workload.failover == "none")
+    is_pinned = any(each.failover == "none" for each in group)
+    return mode == MOVE_ALL or (mode == MOVE_WITHOUT_FAILOVER and is_pinned)
 
 
-def is_moved_by_device(node: NodeView, workload: Workload) -> bool:
-    """Return whether a drained device is online, and moves a workload's data by itself."""
+def is_moved_by_device(node: NodeView, group: Collection[Workload]) -> bool:
+    """Return whether a drained device is online, and moves co-located workloads' data itself."""
     is_able = node.reporting and node.data is not None
-    return is_able and drain_moves_data(node.scheduling, node.labels, workload)
+    return is_able and drain_moves_data(node.scheduling, node.labels, group)
 
 
 def with_move_request(workload: Workload, slot: str, node: str, term: int) -> Workload:

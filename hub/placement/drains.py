@@ -79,7 +79,7 @@ def _has_successor(
     source = devices.to_scheduler_node(holder, frozenset())
     members = colocation.colocated_replicas(ask, slot)
     has_data = any(volumes.data_on_node(source, each, e.workload) for each, e in members)
-    if has_data and data_moves.is_moved_by_device(source, spec[1]):
+    if has_data and data_moves.is_moved_by_device(source, colocation.colocated_workloads(*spec)):
         return False
     for neighbour in _neighbours(inputs, holder):
         secrets = inputs.sealed.get(neighbour.device, frozenset())

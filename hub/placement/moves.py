@@ -73,7 +73,8 @@ def is_data_sent_to_neighbours(spec: WorkloadSpec, slot: str, node: DeviceStatus
     deployment, workload = spec
     if "@" in slot or node.data is None:
         return False
-    return data_moves.drain_moves_data(node.scheduling, node.labels, workload) or any(
+    group = colocation.colocated_workloads(deployment, workload)
+    return data_moves.drain_moves_data(node.scheduling, node.labels, group) or any(
         each.replicate or (each.prefer and data_moves.has_move_request(each))
         for each in deployment.workloads
     )

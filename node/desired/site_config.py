@@ -31,9 +31,14 @@ class MovableReplica(Struct, frozen=True, kw_only=True):
     """For a job: the services whose volume it shares. It must run beside one of them."""
 
     @property
+    def workloads(self) -> tuple[Workload, ...]:
+        """Return the replica's workload and those co-located with it."""
+        return (self.workload, *(each.workload for each in self.co_located))
+
+    @property
     def is_replicated(self) -> bool:
         """Return whether the replica's data is replicated, alone or with co-located ones."""
-        return any(e.replicate for e in (self.workload, *(a.workload for a in self.co_located)))
+        return any(each.replicate for each in self.workloads)
 
     @property
     def placement_request(self) -> Ask:

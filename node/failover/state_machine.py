@@ -368,11 +368,11 @@ class FailoverStateMachine:
         is_unclaimed = self._is_unclaimed(inputs, slot, owner.device, now)
         is_gone = is_unclaimed or peer.state in {"dead", "leaving"}
         # A device that moves its data offers the replicas that have none.
-        node, workload = inputs.nodes.get(owner.device), inputs.movable[slot].workload
+        node, group = inputs.nodes.get(owner.device), inputs.movable[slot].workloads
         is_drained_owner = (
             node is not None
             and is_drained(inputs, owner.device)
-            and not data_moves.drain_moves_data(node.scheduling, node.labels, workload)
+            and not data_moves.drain_moves_data(node.scheduling, node.labels, group)
         )
         return is_gone or is_drained_owner or self._is_offered(inputs, slot)
 

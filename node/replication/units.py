@@ -98,8 +98,8 @@ def find_move_request(
 
 def is_drained_with_data(spec: UnitSpec, node: Node) -> bool:
     """Return whether a device's drain asks for a unit's data to move too."""
-    workloads = (spec.workloads[slot] for slot in spec.anchors if slot in spec.workloads)
-    return any(data_moves.drain_moves_data(node.scheduling, node.labels, e) for e in workloads)
+    workloads = [spec.workloads[slot] for slot in spec.anchors if slot in spec.workloads]
+    return bool(workloads) and data_moves.drain_moves_data(node.scheduling, node.labels, workloads)
 
 
 def _blocker(spec: UnitSpec, staying: Collection[str]) -> str:

@@ -42,7 +42,7 @@ def running(simulation):
 
 def missing_rows(simulation):
     """Return when each row was written that the running replica lacks."""
-    data, (node,) = simulation.environment.data, running(simulation)
+    data, (node,) = simulation.environment.data, set(running(simulation))
     rows = set(data.devices[node].volume)
     return [at for row, at in enumerate(data.written_at) if row not in rows]
 
@@ -146,6 +146,29 @@ def test_replicated_data_moves_even_if_a_drain_may_leave_data(failover, monkeypa
     monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
     simulation = simulate(fault("drain", "n1@30s"), failover=failover, until=45.0)
     assert running(simulation) in (["n2"], ["n3"])
+    assert (missing_rows(simulation), diverged(simulation)) == ([], set())
+
+
+@pytest.mark.parametrize("failover", ["none", "available"])
+@pytest.mark.parametrize("companion", ["app", "web"])  # a group is led by its first name
+def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
+    failover, companion, monkeypatch
+):
+    monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
+    volumes = (Volume(source=replication.VOLUME, target="/data"),)
+    db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=SETTINGS)
+    scenario = Scenario(
+        seed=1,
+        sites={"a": 3},
+        deployments={
+            replication.DEPLOYMENT: (db, generators.fake_workload(companion, failover, 1))
+        },
+        together=frozenset({replication.DEPLOYMENT}),
+        duration=45.0,
+        faults=(fault("drain", "n1@30s"),),
+    )
+    simulation = Simulation(scenario).run()
+    assert running(simulation) in (["n2", "n2"], ["n3", "n3"])
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
 
 

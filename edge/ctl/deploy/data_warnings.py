@@ -11,7 +11,7 @@ from edge.ctl.deploy.plan import DeployPlan, ReplicaChange
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, replica_of, workload_of
-from edge.placement import Held, data_moves, locality, volumes
+from edge.placement import Held, colocation, data_moves, locality, volumes
 from edge.text_utils import join_truncated
 
 
@@ -72,7 +72,8 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         name = index.newest_data_location(change.slot, workload)
         is_replicated = replicated_data.replicating_workload(inputs.after, workload)
         source = inputs.nodes.get(name) if name else None
-        if source and data_moves.is_moved_by_device(source, workload):
+        group = colocation.colocated_workloads(inputs.after, workload)
+        if source and data_moves.is_moved_by_device(source, group):
             continue
         if name is not None and name != change.node and is_replicated:
             effect = f"is down while its data moves from {name} to {change.node}"

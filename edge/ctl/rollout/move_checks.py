@@ -82,7 +82,7 @@ def plan_drain(
     staying, unconfirmed = {}, set()
     for slot in tied:
         source, unit = fleet.nodes[fleet.current[slot].node], replicas_sharing_data(fleet, slot)
-        is_tried = any(data_moves.is_moved_by_device(source, e) for e in fleet.workloads(unit))
+        is_tried = data_moves.is_moved_by_device(source, fleet.workloads(unit))
         if not is_tried:
             staying[str(slot)] = _why_not_tried(fleet, source)
         elif why := immovable_reason(fleet, unit) or _missing_target_reason(fleet, unit):
