@@ -185,7 +185,8 @@ class Session:
         servers = sorted(
             (row["node"], f"{row['deployment']}/{row['replica']}")
             for row in rows
-            if not pending and not row.get("job")
+            # Only the application's servers report their starts and stops.
+            if not pending and not row.get("job") and row["deployment"] in application.DEPLOYMENTS
         )
         self.seen.placements.append(Placement(time.monotonic(), tuple(servers) or None))
         running = checks.running_servers(self.seen)
