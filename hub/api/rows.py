@@ -3,7 +3,8 @@
 - A replica is listed where it is assigned or reported. One that is assigned but not yet
   reported is "waiting". An unschedulable one has no node and gives the reason.
 - An offline device's last report may be out of date, so its replicas are "unknown" and
-  not healthy. The same applies to a dead device, even if its connection is still open.
+  not healthy. The same applies to a dead device, even if its connection is still open,
+  and to a device that is back online but has not reported since.
   If no neighbour can take a replica over, the row says why. Replicas of revoked devices
   are not listed.
 """
@@ -310,7 +311,10 @@ def _replicas_on(
         if is_unreachable:
             is_gone = link.state in FAILOVER_STATES
             stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
-            row = _mark_unknown(row, link, stuck)
+            connection = "offline" if link.state == "heard" else link.state
+            row = _mark_unknown(row, connection, stuck)
+        elif device.is_report_outdated and slot in reported:
+            row = _mark_unknown(row, "back online, but has not reported yet", "")
         elif device.scheduling == "drained" and slot in wanted:
             stuck = _takeover_problem(candidates[device.site], Slot(slot), device.name)
             reason = f"no device can take it over: {stuck}" if stuck else row.reason
@@ -369,8 +373,7 @@ def _waiting(place: ReplicaPlace, reason: str) -> ReplicaStatus:
     )
 
 
-def _mark_unknown(row: ReplicaRow, link: Connectivity, stuck: str) -> ReplicaRow:
-    connection = "offline" if link.state == "heard" else link.state
+def _mark_unknown(row: ReplicaRow, connection: str, stuck: str) -> ReplicaRow:
     reason = f"{row.node} is {connection}; it was {row.state} when last heard from"
     reason += f"; no device can take it over: {stuck}" if stuck else ""
     return structs.replace(row, state="unknown", healthy=False, reason=reason)

@@ -34,6 +34,8 @@ RECONNECT_TIMEOUT = 60.0
 
 Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while.
 """
+FIRST_REPORT_TIMEOUT = 60.0
+"""Seconds for a device that has come back online to send a new status report."""
 NEIGHBOUR_CACHE_SIZE = 16_384
 """How many neighbour entries from status reports are cached, so that equal ones share memory."""
 
@@ -69,6 +71,8 @@ class DevicePresence(Struct, frozen=True, kw_only=True, gc=False):
 
     is_online: bool
     at: float
+    returned_at: float = 0.0
+    """When the device last came back from being offline; 0.0 if it has not."""
 
 
 _REPLICATION_CAPABILITY = schemas.FEATURE_PREFIX + REPLICATION_FEATURE
@@ -91,6 +95,8 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     latest: ReceivedReport | None
     last_seen: float
     """When the hub last received a message from the device, in Unix time; 0.0 for never."""
+    is_report_outdated: bool = False
+    """Whether the device is back online, but its latest report is from before the outage."""
 
     @property
     def state(self) -> NodeState:
@@ -290,6 +296,8 @@ def _build_status(
     is_online = latest is not None and (presence is None or presence.is_online)
     online_at = presence.at if presence and presence.is_online else 0.0
     last_seen = max(latest.received_at if latest else 0.0, online_at)
+    returned_at = presence.returned_at if presence else 0.0
+    is_outdated = latest is not None and latest.received_at < returned_at
     return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
@@ -302,6 +310,7 @@ def _build_status(
         is_reporting=is_online and _is_recently_seen(last_seen, signals.broker_since, now),
         latest=latest,
         last_seen=last_seen,
+        is_report_outdated=is_outdated and now < returned_at + FIRST_REPORT_TIMEOUT,
     )
 
 

@@ -269,7 +269,8 @@ class MessageHandler(Struct, kw_only=True):
             return False
         device = state.ledger.names[node]
         before = state.presence.get(device)
-        state.presence[device] = DevicePresence(is_online=True, at=now)
+        returned_at = 0.0 if before is None else before.returned_at if before.is_online else now
+        state.presence[device] = DevicePresence(is_online=True, at=now, returned_at=returned_at)
         assignment = state.assignments.get(device)
         if not (assignment and assignment.upgrade and assignment.upgrade.granted_at):
             self.reconnects[node] += before is not None and not before.is_online

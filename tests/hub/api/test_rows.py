@@ -1,4 +1,6 @@
 import msgspec
+import pytest
+from msgspec.structs import replace
 
 from edge import placement
 from edge.api.deployments import Expected, FailureRow
@@ -128,6 +130,23 @@ def test_replica_on_an_offline_device_is_unknown() -> None:
     (row,) = rows.replica_rows(view(statuses=devices.device_statuses(ledger, offline, NOW)))
     assert (row.state, row.healthy) == ("unknown", False)
     assert "running when last heard from" in row.reason
+
+
+@pytest.mark.parametrize(
+    ("reported_after", "waited", "is_healthy"),
+    [(-90, 1, False), (0, 1, True), (-90, devices.FIRST_REPORT_TIMEOUT, True)],
+)
+def test_report_from_before_an_outage_is_not_trusted_when_the_device_returns(
+    reported_after, waited, is_healthy
+) -> None:
+    latest = reporting("web/web.1")["statuses"]["n1"].latest
+    signals = devices.LivenessData(
+        reports={N1.id: replace(latest, received_at=NOW + reported_after)},
+        presence={N1.id: devices.DevicePresence(is_online=True, at=NOW, returned_at=NOW)},
+    )
+    statuses = devices.device_statuses(ledger_of(enrolled(N1, N2)), signals, NOW + waited)
+    (row,) = rows.replica_rows(view(statuses=statuses))
+    assert row.healthy == is_healthy
 
 
 def test_replicas_of_a_revoked_device_are_not_listed() -> None:

@@ -129,6 +129,15 @@ def test_last_will_marks_a_device_offline_until_its_next_report(hub: FakeHub) ->
     assert hub.state.presence[N1.id].is_online
 
 
+def test_only_the_first_message_after_an_outage_counts_as_a_return(hub: FakeHub) -> None:
+    hub.receive("n1/status", b'{"state":"online"}')
+    assert hub.state.presence[N1.id].returned_at == 0
+    hub.receive("n1/status", b'{"state":"offline"}')
+    hub.receive("n1/status", b'{"state":"online"}')
+    hub.report()
+    assert hub.state.presence[N1.id].returned_at == NOW
+
+
 def test_status_may_have_unknown_fields(hub: FakeHub) -> None:
     assert hub.receive("n1/status", b'{"state":"offline","later":[1]}').is_change
     assert not hub.state.presence[N1.id].is_online
