@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from tests.soak import checks, images, takeovers, transfers
-from tests.soak.application import DEPLOYMENTS, FAILOVER_AFTER, NAMES
+from tests.soak.application import DEPLOYMENTS, FAILOVER_AFTER, NAMES, Settings
 from tests.soak.observations import MESSAGES, Audit
 from tests.soak.session import Session, SoakError
 
@@ -50,12 +50,18 @@ def bad_update(session: Session, target: str) -> None:
 
 
 def rollback(session: Session, deployment: str) -> None:
-    """Return to the newest revision that differs from the current one."""
-    current = session.settings[deployment]
-    if all(settings == current for _, settings in session.history[deployment]):
-        update(session, deployment)
+    """Return to the newest revision that differs from the current one and that the hub keeps."""
+
+    def find_candidates() -> list[tuple[int, Settings]]:
+        kept = {row["version"] for row in session.query("rollout", "history", deployment)}
         current = session.settings[deployment]
-    revision, settings = [each for each in session.history[deployment] if each[1] != current][-1]
+        return [
+            each for each in session.history[deployment] if each[0] in kept and each[1] != current
+        ]
+
+    while not (candidates := find_candidates()):
+        update(session, deployment)
+    revision, settings = candidates[-1]
     session.change("rollout", "undo", deployment, f"--to={revision}")
     session.settings[deployment] = settings
 
