@@ -9,9 +9,12 @@ from collections.abc import Callable, Sequence
 Shell = Callable[[str], str]
 Sample = dict[tuple[str, str], int]
 
+# edge-node has a pidfd for each running container, and containers move between devices.
+# A second pidfd for the same process, or one for a process that has ended, counts as open.
 PROCESS_SCRIPT = """
 echo memory_kib $(awk '/^RssAnon/ {{ print $2 }}' /proc/{pid}/status)
-echo open_files $(ls /proc/{pid}/fd | wc -l)
+watched=$(grep -hs '^Pid:.[1-9]' /proc/{pid}/fdinfo/* | sort -u | wc -l)
+echo open_files $(($(ls /proc/{pid}/fd | wc -l) - watched))
 """
 DISK_SCRIPT = """
 echo disk_kib $(du -xsck {folders} 2>/dev/null | awk 'END {{ print $1 }}')
