@@ -4,6 +4,7 @@ EVENTS is a number, or a list such as ``update:db,link-break,power-cut:broker``.
 A SEED such as ``+1`` is added to the default seed, so that the parts of one night differ.
 """
 
+import math
 import os
 import secrets
 import signal
@@ -19,7 +20,7 @@ LAST_EVENT_AFTER = 25 * 60.0
 """Seconds. The rest of the half hour is for that event and for the alerts to resolve."""
 TIME_LIMIT = 29 * 60 + 30
 EVENTS_IN_TIME_LIMIT = 100
-"""A longer run gets proportionally more time."""
+"""A longer run is no part of `./dev night`, and runs all its events however long they take."""
 
 
 def main(selection: str = "100", seed: str = "") -> int:
@@ -33,11 +34,12 @@ def main(selection: str = "100", seed: str = "") -> int:
         print(f"seed {seed}", flush=True)
     else:
         sequence, command = selection.split(","), f"./dev soak {selection}"
-    factor = max(len(sequence) / EVENTS_IN_TIME_LIMIT, 1)
-    stop_at = time.monotonic() + LAST_EVENT_AFTER * factor
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    signal.signal(signal.SIGALRM, _time_out)
-    signal.alarm(round(TIME_LIMIT * factor))
+    stop_at = math.inf
+    if len(sequence) <= EVENTS_IN_TIME_LIMIT:
+        stop_at = time.monotonic() + LAST_EVENT_AFTER
+        signal.signal(signal.SIGALRM, _time_out)
+        signal.alarm(TIME_LIMIT)
     try:
         for event in sequence:
             events.parse(event)
