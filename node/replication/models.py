@@ -53,6 +53,8 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     sync: Counter
     taken_at: float = 0.0
     """When it was taken, by the wall clock of the device that stores it."""
+    is_damaged: bool = False
+    """For a stored copy: whether something other than a sync has changed its files."""
 
     @property
     def position(self) -> Position:

@@ -283,7 +283,7 @@ class ReplicationService:
 
     def _recall_time(self, unit: Unit, snapshot: Snapshot | None) -> float | None:
         """Return when a stored copy was current, in seconds since boot; None if that is unknown."""
-        if snapshot is None:
+        if snapshot is None or snapshot.is_damaged:
             return None
         with suppress(EdgeError, msgspec.MsgspecError):
             content = files.read(self._time_file(unit), at_most=1024) or b""

@@ -122,7 +122,7 @@ class StandbyRules(Struct, kw_only=True):
         self, inputs: UnitInput, record: UnitRecord, source: PeerData, copy: Snapshot
     ) -> RecordChange | UnitDecision:
         name = inputs.name(source.device)
-        if inputs.local.is_fully_assigned:
+        if inputs.local.is_fully_assigned and not copy.is_damaged:
             new = replace(promotion(inputs, record, copy), peer=source.device)
             new = replace(
                 new, may_return=source.notice.may_return, return_reason=self.return_reason
@@ -198,13 +198,13 @@ class StandbyRules(Struct, kw_only=True):
             if inputs.local.has_volumes:
                 return f"{holder} is lost; to start from the volumes here: {promote}"
             return f"no reachable device has its data; to start without it: {promote} --empty"
-        lag = self.lag(inputs.now)
-        lacks = (
-            "is of unknown age"
-            if lag == float("inf")
-            else f"lacks {units.format_duration(round(lag))}"
-        )
-        return f"{holder} is lost, and the copy here {lacks}; to start from it: {promote}"
+        if self.copy.is_damaged:
+            state = "is damaged, because its files were changed after the last sync"
+        elif self.taken_at is None:
+            state = "is of unknown age"
+        else:
+            state = f"lacks {units.format_duration(round(self.lag(inputs.now)))}"
+        return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
 
 
 def new_primary(inputs: UnitInput) -> UnitRecord:

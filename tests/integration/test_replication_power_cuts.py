@@ -112,7 +112,7 @@ class Site:
 
     def check_copy(self) -> None:
         copy = self.pair.receiver.inspect()
-        if copy is None or copy.sync < self.acknowledged:
+        if copy is None or copy.is_damaged or copy.sync < self.acknowledged:
             raise CopyLostError(f"sync {self.acknowledged} was acknowledged; the copy is {copy}")
         rows = self.database.verify(self.pair.receiver.copy)
         assert rows >= self.database.committed_before(copy.taken_at) > 0

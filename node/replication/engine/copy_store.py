@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from edge import files
 from edge.errors import StoreError, WireError
@@ -51,6 +52,12 @@ class Growth(NamedTuple):
         entries = sum(isinstance(each, Put) for each in batch)
         size = sum(map(operations.encoded_size, batch)) + entries * BLOCK_BYTES
         return Growth(self.size + size, self.inodes + entries)
+
+
+class TreeChecksum(msgspec.Struct, frozen=True):
+    """The field that the snapshot file has besides those of the snapshot."""
+
+    tree_checksum: int | None = None
 
 
 class JournalWriter:
@@ -104,7 +111,9 @@ class CopyStore:
             if content and self.data.is_dir():
                 snapshot = msgspec.json.decode(content, type=Snapshot)
                 is_whole = all((self.data / each.name).is_dir() for each in snapshot.volumes)
-                self.snapshot = snapshot if is_whole else None
+                expected = msgspec.json.decode(content, type=TreeChecksum).tree_checksum
+                is_damaged = expected not in {None, self._tree_checksum()}
+                self.snapshot = replace(snapshot, is_damaged=is_damaged) if is_whole else None
         if self.snapshot is None:
             self.set_snapshot(None)
 
@@ -173,7 +182,7 @@ class CopyStore:
         if snapshot is None:
             files.remove(self.folder / SNAPSHOT_FILE)
         else:
-            checksum.write(self.folder / SNAPSHOT_FILE, msgspec.json.encode(snapshot))
+            checksum.write(self.folder / SNAPSHOT_FILE, self._encode_snapshot(snapshot))
         self.snapshot = snapshot
 
     def drop_journal(self) -> None:
@@ -190,6 +199,16 @@ class CopyStore:
             files.remove(self.folder / JOURNAL_FILE)
             self.set_snapshot(None)
             shutil.rmtree(self.folder)
+
+    def _tree_checksum(self) -> int:
+        descriptor = os.open(self.data, FOLDER_FLAGS)
+        try:
+            return reading.tree_checksum(descriptor)
+        finally:
+            os.close(descriptor)
+
+    def _encode_snapshot(self, snapshot: Snapshot) -> bytes:
+        return msgspec.json.encode(asdict(snapshot) | asdict(TreeChecksum(self._tree_checksum())))
 
     def _apply_journal(self) -> str:
         """Apply the complete journal, or return why that failed and the copy is now incomplete."""
@@ -215,7 +234,7 @@ class CopyStore:
 
     def _overwrite_snapshot(self, snapshot: Snapshot) -> None:
         """Write in place, which the journal makes safe. A rename would cost 80 KiB more on ext4."""
-        content = msgspec.json.encode(snapshot)
+        content = self._encode_snapshot(snapshot)
         content += b" " * (-len(content) % SNAPSHOT_PADDING)
         digest = hashlib.sha256(content).hexdigest().encode()
         with (self.folder / SNAPSHOT_FILE).open("r+b") as file:

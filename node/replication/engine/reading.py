@@ -3,6 +3,7 @@
 import errno
 import os
 import stat
+import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -134,16 +135,30 @@ def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
                 yield Digests(child, chunk, operations.block_digests(data))
 
 
-def fingerprint(descriptor: int, path: bytes = b"") -> int:
+def fingerprint(descriptor: int) -> int:
     """Return a number that changes if anything below a folder is added, removed or written to."""
+    return sum(hash((path, e.st_ino, e.st_size, e.st_ctime_ns)) for path, e in _walk(descriptor))
+
+
+def tree_checksum(descriptor: int) -> int:
+    """Return a checksum of the paths below a folder, and of the files' sizes and times.
+
+    Unlike `fingerprint`, it covers only what a sync makes durable, so it survives a power cut.
+    """
     total = 0
+    for path, status in _walk(descriptor):
+        file = (status.st_size, status.st_mtime_ns) if stat.S_ISREG(status.st_mode) else ()
+        total += zlib.crc32(b"%b %a" % (path, file))
+    return total
+
+
+def _walk(descriptor: int, path: bytes = b"") -> Iterator[tuple[bytes, os.stat_result]]:
     for name, status in list_folder(descriptor, path):
         child = path + b"/" + name if path else name
-        total += hash((child, status.st_ino, status.st_size, status.st_ctime_ns))
+        yield child, status
         if stat.S_ISDIR(status.st_mode):
             with open_entry(descriptor, name, status) as opened:
-                total += fingerprint(opened[0], child) if opened else 0
-    return total
+                yield from _walk(opened[0], child) if opened else ()
 
 
 def display(path: bytes) -> str:

@@ -97,6 +97,22 @@ def test_next_sync_repairs_a_copy_that_another_program_has_changed(pair, monkeyp
     assert pair.receiver.inspect()
 
 
+@pytest.mark.parametrize("syncs", [1, 2], ids=["first-copy", "journal"])
+@pytest.mark.parametrize(
+    "damage", [os.unlink, lambda path: os.truncate(path, 1), lambda path: os.utime(path, (1, 1))]
+)
+def test_a_changed_copy_counts_as_damaged_until_the_next_sync(pair, syncs, damage):
+    for number in range(syncs):
+        (pair.volume / "file").write_text(f"content {number}")
+        pair.sync()
+    assert not pair.receiver.inspect().is_damaged
+    damage(pair.receiver.copy / "file")
+    assert pair.receiver.inspect().is_damaged
+    pair.sync()
+    assert not pair.receiver.inspect().is_damaged
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
 def test_a_copy_without_one_of_its_volumes_is_incomplete(pair):
     pair.sync()
     pair.receiver.copy.rmdir()
