@@ -65,6 +65,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     """The replicas that this device asks its neighbours to take over."""
     released: frozenset[Slot] = frozenset()
     """This device's replicas whose data it has handed to a neighbour."""
+    received: frozenset[Slot] = frozenset()
+    """The replicas whose data a neighbour has handed to this device."""
     copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
     """For replicated data: the only devices that may take over, the newest copy first."""
 

@@ -137,6 +137,9 @@ class FailoverStateMachine:
         for slot, term in sorted(inputs.assigned.items()):
             if self.ownership.update_owner(slot, self.me, term):
                 self.ownership.since[slot] = now
+            elif slot in inputs.received and self.ownership.owner_device_id(slot) != self.me:
+                # The hub's term is too low if it never learned of a takeover that was given up.
+                self.ownership.take_over(slot, self.me, now)
         for slot, (device, term) in sorted(inputs.planned.items()):
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
             is_ours = self.ownership.owner_device_id(slot) == self.me

@@ -373,10 +373,12 @@ class DataCoordinator(Struct, kw_only=True):
         held: set[Slot] = set()
         stuck: set[Slot] = set()
         released: set[Slot] = set()
+        received: set[Slot] = set()
         holders: dict[Slot, tuple[str, ...]] = {}
         for name, spec in specs.items():
             machine, inputs = self.machines[name], self.inputs[name]
             slots, owner = [Slot(each) for each in spec.unit.slots], self._owner(site, spec)
+            received.update(slots if machine.has_received(inputs) else ())
             if machine.decision.hand_to:
                 released.update(slots)
             elif owner == inputs.me and machine.primary and (spec.settings or inputs.request):
@@ -395,6 +397,7 @@ class DataCoordinator(Struct, kw_only=True):
             held=failover.held | held,
             offered=failover.offered | offered,
             released=frozenset(released),
+            received=frozenset(received),
             copy_holders=holders,
         )
 

@@ -87,6 +87,15 @@ class UnitMachine(Struct, kw_only=True):
         is_early = isinstance(result, RecordChange) and self.order is not None
         return replace(self.decision, order=None) if is_early else result
 
+    def has_received(self, inputs: UnitInput) -> bool:
+        """Return whether the copy is the last sync of a move, and its source has not run since."""
+        record, copy, source = inputs.record, self.standby.copy, inputs.primary
+        if record is None or copy is None:
+            return False
+        if record.declined == copy.sync:  # the hub was late, so the source must send it again
+            return source is not None and not source.notice.is_running
+        return self.standby.released_source(inputs, record) is not None
+
     def is_order_wanted(self, inputs: UnitInput) -> bool:
         """Return whether the order in progress should go on."""
         if isinstance(self.order, SendOrder):

@@ -66,6 +66,10 @@ class MoveTracker(Struct, kw_only=True):
         active = {slot for _, each in steps for slot in each.slots}
         drained = frozenset(() if self.target else self.requests)
         remaining = {row.slot for row in drain_status.remaining_replicas(replicas, drained)}
+        # An earlier drain may have reassigned replicas whose data is still on the device.
+        originals = (e for name, e in reported if name in drained and e.role == "primary")
+        assigned = {row.slot for row in replicas if row.wanted} - remaining
+        self.moving.update(slot for each in originals for slot in each.slots if slot in assigned)
         failures = self._failures(reported, self.moving | remaining)
         staying = {
             slot: why

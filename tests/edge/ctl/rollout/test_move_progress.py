@@ -43,6 +43,12 @@ def test_a_move_ends_when_the_replica_is_healthy_and_no_device_reports_it(
     assert (progress.is_finished, progress.problems) == (is_finished, {})
 
 
+@pytest.mark.parametrize("healthy", [False, True])
+def test_a_repeated_drain_waits_for_a_replica_whose_data_has_stayed(healthy):
+    nodes, replicas = [node("n1", status(""))], [row(DB, "n2", healthy=healthy)]
+    assert drain(moving=set()).review(nodes, replicas, 0).is_finished == healthy
+
+
 def test_a_job_only_has_to_be_assigned():
     assert drain(jobs=[DB]).review([], [row(DB, "n2", healthy=False)], 0).is_finished
 
