@@ -238,9 +238,8 @@ class UnitMachine(Struct, kw_only=True):
         record, rival, copy = inputs.record, inputs.primary, self.standby.copy
         problem = f"cannot promote {inputs.volume_name}"
         if rival and (rival.notice.is_running or not record or record.role == "copy"):
-            raise ConfigError(
-                f"{problem}: {inputs.name(rival.device)} has the original, and is online"
-            )
+            why = f"{inputs.name(rival.device)} has the original, and is online"
+            raise ConfigError(f"{problem}: {why}; if its data is lost, power it off first")
         if record and record.role in {"primary", "released"}:
             new = replace(record, role="primary", peer="", snapshot=None, may_return=False)
             return RecordChange(

@@ -87,7 +87,7 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     taken_at: float | None = None
     """When that state was current, in seconds since boot; None if unknown or unchanged."""
     created: dict[str, str] | None = None
-    """The volumes' creation times, if a `SendOrder` found other ones."""
+    """The volumes' identities, if a `SendOrder` found other ones."""
     notes: tuple[str, ...] = ()
     """What the user should know, such as the names of diverged volumes."""
 

@@ -1,6 +1,9 @@
 """Finds a unit's volumes in Podman, and creates and removes them when the data changes its role."""
 
 import asyncio
+import fcntl
+import os
+import struct
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from itertools import count
@@ -25,6 +28,9 @@ from node.replication.engine.jobs import STORE_FOLDER
 from node.replication.models import Unit, VolumeSpec
 
 RETRY_DELAY = 5.0
+LONG_BYTES = struct.calcsize("l")
+FS_IOC_GETVERSION = 0x80007601 | LONG_BYTES << 16
+"""Reads an inode's generation, which differs when a file system reuses the inode's number."""
 
 
 class LocalVolume(Struct, frozen=True):
@@ -34,6 +40,24 @@ class LocalVolume(Struct, frozen=True):
     podman_name: str
     folder: str
     created: str
+
+
+def volume_identity(volume: LocalVolume) -> str:
+    """Return a value that changes if a volume, or only its folder, is deleted and recreated.
+
+    Raises `RuntimeFailure` if the folder is missing, as when its disk is not mounted.
+    """
+    try:
+        descriptor = os.open(volume.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    except FileNotFoundError as error:
+        raise RuntimeFailure(f"the folder of volume {volume.spec.name} is missing") from error
+    try:
+        generation = b""
+        with suppress(OSError):  # not every file system has generations
+            generation = fcntl.ioctl(descriptor, FS_IOC_GETVERSION, bytes(LONG_BYTES))
+        return f"{volume.created} {os.fstat(descriptor).st_ino} {generation.hex()}"
+    finally:
+        os.close(descriptor)
 
 
 def unit_volumes(

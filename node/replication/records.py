@@ -48,7 +48,7 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The other device: a copy's sender, a move's target, or its source until the move succeeds."""
     standbys: tuple[str, ...] = ()
     created: dict[str, str] = {}
-    """Volume name → when Podman created it, to notice a volume that was deleted and recreated."""
+    """Volume name → its `volume_identity`, to notice a volume that was deleted and recreated."""
     term: int = 0
     """The replicas' takeover counter when they were last assigned here."""
     may_return: bool = False

@@ -208,7 +208,8 @@ class ReplicationService:
         local = podman_volumes.unit_volumes(
             listing, unit, [v for e in containers for v in e.volumes]
         )
-        if (created := {name: each.created for name, each in local.items()}) != order.created:
+        created = {name: podman_volumes.volume_identity(each) for name, each in local.items()}
+        if created != order.created:
             return OrderResult(created=created)
         if not local and order.offer.mode == "snapshot":
             return OrderResult(problem=standbys.NO_VOLUMES)
