@@ -41,6 +41,7 @@ CONNECT_TIMEOUT = 10.0
 REPLY_TIMEOUT = 60.0
 """Seconds to wait for Podman's response. Starting a container on a busy board takes 5 s."""
 MAX_ERROR_LENGTH = 500
+DISK_FULL = "no space left on device"
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
 UNUSED_HTTP_MODULES = ("chardet", "charset_normalizer", "backports.zstd", "compression.zstd")
@@ -216,6 +217,8 @@ def error_message(response: PodmanReply) -> str:
         text = response.body.decode("utf-8", "replace") or f"status {response.status}"
     if missing := MISSING_PATH_PATTERN.search(text):
         text = f"{missing[1]} does not exist on this device: create it, or use a volume"
+    elif len(text) > MAX_ERROR_LENGTH and DISK_FULL in text:  # the cause comes last
+        text = DISK_FULL
     return " ".join(text.split())[:MAX_ERROR_LENGTH]
 
 

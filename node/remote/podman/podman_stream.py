@@ -5,6 +5,7 @@ Everything else uses `node.containers.podman_api`, which reads whole responses.
 
 import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -16,7 +17,7 @@ from node.containers import podman_api
 from node.containers.podman_api import API_VERSION, HTTP_BAD_REQUEST, HTTP_NOT_FOUND
 
 CHUNK_SIZE = 16 * 1024
-ERROR_BODY_MAX = 4096  # bytes
+ERROR_BODY_MAX = 64 * 1024  # bytes
 HTTP_HEADERS_END = b"\r\n\r\n"
 
 
@@ -63,9 +64,20 @@ class PodmanStream:
         self.headers = {name.lower(): value.strip() for name, _, value in pairs}
         status = int(first.split(" ")[1])
         if status >= HTTP_BAD_REQUEST and status != HTTP_NOT_FOUND:
-            reply = podman_api.PodmanReply(status, await self.reader.read(ERROR_BODY_MAX))
+            reply = podman_api.PodmanReply(status, await self._read_error_body())
             raise RuntimeFailure(f"cannot {action}: {podman_api.error_message(reply)}")
         return status
+
+    async def _read_error_body(self) -> bytes:
+        """Read an error response. Podman sends a long one in chunks."""
+        if self.headers.get("transfer-encoding") != "chunked":
+            return await self.reader.read(ERROR_BODY_MAX)
+        body = b""
+        with suppress(ValueError, asyncio.IncompleteReadError):
+            while 0 < (size := int(await self.reader.readline(), 16)) <= ERROR_BODY_MAX - len(body):
+                body += await self.reader.readexactly(size)
+                await self.reader.readline()
+        return body
 
     async def send(self, content: bytes) -> None:
         """Send a chunk of an archive; an empty chunk ends it."""
