@@ -64,7 +64,7 @@ class DataStatus(Value, frozen=True):
     def note(self) -> str:
         """Return why the replicas' data is behind or has not moved, or ""."""
         if self.move == "failed":
-            return f"cannot move its data: {self.problem}"
+            return f"its last move failed: {self.problem}"
         if self.move == "copying" and self.target:
             return f"copying its data to {self.target}"
         if self.move == "copying":

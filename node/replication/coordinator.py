@@ -21,7 +21,7 @@ from node.failover.loop import FailoverLoop
 from node.failover.models import FailoverInput
 from node.replication import admission, records, takeover, units
 from node.replication.inputs import MoveRequest, RecordChange, UnitDecision, UnitInput
-from node.replication.machine import UnitMachine
+from node.replication.machine import CANNOT_SAVE, UnitMachine
 from node.replication.models import Unit
 from node.replication.observation import SiteObservation
 from node.replication.orders import DeleteOrder, Driver, Order, OrderResult, ReceiveOrder, SyncOffer
@@ -123,7 +123,7 @@ class DataCoordinator(Struct, kw_only=True):
         if isinstance(change, str):
             raise TemporaryError(change)
         if not self._save(inputs, change):
-            raise ConfigError("cannot save its state; is its disk full?")
+            raise ConfigError(CANNOT_SAVE)
         if inputs.record is None or self.records[unit.id].role != "copy":
             raise TemporaryError("is preparing its copy")
         self.inputs[unit.id] = replace(inputs, record=self.records[unit.id])
@@ -249,6 +249,8 @@ class DataCoordinator(Struct, kw_only=True):
                 machine.decision = result
                 break
             if not self._save(inputs, result):
+                if self._is_stored_unchanged():
+                    machine.abandon_move(inputs)
                 wait = (
                     ""
                     if inputs.record and inputs.record.role == "primary"
@@ -276,9 +278,7 @@ class DataCoordinator(Struct, kw_only=True):
         new |= {unit.id: change.record} if change.record else {}
         try:
             if new != self.records:
-                self.loop.store.write_replication(
-                    msgspec.json.encode([*new.values()]) if new else b""
-                )
+                self.loop.store.write_replication(_encode_records(new.values()))
         except StoreError as error:
             agent.emit_event("failed", "store", str(error))
             return False
@@ -287,6 +287,13 @@ class DataCoordinator(Struct, kw_only=True):
             cause = "" if change.lag is None else f"lag {change.lag:.1f}"
             self._emit_event(unit, change.event, cause)
         return True
+
+    def _is_stored_unchanged(self) -> bool:
+        """Return whether a failed write has left the old records. It may fail after its rename."""
+        try:
+            return self.loop.store.read_replication() == _encode_records(self.records.values())
+        except StoreError:
+            return False
 
     def _emit_event(self, unit: Unit, text: str, cause: str = "") -> None:
         agent = self.loop.agent
@@ -413,3 +420,7 @@ class DataCoordinator(Struct, kw_only=True):
         if is_due or essence != self._reported[0]:
             self._reported = (essence, now)
             self.loop.request_report()
+
+
+def _encode_records(unit_records: Collection[UnitRecord]) -> bytes:
+    return msgspec.json.encode([*unit_records]) if unit_records else b""

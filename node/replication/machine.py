@@ -18,6 +18,7 @@ from node.replication.lineage import Position
 from node.replication.orders import (
     DeleteOrder,
     DemoteOrder,
+    DiscardOrder,
     DivergeOrder,
     InspectOrder,
     Order,
@@ -28,13 +29,14 @@ from node.replication.orders import (
     SyncOffer,
 )
 from node.replication.primary import PrimaryRules
-from node.replication.records import Notice, UnitRecord, device_hash
+from node.replication.records import MoveFailure, Notice, UnitRecord, device_hash
 from node.replication.standby import StandbyRules
 from node.replication.standbys import UNREACHABLE, StandbySchedule
 
 TARGET_TIMEOUT = 30.0
 """Seconds after which the source of a move takes the data back from a target that is gone."""
 RETRY_DELAY, CLOCK_RECHECK_INTERVAL = 5.0, 30.0
+CANNOT_SAVE = "cannot save its state; is its disk full?"
 
 
 class UnitMachine(Struct, kw_only=True):
@@ -54,12 +56,19 @@ class UnitMachine(Struct, kw_only=True):
     _retry_at: float = 0.0
     _role: str = ""
     _role_since: float = 0.0
+    _unsaved_failure: MoveFailure | None = None
+    """A move that failed because the record could not be saved."""
 
     def step(self, inputs: UnitInput) -> RecordChange | UnitDecision:
         """Decide about the unit."""
         record = inputs.record
         self._enter(record, inputs.now)
         self.standby.observe(inputs)
+        failure, request = self._unsaved_failure, inputs.request
+        if failure and request and request.number == failure.request:
+            inputs = replace(inputs, request=replace(request, is_due=False))
+        else:
+            self._unsaved_failure = None
         if record is None:
             if inputs.settings:
                 return self.standby.step_without_data(inputs)
@@ -86,6 +95,17 @@ class UnitMachine(Struct, kw_only=True):
         result = self.standby.step(inputs, record)
         is_early = isinstance(result, RecordChange) and self.order is not None
         return replace(self.decision, order=None) if is_early else result
+
+    def abandon_move(self, inputs: UnitInput) -> None:
+        """Fail a requested move whose record cannot be saved, so that the replicas run again."""
+        request, is_source = inputs.request, self.primary or inputs.record is None
+        if not (request and request.is_due and is_source and inputs.local.is_assigned):
+            return
+        problem = f"{inputs.name(inputs.me)}: {CANNOT_SAVE}"
+        self._unsaved_failure = MoveFailure(request.number, request.target, problem)
+        self.decision = UnitDecision(wait=self.decision.wait)
+        if self.primary:
+            self.primary.move = None
 
     def has_received(self, inputs: UnitInput) -> bool:
         """Return whether the copy is the last sync of a move, and its source has not run since."""
@@ -191,6 +211,8 @@ class UnitMachine(Struct, kw_only=True):
         order: Order = DemoteOrder(snapshot)
         if snapshot and record.role != "demoting":
             order = PromoteOrder(snapshot) if record.role == "promoting" else DivergeOrder(snapshot)
+        elif snapshot and self._problem and _is_in_use_elsewhere(inputs, snapshot.position):
+            order = DiscardOrder(snapshot)  # unlike a demotion, it needs no free disk space
         decision = UnitDecision(
             stop="preparing its volumes",
             hand_to=record.peer if is_move else "",
@@ -309,7 +331,9 @@ class UnitMachine(Struct, kw_only=True):
     def status(self, inputs: UnitInput) -> DataStatus | None:
         """Return the unit's entry for the status report; None if the device has no part in it."""
         record, decision, settings = inputs.record, self.decision, inputs.settings
-        if record is None and not decision.is_waiting:
+        failure = record.failure if record and decision.move == "failed" else None
+        failure = self._unsaved_failure or failure
+        if record is None and not (decision.is_waiting or failure):
             return None
         copies: tuple[CopyStatus, ...] = ()
         problem, is_behind = "", False
@@ -320,20 +344,29 @@ class UnitMachine(Struct, kw_only=True):
                 schedule.problem(inputs, standbys, settings.copies),
             )
             is_behind = schedule.is_behind(standbys, settings, inputs.now)
-        failure = record.failure if record and decision.move == "failed" else None
+        if failure:
+            problem = "; ".join(filter(None, (failure.problem, problem)))
+        elif decision.move == "handed-over":
+            problem = self._problem
         is_copy = record is None or record.role in {"copy", "diverging"}
         return DataStatus(
             slots=inputs.unit.slots,
             role=("copy" if self.standby.copy else "none") if is_copy else "primary",
             copies=copies,
             is_behind=is_behind,
-            problem=(failure.problem if failure else problem)[:2000],
-            move=decision.move,
+            problem=problem[:2000],
+            move="failed" if failure else decision.move,
             target=inputs.name(decision.target),
             request=failure.request if failure else inputs.request.number if inputs.request else 0,
             hand_to=inputs.name(decision.hand_to),
             term=inputs.local.term or (record.term if record else 0),
         )
+
+
+def _is_in_use_elsewhere(inputs: UnitInput, position: Position) -> bool:
+    """Return whether a neighbour has started from this snapshot, and will not send it back."""
+    target = inputs.primary
+    return target is not None and target.notice.is_settled and target.notice.parent == position
 
 
 def _after_transition(inputs: UnitInput, record: UnitRecord) -> RecordChange:

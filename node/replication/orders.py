@@ -53,6 +53,12 @@ class DemoteOrder(Struct, frozen=True):
     snapshot: Snapshot | None
 
 
+class DiscardOrder(Struct, frozen=True):
+    """Delete the volumes of ``snapshot`` and the copy, after a move has succeeded."""
+
+    snapshot: Snapshot
+
+
 class DivergeOrder(Struct, frozen=True):
     """Turn the copy into diverged volumes."""
 
@@ -63,15 +69,8 @@ class DeleteOrder(Struct, frozen=True):
     """Delete the copy, if there is one."""
 
 
-Order = (
-    SendOrder
-    | ReceiveOrder
-    | InspectOrder
-    | PromoteOrder
-    | DemoteOrder
-    | DivergeOrder
-    | DeleteOrder
-)
+RoleOrder = PromoteOrder | DemoteOrder | DiscardOrder | DivergeOrder
+Order = SendOrder | ReceiveOrder | InspectOrder | RoleOrder | DeleteOrder
 
 
 class OrderResult(Struct, frozen=True, kw_only=True):

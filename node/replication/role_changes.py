@@ -1,4 +1,4 @@
-"""Turns a copy into volumes and back, by renaming folders. No step deletes data.
+"""Turns a copy into volumes and back, by renaming folders. Only `discard` deletes data.
 
 Each function can be repeated from its start after a power cut: a folder that is no longer at its
 source has been moved.
@@ -64,6 +64,15 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
             await self.volumes.remove(self.unit.deployment, volume)
         is_whole = all(self._copy_of(each.name).exists() for each in snapshot.volumes)
         await self.run(MarkJob(snapshot if is_whole else None))
+        return []
+
+    async def discard(self, snapshot: Snapshot) -> list[str]:
+        """Delete the data that a move has left here, whether or not it has become a copy."""
+        await self.run(DeleteJob())
+        existing = podman_volumes.unit_volumes(await self.volumes.listing(), self.unit)
+        for volume in (existing[each.name] for each in snapshot.volumes if each.name in existing):
+            await self.volumes.remove_users(volume)
+            await self.volumes.remove(self.unit.deployment, volume)
         return []
 
     async def diverge(self, snapshot: Snapshot) -> list[str]:

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from random import SystemRandom
-from typing import Any, assert_never
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -179,14 +179,10 @@ class ReplicationService:
             case orders.DeleteOrder():
                 await self._require(unit, jobs.DeleteJob())
                 return OrderResult()
-            case orders.PromoteOrder() | orders.DemoteOrder() | orders.DivergeOrder():
-                return await self._change_role(unit, order)
             case _:
-                assert_never(order)
+                return await self._change_role(unit, order)
 
-    async def _change_role(
-        self, unit: Unit, order: orders.PromoteOrder | orders.DemoteOrder | orders.DivergeOrder
-    ) -> OrderResult:
+    async def _change_role(self, unit: Unit, order: orders.RoleOrder) -> OrderResult:
         store, run = await self.volumes.store_folder(), partial(self._require, unit)
         changer = RoleChanger(unit=unit, volumes=self.volumes, store=store, run=run)
         try:
@@ -194,6 +190,8 @@ class ReplicationService:
                 notes = await changer.promote(order.snapshot)
             elif isinstance(order, orders.DivergeOrder):
                 notes = await changer.diverge(order.snapshot)
+            elif isinstance(order, orders.DiscardOrder):
+                notes = await changer.discard(order.snapshot)
             else:
                 notes = await changer.demote(
                     order.snapshot and replace(order.snapshot, taken_at=0.0)

@@ -132,4 +132,6 @@ def format_problems(problems: Mapping[str, str]) -> str:
 def _format_step(node: str, status: DataStatus) -> str:
     step = STEP_MESSAGES.get(status.move, "moving")
     text = step.format(node=node, target=status.target or "another device")
+    if status.move == "handed-over" and status.problem:
+        text += f", but {node} cannot clean up its volumes: {status.problem}"
     return f"{join_truncated(map(replica_of, status.slots))}: {text}"

@@ -94,6 +94,8 @@ class SimDriver:
         if isinstance(order, orders.PromoteOrder) and data.copy is not None:
             data.diverged += [data.volume] if data.volume else []
             data.volume = data.copy
+        elif isinstance(order, orders.DiscardOrder):
+            data.volume = None
         elif isinstance(order, orders.DivergeOrder):
             data.diverged += [data.copy] if data.copy else []
         elif isinstance(order, orders.DemoteOrder) and order.snapshot is None:
