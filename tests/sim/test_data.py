@@ -15,6 +15,7 @@ from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from node.replication.orders import DemoteOrder, OrderResult
 
 NODES = ("n1", "n2", "n3")
 SETTINGS = Replicate(every=10.0, failover_after=20.0, max_lag=60.0)
@@ -181,6 +182,47 @@ def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
         fault("drain", "n1@30s"), cut, failover=failover, replicate=None, until=200.0
     )
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
+
+
+@pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
+@pytest.mark.parametrize("failover", ["available", "strict"])
+@pytest.mark.parametrize("takeovers", [1, 2])
+@pytest.mark.slow
+def test_drain_follows_takeovers_that_were_given_up(failover, replicate, takeovers):
+    """Only the neighbours have counted them, so the hub's next term is no higher than theirs."""
+    simulation = simulate(
+        fault("drain", "n1@30s"), failover=failover, replicate=replicate, until=29.0
+    )
+    for name in ("n2", "n3"):
+        ownership = simulation.nodes[name].daemon.site.failover.ownership
+        ownership.raise_term(replication.SLOT, 1 + takeovers)
+    assert running(simulation.run(45.0)) in (["n2"], ["n3"])
+    assert (missing_rows(simulation.run(80.0)), diverged(simulation)) == ([], set())
+    assert len(simulation.container_runs) == 2
+
+
+@pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
+def test_drain_fails_and_the_workload_runs_if_the_device_cannot_save_its_state(replicate):
+    injected = (fault("full", "n1@31s-70s"), fault("drain", "n1@30s"))
+    simulation = simulate(*injected, replicate=replicate, until=60.0)
+    (status,) = simulation.nodes["n1"].daemon.driver.coordinator.statuses()
+    assert (running(simulation), status.move) == (["n1"], "failed")
+    assert (missing_rows(simulation.run(100.0)), diverged(simulation)) == ([], set())
+
+
+@pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
+def test_source_without_room_for_a_copy_deletes_its_data_after_the_move(replicate, monkeypatch):
+    maintain = replication.SimDriver._maintain  # noqa: SLF001 - only the volumes' disk is full
+
+    def fail_to_demote(driver, order):
+        is_demotion = isinstance(order, DemoteOrder)
+        return OrderResult(problem="the disk is full") if is_demotion else maintain(driver, order)
+
+    monkeypatch.setattr(replication.SimDriver, "_maintain", fail_to_demote)
+    simulation = simulate(fault("drain", "n1@30s"), replicate=replicate, until=70.0)
+    assert (missing_rows(simulation), diverged(simulation)) == ([], set())
+    assert simulation.environment.data.devices["n1"].volume is None
+    assert not simulation.nodes["n1"].daemon.driver.coordinator.records
 
 
 def test_shutdown_hands_the_data_to_the_standby_without_the_hub():
