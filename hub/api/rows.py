@@ -174,7 +174,9 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
-    rows = replication.with_recovery_advice(rows, view.ledger.deployments, view.statuses)
+    rows = replication.with_recovery_advice(
+        rows, view.ledger.deployments, view.statuses, view.connectivity
+    )
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 
