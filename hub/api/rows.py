@@ -174,9 +174,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
-    rows = replication.with_recovery_advice(
-        rows, view.ledger.deployments, view.statuses, view.connectivity
-    )
+    rows = replication.with_recovery_advice(rows, view.ledger.deployments, view.statuses)
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 

@@ -10,7 +10,6 @@ from edge.documents import Deployment
 from edge.names import NodeName, Slot
 from edge.replicated_data import DeviceData, ReplicatedUnit
 from hub.fleet.devices import DeviceStatus
-from hub.fleet.neighbours import Connectivity
 
 
 def replicated_units(
@@ -46,7 +45,6 @@ def with_recovery_advice(
     rows: list[ReplicaRow],
     deployments: Mapping[str, Deployment],
     devices: Mapping[NodeName, DeviceStatus],
-    links: Mapping[NodeName, Connectivity],
 ) -> list[ReplicaRow]:
     """Add the command that starts a replica whose original data is on an offline device."""
     stranded = [
@@ -55,8 +53,6 @@ def with_recovery_advice(
     if not stranded:
         return rows
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
-    dead = {name for name, link in links.items() if link.state == "dead"}  # even if connected
-    holders = [replace(e, is_reporting=False) if e.name in dead else e for e in holders]
     advice = replicated_data.recovery_advice(deployments, holders)
     rows = list(rows)
     for at in stranded:

@@ -26,15 +26,13 @@ def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHo
     deployment = fleet.ledger.deployments.get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
     unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
-    rows = fleet.hub.nodes()
-    dead = {row.name for row in rows if row.state == "dead"}  # its connection may still be open
-    views = device_rows.scheduler_views(rows, fleet.ledger)
+    views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)
     sites = {view.site for view in views if view.name == node}
     return tuple(
         DataHolder(
             node=view.name,
             is_primary=data.role == "primary",
-            is_online=view.reporting and view.name not in dead,
+            is_online=view.reporting,
             slots=data.slots,
         )
         for view in views
