@@ -21,6 +21,7 @@ echo disk_kib $(du -xsck {folders} 2>/dev/null | awk 'END {{ print $1 }}')
 echo files $(find {folders} -xdev 2>/dev/null | wc -l)
 """
 # The application's own images are few, and a device keeps each for an hour after its last use.
+# A device also creates one empty image when a volume is first copied out, as after a takeover.
 DEVICE_SCRIPT = """
 set -e
 rules=$(nft list ruleset)
@@ -32,7 +33,7 @@ echo duplicate_containers $(($(echo $slots | wc -w) - $(echo "$slots" | sort -u 
 volumes=$(podman volume ls -q)
 echo volumes $(echo $volumes | wc -w)
 images=$(podman images --format '{{.Repository}}')
-echo images $(echo "$images" | grep -v /soak/ | wc -w)
+echo images $(echo "$images" | grep -v /soak/ | grep -vx localhost/tutti-empty | wc -w)
 """
 
 
