@@ -108,7 +108,7 @@ class UnitMachine(Struct, kw_only=True):
             self.primary.move = None
 
     def has_received(self, inputs: UnitInput) -> bool:
-        """Return whether the copy is the last sync of a move, and its source has not run since."""
+        """Return whether the copy is the last sync of a move, and its source is stopped."""
         record, copy, source = inputs.record, self.standby.copy, inputs.primary
         if record is None or copy is None:
             return False
