@@ -304,12 +304,14 @@ class UnitMachine(Struct, kw_only=True):
         if record.role in {"copy", "demoting"}:
             copy = copy if record.role == "copy" else record.snapshot
             notice = replace(notice, declined=record.declined)
-            return (
-                replace(
-                    notice, role="copy", generation=copy.lineage.generation, position=copy.position
-                )
-                if copy
-                else notice
+            if copy is None:
+                return notice
+            return replace(
+                notice,
+                role="copy",
+                generation=copy.lineage.generation,
+                position=copy.position,
+                is_damaged=copy.is_damaged,
             )
         lineage, is_released = record.lineage, record.role == "released"
         return replace(

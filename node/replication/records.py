@@ -85,6 +85,8 @@ class Notice(Struct, frozen=True, array_like=True):
     has_failed: bool = False
     """Whether a primary has failed to send its data to the device that waits for it."""
     may_return: bool = False
+    is_damaged: bool = False
+    """Whether something other than a sync has changed the copy's files."""
 
     @property
     def rank(self) -> tuple[int, int, int]:

@@ -1,8 +1,8 @@
 """The rules for a device that has a copy of a unit, or nothing although its replicas are there.
 
 A copy becomes the original in three ways: its source has released the data to this device, an
-operator promotes it, or the original has been lost for ``failover_after`` and no reachable copy is
-newer. In the last case it must not lack more than ``max_lag``.
+operator promotes it, or the original has been lost for ``failover_after`` and no intact, reachable
+copy is newer. In the last case it must not lack more than ``max_lag``.
 """
 
 from msgspec import Struct
@@ -145,6 +145,7 @@ class StandbyRules(Struct, kw_only=True):
             and (
                 not each.is_present
                 or each.notice.role != "copy"
+                or each.notice.is_damaged
                 or (each.notice.rank, each.device) < own
             )
             for each in inputs.peers

@@ -33,4 +33,5 @@ def takeover_candidates(
                     return (device,) if is_going else None
     if inputs.now < takeover_at:
         return None
-    return tuple(each for each in usable if notices[each].role in {"copy", "released"})
+    holders = (each for each in usable if notices[each].role in {"copy", "released"})
+    return tuple(sorted(holders, key=lambda device: notices[device].is_damaged))

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from edge.model import Volume
 from edge.model.replication import Replicate
@@ -110,6 +111,22 @@ def test_nothing_starts_from_a_copy_that_was_deleted_from_the_disk():
     disk = simulation.environment.data.devices[standby(simulation)]
     disk.copy = disk.snapshot = None
     assert running(simulation.run(150.0)) == []
+
+
+def damage_copy(simulation, node):
+    disk = simulation.environment.data.devices[node]
+    disk.copy, disk.snapshot = disk.copy[:1], replace(disk.snapshot, is_damaged=True)
+
+
+@pytest.mark.parametrize("failover", ["available", "strict"])
+@pytest.mark.parametrize("damaged", ["n2", "n3"])
+def test_intact_copy_takes_over_if_the_other_one_is_damaged(failover, damaged):
+    settings = replace(SETTINGS, copies=2)
+    simulation = simulate(fault("kill", "n1@50s"), failover=failover, replicate=settings, until=55)
+    damage_copy(simulation, damaged)
+    simulation.run(120.0)
+    oldest_loss = min(missing_rows(simulation))  # raises unless one replica runs
+    assert oldest_loss >= 50 - settings.every - 2
 
 
 def test_standby_that_stays_away_is_replaced():

@@ -88,7 +88,9 @@ class SimDriver:
         data = self.data
         is_running = any(each.slot == SLOT for each in self.context.containers.running.values())
         if isinstance(order, orders.InspectOrder):
-            return OrderResult(snapshot=data.snapshot, taken_at=self.local_time(data.taken_at))
+            is_damaged = data.snapshot is not None and data.snapshot.is_damaged
+            taken_at = None if is_damaged else self.local_time(data.taken_at)
+            return OrderResult(snapshot=data.snapshot, taken_at=taken_at)
         if is_running and isinstance(order, orders.PromoteOrder | orders.DemoteOrder):
             return OrderResult(problem="a container is using the volume")
         if isinstance(order, orders.PromoteOrder) and data.copy is not None:
