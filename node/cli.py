@@ -109,6 +109,7 @@ def parser() -> argparse.ArgumentParser:
     promote = commands.choices["promote"]
     promote.add_argument("volume", metavar="DEPLOYMENT/VOLUME", help="a volume of the workload")
     promote.add_argument("--empty", action="store_true", help="start even without a copy")
+    promote.add_argument("--allow-damaged", action="store_true", help="accept a damaged copy")
     bundle = commands.choices["import"]
     bundle.add_argument("folder", type=Path, metavar="DIR", help="folder from `bundle export`")
     text = "seconds to follow the rollout (default 1800)"
@@ -355,7 +356,10 @@ def _leave(options: argparse.Namespace, config: Settings) -> int:
 def _promote(options: argparse.Namespace, config: Settings) -> int:
     from node import promote_command
 
-    print(promote_command.promote(config.run, options.volume, allow_empty=options.empty))
+    outcome = promote_command.promote(
+        config.run, options.volume, allow_empty=options.empty, allow_damaged=options.allow_damaged
+    )
+    print(outcome)
     return 0
 
 

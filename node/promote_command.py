@@ -16,13 +16,15 @@ from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 REPLY_TIMEOUT, POLL_INTERVAL = 30.0, 0.1
 
 
-def promote(run: Path, name: str, *, allow_empty: bool) -> str:
+def promote(run: Path, name: str, *, allow_empty: bool, allow_damaged: bool) -> str:
     """Ask the daemon to promote ``DEPLOYMENT/VOLUME``; return its answer, or raise."""
     deployment, _, volume = name.partition("/")
     if not (names.is_name(deployment) and names.is_name(volume)):
         raise ConfigError(f"invalid volume {name!r}: write DEPLOYMENT/VOLUME")
     pid = status.daemon_pid(run)
-    request = PromoteVolumeRequest(deployment=deployment, volume=volume, allow_empty=allow_empty)
+    request = PromoteVolumeRequest(
+        deployment=deployment, volume=volume, allow_empty=allow_empty, allow_damaged=allow_damaged
+    )
     files.remove(run / PROMOTE_REPLY_FILE)
     files.write(run / PROMOTE_REQUEST_FILE, msgspec.json.encode(request))
     try:

@@ -116,6 +116,8 @@ class PromoteVolumeRequest(VolumeRequest, frozen=True):
     """Whether the workload may start with empty volumes if the device has no data for it."""
     slots: Annotated[tuple[SlotName, ...], Meta(max_length=MAX_UNIT_REPLICAS)] = ()
     """The replicas that used the data, which a device does not know while they are stopped."""
+    allow_damaged: bool = False
+    """Whether the workload may start from a copy whose files were changed after the last sync."""
 
 
 class ImageRequest(Value, frozen=True):
@@ -147,6 +149,8 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """For a copy: the seconds since its snapshot; None if it is incomplete, or that is unknown."""
     is_incomplete: bool = False
     """Whether a copy's first sync has not finished, so that it cannot be promoted."""
+    is_damaged: bool = False
+    """Whether the last check found that a copy's files were changed after its last sync."""
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):

@@ -29,7 +29,7 @@ class Copies(Protocol):
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""
 
-    def promote(self, request: PromoteVolumeRequest) -> str:
+    async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; return a line for the user."""
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:

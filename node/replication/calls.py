@@ -10,10 +10,11 @@ import msgspec
 from edge import files
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, VolumeRequest
+from node.replication.machine import UnitMachine
 from node.replication.service import ReplicationService
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
-DELETE_TIMEOUT, POLL_INTERVAL = 50.0, 0.1
+DELETE_TIMEOUT, INSPECT_TIMEOUT, POLL_INTERVAL = 50.0, 25.0, 0.1
 
 
 class CopyCommands:
@@ -44,6 +45,7 @@ class CopyCommands:
                     is_copy=True,
                     age=age,
                     is_incomplete=rules.copy is None,
+                    is_damaged=rules.copy is not None and rules.copy.is_damaged,
                 )
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
@@ -52,16 +54,15 @@ class CopyCommands:
             return False
         inputs = self._coordinator.find_unit(volume.deployment, volume.volume)
         machine = self._coordinator.machines[inputs.unit.id] if inputs else None
-        with suppress(TimeoutError):
-            async with asyncio.timeout(DELETE_TIMEOUT):
-                while machine and machine.order is not None:  # noqa: ASYNC110 - it has no event
-                    await asyncio.sleep(POLL_INTERVAL)
+        await _wait_until_idle(machine, DELETE_TIMEOUT)
         if machine and (machine.order or machine.standby.copy):
             raise ConfigError(f"cannot remove {volume.title} yet; see `edgectl volumes`")
         return True
 
-    def promote(self, request: PromoteVolumeRequest) -> str:
+    async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version the original; return a line for the user."""
+        machine = self._coordinator.inspect_copy(request.deployment, request.volume)
+        await _wait_until_idle(machine, INSPECT_TIMEOUT)
         return self._coordinator.promote(request)
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
@@ -72,11 +73,20 @@ class CopyCommands:
         with suppress(EdgeError, msgspec.MsgspecError):
             content = files.read(run / PROMOTE_REQUEST_FILE, at_most=4096) or b""
             files.remove(run / PROMOTE_REQUEST_FILE)
-            try:
-                reply = (
-                    True,
-                    self.promote(msgspec.json.decode(content, type=PromoteVolumeRequest)),
-                )
-            except ConfigError as error:
-                reply = (False, str(error))
-            files.write(run / PROMOTE_REPLY_FILE, msgspec.json.encode(reply))
+            request = msgspec.json.decode(content, type=PromoteVolumeRequest)
+            self._service.spawn(self._promote_and_reply(request, run / PROMOTE_REPLY_FILE))
+
+    async def _promote_and_reply(self, request: PromoteVolumeRequest, reply_file: Path) -> None:
+        try:
+            reply = (True, await self.promote(request))
+        except ConfigError as error:
+            reply = (False, str(error))
+        files.write(reply_file, msgspec.json.encode(reply))
+
+
+async def _wait_until_idle(machine: UnitMachine | None, seconds: float) -> None:
+    """Wait until a unit has no order in progress, or the time is up."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            while machine and machine.order is not None:  # noqa: ASYNC110 - it has no event
+                await asyncio.sleep(POLL_INTERVAL)

@@ -24,7 +24,15 @@ from node.replication.inputs import MoveRequest, RecordChange, UnitDecision, Uni
 from node.replication.machine import CANNOT_SAVE, UnitMachine
 from node.replication.models import Unit
 from node.replication.observation import SiteObservation
-from node.replication.orders import DeleteOrder, Driver, Order, OrderResult, ReceiveOrder, SyncOffer
+from node.replication.orders import (
+    DeleteOrder,
+    Driver,
+    InspectOrder,
+    Order,
+    OrderResult,
+    ReceiveOrder,
+    SyncOffer,
+)
 from node.replication.records import UnitRecord
 from node.replication.standby import StandbyRules
 from node.replication.units import UnitSpec
@@ -129,6 +137,18 @@ class DataCoordinator(Struct, kw_only=True):
         self.inputs[unit.id] = replace(inputs, record=self.records[unit.id])
         self._start(machine, unit, ReceiveOrder(offer, connection))
 
+    def inspect_copy(self, deployment: str, volume: str) -> UnitMachine | None:
+        """Check the files of a copy whose original is lost; return its machine, if there is one."""
+        inputs = self.find_unit(deployment, volume)
+        if inputs is None or inputs.record is None or inputs.record.role != "copy":
+            return None
+        machine = self.machines[inputs.unit.id]
+        if machine.standby.lost_at is None:
+            return None
+        if machine.order is None:
+            self._start(machine, inputs.unit, InspectOrder())
+        return machine
+
     def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version of a volume the original; raise `ConfigError` if it cannot."""
         deployment, volume = request.deployment, request.volume
@@ -136,7 +156,7 @@ class DataCoordinator(Struct, kw_only=True):
         if inputs is None:
             problem = f"cannot promote {deployment}/{volume}"
             raise ConfigError(f"{problem}: no replicated workload at this site uses it now")
-        change = self.machines[inputs.unit.id].promote(inputs, allow_empty=request.allow_empty)
+        change = self.machines[inputs.unit.id].promote(inputs, request)
         if not self._save(inputs, change):
             raise ConfigError(
                 f"cannot promote {inputs.volume_name}: the device cannot save its state"

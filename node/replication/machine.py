@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from edge.errors import ConfigError
 from edge.model.replication import CopyStatus, DataStatus
+from edge.remote.bodies import PromoteVolumeRequest
 from edge.text_utils import join_truncated
 from node.replication import primary, standby
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
@@ -255,7 +256,7 @@ class UnitMachine(Struct, kw_only=True):
         text = f"the copy has writes that {inputs.name(sender)} lacks, so it is kept as diverged"
         return RecordChange(UnitRecord(unit=copy.unit, role="diverging", snapshot=copy), text)
 
-    def promote(self, inputs: UnitInput, *, allow_empty: bool) -> RecordChange:
+    def promote(self, inputs: UnitInput, request: PromoteVolumeRequest) -> RecordChange:
         """Return the change for an operator's promotion; raise `ConfigError` if it is refused."""
         record, rival, copy = inputs.record, inputs.primary, self.standby.copy
         problem = f"cannot promote {inputs.volume_name}"
@@ -269,6 +270,12 @@ class UnitMachine(Struct, kw_only=True):
             )
         if record and (record.role != "copy" or self.order or not self.is_inspected):
             raise ConfigError(f"{problem}: the device is working on that data; try again shortly")
+        if record and copy and copy.is_damaged:
+            if not request.allow_damaged:
+                advice = "restore a backup, or use --allow-damaged to start from it anyway"
+                raise ConfigError(f"{problem}: the copy {standby.DAMAGED}; {advice}")
+            text = "an operator promoted a damaged copy; files may be missing or changed"
+            return RecordChange(standby.promotion(inputs, record, copy), text)
         if record and copy:
             lag = self.standby.lag(inputs.now)
             lacks = (
@@ -278,11 +285,11 @@ class UnitMachine(Struct, kw_only=True):
                 standby.promotion(inputs, record, copy), f"an operator promoted a copy{lacks}"
             )
             return replace(change, lag=lag) if lacks else change
-        if not (allow_empty or inputs.local.has_volumes):
+        if not (request.allow_empty or inputs.local.has_volumes):
             raise ConfigError(
                 f"{problem}: the device has no complete copy; --empty starts without data"
             )
-        if inputs.local.missing_volumes and not allow_empty:
+        if inputs.local.missing_volumes and not request.allow_empty:
             missing = join_truncated(inputs.local.missing_volumes)
             advice = "restore that too, or use --empty to start without it"
             raise ConfigError(f"{problem}: the device lacks volume {missing}; {advice}")

@@ -72,7 +72,7 @@ class ReplicationService:
         return self.volumes.stored()
 
     def start(self, unit: Unit, order: Order) -> None:
-        self._spawn(self._run_order(unit, order))
+        self.spawn(self._run_order(unit, order))
 
     def cancel(self, unit: Unit) -> None:
         for each in self._sockets.get(unit.id, ()):
@@ -83,7 +83,7 @@ class ReplicationService:
         """Handle a neighbour's connection; the caller closes its own descriptor."""
         if self._handshakes < MAX_HANDSHAKES:
             self._handshakes += 1
-            self._spawn(self._admit(socket.socket(fileno=os.dup(descriptor))))
+            self.spawn(self._admit(socket.socket(fileno=os.dup(descriptor))))
 
     @asynccontextmanager
     async def snapshot(self, folder: Path, slots: Iterable[str]) -> AsyncIterator[Path]:
@@ -105,14 +105,15 @@ class ReplicationService:
             yield store / name / jobs.DATA_FOLDER / "volume"
         finally:
             self._note_pause(slots, False)  # noqa: FBT003 - as the callback
-            self._spawn(
+            self.spawn(
                 self._delete_backup(JobRequest(store=str(store), name=name, job=jobs.DeleteJob()))
             )
 
     async def _delete_backup(self, request: JobRequest) -> None:
         await self._process.run(request)
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run work in the background; an exception becomes an event."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._end_task)

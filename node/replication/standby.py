@@ -25,6 +25,7 @@ SHUTDOWN_GRACE = 600.0
 """Seconds for which a device that was shut down cleanly is expected back."""
 UNUSED_COPY_DELAY = 2.0
 """Seconds after a sync in which a copy stays, because the sender's gossip may lag."""
+DAMAGED = "is damaged, because its files were changed after the last sync"
 
 
 class StandbyRules(Struct, kw_only=True):
@@ -200,7 +201,7 @@ class StandbyRules(Struct, kw_only=True):
                 return f"{holder} is lost; to start from the volumes here: {promote}"
             return f"no reachable device has its data; to start without it: {promote} --empty"
         if self.copy.is_damaged:
-            state = "is damaged, because its files were changed after the last sync"
+            state, promote = DAMAGED, f"{promote} --allow-damaged"
         elif self.taken_at is None:
             state = "is of unknown age"
         else:

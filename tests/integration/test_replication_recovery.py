@@ -101,12 +101,33 @@ def test_damaged_copy_starts_only_when_it_is_promoted(lab: Lab) -> None:
     copied.unlink()
     wait(lambda: "damaged" in lab.edgectl("ps", "harmed").stdout, "the reason", within=120)
     assert not any(row["healthy"] for row in lab.rows("ps", "harmed"))
-    lab.edgectl("volumes", "promote", f"harmed/left@{standby}", "--yes")
+    assert any(row["is_damaged"] for row in lab.rows("volumes", "--on", standby)["volumes"])
+    lab.edgectl("volumes", "promote", f"harmed/left@{standby}", "--yes", "--allow-damaged")
     lab.lab("boot", node)
     kept = volumes_folder(lab, node) / "tutti-harmed_left-diverged-1" / "_data" / "harmed"
     wait(kept.exists, "the old original", within=120)
     assert lab.edgectl("exec", "harmed/web", "--", "cat", "/right/f").stdout == "R\n"
     lab.edgectl("delete", "harmed")
+
+
+def test_promote_checks_the_copy_before_a_takeover_is_due(lab: Lab) -> None:
+    node, standby, _ = deploy(lab, "early")
+    copied = write_until_copied(lab, "early", standby)
+    lab.lab("kill", node)
+    copied.unlink()
+
+    def promote_on_device(*options: str):
+        command = ("edge-node", "promote", "early/left", *options)
+        return lab.edgectl("lab", "exec", "--name", lab.name, standby, "--", *command, code=None)
+
+    wait(lambda: "--allow-damaged" in promote_on_device().stderr, "the refusal", within=60)
+    remote = lab.edgectl("volumes", "promote", f"early/left@{standby}", "--yes", code=1)
+    assert "--allow-damaged" in remote.stderr
+    assert not promote_on_device("--allow-damaged").returncode
+    wait(lambda: standbys(lab, "early") - {standby}, "a copy of the promoted data", within=120)
+    lab.lab("boot", node)
+    wait(lambda: "diverged" in lab.edgectl("volumes", "--on", node, code=None).stdout, "old data")
+    lab.edgectl("delete", "early")
 
 
 def test_ps_says_why_there_is_no_copy_and_a_stopped_workload_gets_one(lab: Lab) -> None:

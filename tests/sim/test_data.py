@@ -5,6 +5,7 @@ import re
 import pytest
 from msgspec.structs import replace
 
+from edge.errors import ConfigError
 from edge.model import Volume
 from edge.model.replication import Replicate
 from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
@@ -58,9 +59,9 @@ def standby(simulation):
     return name
 
 
-def promote(simulation, node, *, allow_empty=False):
+def promote(simulation, node, **options):
     daemon = simulation.nodes[node].daemon
-    request = PromoteVolumeRequest(deployment="db", volume="data", allow_empty=allow_empty)
+    request = PromoteVolumeRequest(deployment="db", volume="data", **options)
     daemon.driver.coordinator.promote(request)
     daemon.wake()
     return simulation.run(simulation.kernel.now + 20)
@@ -127,6 +128,15 @@ def test_intact_copy_takes_over_if_the_other_one_is_damaged(failover, damaged):
     simulation.run(120.0)
     oldest_loss = min(missing_rows(simulation))  # raises unless one replica runs
     assert oldest_loss >= 50 - settings.every - 2
+
+
+def test_damaged_copy_is_promoted_only_on_request():
+    simulation = simulate(fault("kill", "n1@50s"), until=55.0)
+    damage_copy(simulation, copy := standby(simulation))
+    assert running(simulation.run(120.0)) == []
+    with pytest.raises(ConfigError, match="--allow-damaged"):
+        promote(simulation, copy, allow_empty=True)
+    assert running(promote(simulation, copy, allow_damaged=True)) == [copy]
 
 
 def test_standby_that_stays_away_is_replaced():

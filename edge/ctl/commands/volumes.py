@@ -101,11 +101,20 @@ def restore(opts: GlobalOptions, file: str, name: str, *, merge: bool) -> None:
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
 @click.option("--empty", is_flag=True, help="Start with empty volumes if the device has no copy.")
+@click.option(
+    "--allow-damaged", is_flag=True, help="Accept a copy whose files changed after its last sync."
+)
 @click.option("--timeout", type=DURATION_PARAM, help="How long to wait for the replica.")
 @click.option("--yes", is_flag=True, help="Skip confirmation.")
 @global_options
-def promote(
-    opts: GlobalOptions, name: str, *, empty: bool, timeout: float | None, yes: bool
+def promote(  # noqa: PLR0913 - one for each option
+    opts: GlobalOptions,
+    name: str,
+    *,
+    empty: bool,
+    allow_damaged: bool,
+    timeout: float | None,
+    yes: bool,
 ) -> None:
     """Start a replicated workload from one device's copy, however old the copy is.
 
@@ -119,7 +128,10 @@ def promote(
     if not node:
         raise click.UsageError(f"name the device too: {wanted.reference}@NODE")
     request = PromoteVolumeRequest(
-        deployment=wanted.deployment, volume=wanted.volume, allow_empty=empty
+        deployment=wanted.deployment,
+        volume=wanted.volume,
+        allow_empty=empty,
+        allow_damaged=allow_damaged,
     )
     with open_fleet(opts.context) as fleet:
         prepared = volumes_promote.prepare_promotion(fleet, request, node)

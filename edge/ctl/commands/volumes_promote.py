@@ -98,6 +98,8 @@ def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: s
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {listing.unheard[node]}")
     rows = volumes.rows_for_volume(listing.volumes, request)
     for row in rows:
+        if row.is_damaged:
+            return f"the copy on {node} is damaged: its files were changed after the last sync"
         if row.is_copy and row.age is not None:
             age = units.format_duration(row.age)
             return f"the copy on {node} is {age} old; it lacks everything written since then"

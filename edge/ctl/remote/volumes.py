@@ -48,6 +48,8 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     """Seconds since a copy's snapshot; None if that is unknown, and for other volumes."""
     is_incomplete: bool = False
     """Whether a copy's first sync has not finished."""
+    is_damaged: bool = False
+    """Whether the last check found that a copy's files were changed after its last sync."""
 
     @property
     def is_copy(self) -> bool:
@@ -157,6 +159,7 @@ def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
         scope=ledger.owner(f"deployment/{volume.deployment}") or "",
         age=volume.age,
         is_incomplete=volume.is_incomplete,
+        is_damaged=volume.is_damaged,
     )
 
 
@@ -236,6 +239,8 @@ def format_volumes(listing: FleetVolumes) -> str:
 
 
 def _format_age(row: VolumeRow) -> str:
+    if row.is_damaged:
+        return "damaged"
     if row.age is None:
         return "incomplete" if row.is_incomplete else "unknown" if row.is_copy else ""
     return tables.format_age(1.0, 1.0 + row.age)  # a time of 0 would mean "never"

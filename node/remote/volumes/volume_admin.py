@@ -65,9 +65,8 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
 async def promote_volume(call: RemoteCall, stream: CallStream) -> None:
     """Make this device's version of a replicated volume the original."""
     assert call.context.copies is not None  # noqa: S101 - the daemon provides it
-    await stream.send(
-        call.context.copies().promote(call.decode_body(PromoteVolumeRequest)).encode()
-    )
+    outcome = await call.context.copies().promote(call.decode_body(PromoteVolumeRequest))
+    await stream.send(outcome.encode())
 
 
 async def remove_volume(call: RemoteCall, _stream: CallStream) -> None:
