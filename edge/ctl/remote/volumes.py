@@ -224,8 +224,7 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
 
 
 def format_volume_size(row: VolumeRow) -> str:
-    text = "unknown" if row.size is None else units.format_exact_size(row.size)
-    return f"{text}B" if text.isdecimal() else text
+    return "unknown" if row.size is None else units.format_size(row.size)
 
 
 def format_volumes(listing: FleetVolumes) -> str:
