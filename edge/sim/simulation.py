@@ -26,7 +26,8 @@ BOOT_JITTER_SECONDS = 1.0
 INVARIANT_CHECK_INTERVAL = 10.0
 
 
-@dataclass(slots=True)
+# The generated repr would expand every shared object, which takes minutes in a failed test.
+@dataclass(slots=True, repr=False)
 class Simulation:
     """A running scenario, with all its simulated parts."""
 
