@@ -48,6 +48,8 @@ class DataStatus(Value, frozen=True):
     """For the original of a replicated workload: its standbys."""
     is_behind: bool = False
     """For the original: whether a required copy is missing or older than ``max_lag``."""
+    is_damaged: bool = False
+    """For a copy: whether its files were changed after the last sync."""
     problem: Text = ""
     """Why the last sync or the move failed, or ""."""
     move: MoveState = ""

@@ -11,10 +11,13 @@ from edge import files
 from edge.errors import ConfigError, EdgeError
 from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, VolumeRequest
 from node.replication.machine import UnitMachine
+from node.replication.orders import InspectOrder
 from node.replication.service import ReplicationService
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
 
 DELETE_TIMEOUT, INSPECT_TIMEOUT, POLL_INTERVAL = 50.0, 25.0, 0.1
+SLOW_CHECK_LIFETIME = 600.0
+"""Seconds for which another attempt to promote uses a check that outlasted the first attempt."""
 
 
 class CopyCommands:
@@ -22,6 +25,8 @@ class CopyCommands:
 
     def __init__(self, service: ReplicationService) -> None:
         self._service, self._coordinator = service, service.coordinator
+        self._slow_check: tuple[UnitMachine | None, float] = (None, 0.0)
+        """The unit whose check outlasted the last promotion, and until when that check counts."""
 
     def list_copies(self) -> Iterator[ListedVolume]:
         """Yield each volume of this device's copies."""
@@ -61,9 +66,16 @@ class CopyCommands:
 
     async def promote(self, request: PromoteVolumeRequest) -> str:
         """Make this device's version the original; return a line for the user."""
-        machine = self._coordinator.inspect_copy(request.deployment, request.volume)
+        coordinator = self._coordinator
+        inputs = coordinator.find_unit(request.deployment, request.volume)
+        machine, expires_at = self._slow_check
+        is_same = inputs is not None and coordinator.machines[inputs.unit.id] is machine
+        if not is_same or coordinator.loop.clock() >= expires_at:
+            machine = coordinator.inspect_copy(request.deployment, request.volume)
         await _wait_until_idle(machine, INSPECT_TIMEOUT)
-        return self._coordinator.promote(request)
+        slow = machine if machine and isinstance(machine.order, InspectOrder) else None
+        self._slow_check = (slow, coordinator.loop.clock() + SLOW_CHECK_LIFETIME)
+        return coordinator.promote(request)
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         return self._service.snapshot(folder, slots)

@@ -268,6 +268,9 @@ class UnitMachine(Struct, kw_only=True):
             return RecordChange(
                 primary.with_highest_generation(inputs, new), "an operator promoted the data here"
             )
+        if record and record.role == "copy" and self._problem and not self.order:
+            why = f"the device cannot check its copy: {self._problem}"
+            raise ConfigError(f"{problem}: {why}; fix that, or use another copy or a backup")
         if record and (record.role != "copy" or self.order or not self.is_inspected):
             raise ConfigError(f"{problem}: the device is working on that data; try again shortly")
         if record and copy and copy.is_damaged:
@@ -363,6 +366,7 @@ class UnitMachine(Struct, kw_only=True):
             role=("copy" if self.standby.copy else "none") if is_copy else "primary",
             copies=copies,
             is_behind=is_behind,
+            is_damaged=self.standby.copy is not None and self.standby.copy.is_damaged,
             problem=problem[:2000],
             move="failed" if failure else decision.move,
             target=inputs.name(decision.target),

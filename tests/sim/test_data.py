@@ -1,6 +1,8 @@
 """Replicated and moving data in simulated sites: what starts where, and with which rows."""
 
+import asyncio
 import re
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -17,6 +19,7 @@ from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
+from node.replication import calls
 from node.replication.orders import DemoteOrder, OrderResult
 
 NODES = ("n1", "n2", "n3")
@@ -134,9 +137,39 @@ def test_damaged_copy_is_promoted_only_on_request():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
     damage_copy(simulation, copy := standby(simulation))
     assert running(simulation.run(120.0)) == []
+    (status,) = simulation.nodes[copy].daemon.driver.coordinator.statuses()
+    assert status.is_damaged
     with pytest.raises(ConfigError, match="--allow-damaged"):
         promote(simulation, copy, allow_empty=True)
     assert running(promote(simulation, copy, allow_damaged=True)) == [copy]
+
+
+def test_copy_that_cannot_be_checked_is_not_promoted(monkeypatch):
+    simulation = simulate(fault("kill", "n1@50s"), until=62.0)
+    coordinator = simulation.nodes[copy := standby(simulation)].daemon.driver.coordinator
+    with monkeypatch.context() as patch:
+        patch.setattr(replication.SimDriver, "_maintain", lambda *_: OrderResult(problem="EIO"))
+        assert coordinator.inspect_copy("db", "data")
+        simulation.run(64.0)
+        with pytest.raises(ConfigError, match="EIO"):
+            promote(simulation, copy)
+    coordinator.inspect_copy("db", "data")
+    assert running(promote(simulation.run(66.0), copy)) == [copy]
+
+
+def test_second_promotion_uses_a_check_that_outlasted_the_first(monkeypatch):
+    monkeypatch.setattr(calls, "INSPECT_TIMEOUT", 0.0)
+    settings = replace(SETTINGS, failover_after=600.0)
+    simulation = simulate(fault("kill", "n1@50s"), replicate=settings, until=62.0)
+    daemon = simulation.nodes[copy := standby(simulation)].daemon
+    commands = calls.CopyCommands(SimpleNamespace(coordinator=daemon.driver.coordinator))
+    request = PromoteVolumeRequest(deployment="db", volume="data")
+    with pytest.raises(ConfigError, match="try again"):
+        asyncio.run(commands.promote(request))
+    simulation.run(70.0)
+    asyncio.run(commands.promote(request))
+    daemon.wake()
+    assert running(simulation.run(90.0)) == [copy]
 
 
 def test_standby_that_stays_away_is_replaced():

@@ -99,7 +99,11 @@ def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: s
     rows = volumes.rows_for_volume(listing.volumes, request)
     for row in rows:
         if row.is_damaged:
-            return f"the copy on {node} is damaged: its files were changed after the last sync"
+            damage = f"the copy on {node} is damaged: its files were changed after the last sync"
+            if request.allow_damaged:
+                return damage
+            advice = "restore a backup, or use --allow-damaged to start from it anyway"
+            raise CommandExit(ExitCode.FAILURE, f"{problem}: {damage}; {advice}")
         if row.is_copy and row.age is not None:
             age = units.format_duration(row.age)
             return f"the copy on {node} is {age} old; it lacks everything written since then"

@@ -312,6 +312,15 @@ def test_a_complete_copy_of_unknown_age_can_be_promoted(site):
     assert site.run("volumes promote shop/data@n2 --yes") == 0
 
 
+def test_a_copy_known_to_be_damaged_is_refused_before_the_prompt(site):
+    site.deploy(db(replicate=Replicate()))
+    site.listed["n2"] = [{**COPY, "is_damaged": True}]
+    assert (site.run("volumes promote shop/data@n2"), site.calls) == (1, [])
+    assert "--allow-damaged" in site.err
+    assert site.run("volumes promote shop/data@n2 --yes --allow-damaged --timeout 1s") == 7
+    assert [call[2].allow_damaged for call in site.calls] == [True]
+
+
 def test_drain_names_the_data_of_a_stopped_workload(site):
     site.deploy(db())
     assert not site.hub.submit(builders.deployment("shop", 2, workloads=(db(replicas=0),)))
