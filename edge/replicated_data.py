@@ -156,7 +156,7 @@ def recovery_advice(
 ) -> dict[str, str]:
     """Return how to start each replica whose replicated or moved data is on an offline device."""
     lost: dict[str, DeviceData] = {}
-    copies: dict[str, str] = {}
+    copies: dict[str, list[tuple[bool, str]]] = {}
     online: set[str] = set()
     for device in devices:
         for status in device.data:
@@ -166,7 +166,7 @@ def recovery_advice(
                 elif status.role == "primary":
                     online.add(slot)
                 elif status.role == "copy" and device.is_reporting:
-                    copies.setdefault(slot, device.name)
+                    copies.setdefault(slot, []).append((status.is_damaged, device.name))
     return {
         slot: _describe_recovery(deployments[deployment_of(slot)], slot, e.name, copies.get(slot))
         for slot, e in lost.items()
@@ -174,15 +174,24 @@ def recovery_advice(
     }
 
 
-def _describe_recovery(deployment: Deployment, slot: str, lost: str, standby: str | None) -> str:
+def _describe_recovery(
+    deployment: Deployment, slot: str, lost: str, copies: Sequence[tuple[bool, str]] | None
+) -> str:
+    """Describe the best option. ``copies`` has whether each copy is damaged, and its device."""
+    is_damaged, standby = min(copies) if copies else (False, "")
     own = (each for each in deployment.workloads if each.name == workload_of(slot))
     volume = min((name for each in own for name in volumes.named_volumes(each)), default="VOLUME")
-    promote = f"`edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}`"
+    promote = f"edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}"
+    if is_damaged:
+        return (
+            f"its data is on {lost}, and the copy on {standby} is damaged; restore a backup,"
+            f" or accept the damage with `{promote} --allow-damaged`"
+        )
     if standby:
-        return f"its data is on {lost}; to start from the copy on {standby} now, run {promote}"
+        return f"its data is on {lost}; to start from the copy on {standby} now, run `{promote}`"
     return (
         f"its data is on {lost}, and no online device has a copy; if {lost} does not return,"
-        f" restore a backup on another device, and run {promote}"
+        f" restore a backup on another device, and run `{promote}`"
     )
 
 

@@ -193,7 +193,8 @@ class StandbyRules(Struct, kw_only=True):
             return f"waiting for its data from {holder}"
         promote = f"edgectl volumes promote {inputs.volume_name}"
         if self.copy is None:
-            copies = [inputs.name(e.device) for e in inputs.peers if e.notice.role == "copy"]
+            peers = sorted(inputs.peers, key=lambda each: each.notice.is_damaged)
+            copies = [inputs.name(each.device) for each in peers if each.notice.role == "copy"]
             if copies:
                 there = f"{inputs.volume_name.partition('@')[0]}@{copies[0]}"
                 return f"{holder} is lost; to start from a copy: edgectl volumes promote {there}"

@@ -1,0 +1,32 @@
+"""The advice that `ps` gives when the device with the original data is lost."""
+
+import pytest
+
+from edge.model import Volume
+from edge.model.replication import DataStatus, Replicate
+from edge.replicated_data import DeviceData, recovery_advice
+from tests.support import builders
+
+SLOT = "shop/db.1"
+
+
+def device(name, role, **status):
+    data = [DataStatus(slots=(SLOT,), role=role, **status)]
+    return DeviceData(name=name, site="a", is_reporting=role == "copy", report_age=0.0, data=data)
+
+
+@pytest.mark.parametrize(
+    ("damaged", "command"),
+    [
+        ((), "shop/data@n2`"),
+        (("n2",), "shop/data@n3`"),
+        (("n2", "n3"), "shop/data@n2 --allow-damaged`"),
+    ],
+)
+def test_advice_prefers_an_intact_copy(damaged, command):
+    volumes = (Volume(source="data", target="/data"),)
+    db = builders.workload("db", volumes=volumes, replicate=Replicate(copies=2))
+    copies = [device(name, "copy", is_damaged=name in damaged) for name in ("n2", "n3")]
+    deployments = {"shop": builders.deployment("shop", workloads=(db,))}
+    advice = recovery_advice(deployments, [device("n1", "primary"), *copies])
+    assert f"edgectl volumes promote {command}" in advice[SLOT]
