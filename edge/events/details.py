@@ -16,6 +16,11 @@ EVENT_BYTES_MAX = 2048
 KIND_MAX, SUBJECT_MAX = 64, 256
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control", "secret"})
 """The kinds of signed document whose name has the form ``KIND/DEPLOYMENT``."""
+RATE_LIMIT_GROUPS = {
+    "action": "action",
+    **dict.fromkeys(("replication", "damaged"), "data"),
+    **dict.fromkeys(("takeover", "bad", "upgraded", "upgrade failed"), "outcome"),
+}
 ShortText = Annotated[str, Meta(max_length=SUBJECT_MAX)]
 
 
@@ -78,11 +83,12 @@ def rate_limit_group(kind: str, run: str) -> str:
     """Return the group of events that share a rate limit.
 
     Routine actions and the runs of functions are frequent. They have limits of their own, so that
-    they cannot displace a failure or the result of a job.
+    they cannot displace a failure or the result of a job. So do the events that may be the only
+    record of lost data, a failover or a rollback, because these come at the end of a burst.
     """
     if kind == "run":
         return "function" if "@m" in run else "job"
-    return "action" if kind == "action" else ""
+    return RATE_LIMIT_GROUPS.get(kind, "")
 
 
 def parse_event_subject(subject: str) -> EventFields:

@@ -285,6 +285,14 @@ def test_dropped_events_are_reported_when_events_resume(hub: FakeHub) -> None:
     assert not gap.cause
 
 
+@pytest.mark.parametrize("kind", ["replication", "damaged", "takeover", "bad", "upgrade failed"])
+def test_busy_device_still_reports_lost_data_and_rollbacks(hub: FakeHub, kind: str) -> None:
+    for flood in ("action", "accepted", "moved"):
+        for _ in range(int(mqtt.EVENT_RATE_LIMIT.burst) + 3):
+            hub.receive("n1/event", event(kind=flood))
+    assert hub.receive("n1/event", event(kind=kind)).events[-1].kind == kind
+
+
 @pytest.mark.parametrize("flood", [{"kind": "action"}, {"kind": "run", "run": "web/fn@m1"}])
 def test_routine_events_do_not_displace_failures_or_job_results(hub: FakeHub, flood) -> None:
     for _ in range(int(mqtt.EVENT_RATE_LIMIT.burst) + 3):
