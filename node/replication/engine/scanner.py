@@ -26,6 +26,32 @@ SETTLE_NS = 1_000_000_000
 """An entry that changed this recently may change again with the same time, so it is read again."""
 CLOCK_REALTIME_COARSE = 5
 """The clock of file times, which advances only every few milliseconds."""
+SETTLE_POLL_NS = 20_000_000
+
+
+class Settler:
+    """Waits until files have settled, so that a pause does not have to read them again.
+
+    Files of up to ``allowed_bytes`` in a pass are not waited for: a database's log never settles.
+    """
+
+    def __init__(self, allowed_bytes: int, wait_ns: int) -> None:
+        """``wait_ns`` limits the waiting for all files and passes together."""
+        self._allowed_bytes, self._remaining_ns = allowed_bytes, wait_ns
+
+    @property
+    def has_timed_out(self) -> bool:
+        return self._remaining_ns <= 0
+
+    def wait(self, descriptor: int, unsettled_bytes: int) -> os.stat_result:
+        """Return a file's status after waiting; ``unsettled_bytes`` were read before it."""
+        status = os.fstat(descriptor)
+        if unsettled_bytes + status.st_size >= self._allowed_bytes:
+            while not (_is_old(status) or self.has_timed_out):
+                time.sleep(SETTLE_POLL_NS / 1e9)
+                self._remaining_ns -= SETTLE_POLL_NS
+                status = os.fstat(descriptor)
+        return status
 
 
 class ScanPass:
@@ -38,11 +64,13 @@ class ScanPass:
         *,
         is_frozen: bool = False,
         keeps_set_id: bool = False,
+        settler: Settler | None = None,
     ) -> None:
         """``check`` may raise to end the pass. With ``is_frozen``, nothing may write meanwhile."""
         self._index, self._check, self._keeps_set_id = index, check, keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
-        self.read_bytes = self.unsettled_bytes = 0
+        self._settler, self._unsettled_bytes = settler, 0
+        self.read_bytes = self.changed_bytes = 0
         self.omitted: dict[str, str] = {}
         """What is not copied, such as "device files" → the path of one example."""
 
@@ -85,6 +113,8 @@ class ScanPass:
                 yield from self._delete([path] if old else [])
                 return
             descriptor, status, target = opened
+            if self._settler and stat.S_ISREG(status.st_mode):
+                status = self._settler.wait(descriptor, self._unsettled_bytes)
             is_settled = self._frozen_at is None and _is_old(status)
             shape, is_changed = reading.shape_of(status, target), False
             if is_settled and shape.size:
@@ -104,7 +134,7 @@ class ScanPass:
             yield SetAttributes(path, attributes)
         if new != old:
             self._index.set_entry(path, new)
-        self.unsettled_bytes += 0 if is_settled else shape.size
+        self._unsettled_bytes += 0 if is_settled else shape.size
 
     def _contents(
         self, descriptor: int, path: bytes, shape: Shape, old: IndexEntry | None
@@ -135,6 +165,7 @@ class ScanPass:
         if old != new:
             self._index.set_digests(path, chunk, new)
             for start, end in operations.changed_ranges(old, new):
+                self.changed_bytes += end - start
                 yield Write(path, chunk * CHUNK_BYTES + start, data[start:end])
 
     def _require_unchanged(self, path: bytes, status: os.stat_result) -> None:

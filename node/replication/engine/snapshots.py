@@ -17,11 +17,13 @@ from node.replication.engine import freezer, operations, scanner
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult
 from node.replication.engine.operations import ListingItem, Operation, Write
-from node.replication.engine.scanner import ScanPass
+from node.replication.engine.scanner import ScanPass, Settler
 
 PAUSE_MAX_BYTES = 32 * MIB
 """The most changes that a pause may find. Passes are repeated to get its reading below it too."""
 MAX_REPEATED_PASSES = 3
+MAX_SETTLE_WAITS = 3
+"""A sync waits for files to settle for at most this many times `scanner.SETTLE_NS`."""
 BATCH_BYTES = MIB
 TOO_FAST = "the volume changes faster than it can be copied"
 ItemT = TypeVar("ItemT", bound=Operation | ListingItem)
@@ -75,18 +77,18 @@ class SnapshotTaker(Struct, kw_only=True):
     def precopy(self) -> None:
         """Copy changes while the containers run. If there are none, the copy is current."""
         self.taken_at = seconds_since_boot()
-        last = self._run(self._new_pass(self.check))
-        for _ in range(MAX_REPEATED_PASSES):
+        settler = Settler(PAUSE_MAX_BYTES, MAX_SETTLE_WAITS * scanner.SETTLE_NS)
+        for _ in range(1 + MAX_REPEATED_PASSES):
+            last = self._run(self._live_pass(settler))
             if not self.has_changes or last.read_bytes < PAUSE_MAX_BYTES:
                 return
-            if last.unsettled_bytes >= PAUSE_MAX_BYTES:
-                time.sleep(scanner.SETTLE_NS / 1e9)  # a checkpoint may be about to end
-            last = self._run(self._new_pass(self.check))
+            if settler.has_timed_out and last.changed_bytes < PAUSE_MAX_BYTES // 2:
+                return  # the pause reads the busy files in any case, and their changes will fit
 
     def finish_stopped(self) -> None:
         """Copy the last changes of volumes that no container writes to."""
         self.taken_at = seconds_since_boot()
-        self._run(self._new_pass(self.check, is_frozen=True))
+        self._run(self._frozen_pass(self.check))
 
     def finish_paused(self, controls: Sequence[Path]) -> None:
         """Copy the last changes while the containers are paused; they never wait for ``emit``."""
@@ -109,7 +111,7 @@ class SnapshotTaker(Struct, kw_only=True):
                 limit = f"its changing files cannot be read in {freezer.MAX_PAUSE:.0f} s"
                 raise TemporaryError(f"{TOO_FAST}: {limit}")
 
-        changes, size, scan = [], 0, self._new_pass(check, is_frozen=True)
+        changes, size, scan = [], 0, self._frozen_pass(check)
         for operation in scan.changes(self.volumes):
             changes.append(operation)
             if (size := size + operations.encoded_size(operation)) > PAUSE_MAX_BYTES:
@@ -118,8 +120,11 @@ class SnapshotTaker(Struct, kw_only=True):
         self._omitted |= scan.omitted
         return changes
 
-    def _new_pass(self, check: Callable[[], None], *, is_frozen: bool = False) -> ScanPass:
-        return ScanPass(self.index, check, is_frozen=is_frozen, keeps_set_id=self.keeps_set_id)
+    def _frozen_pass(self, check: Callable[[], None]) -> ScanPass:
+        return ScanPass(self.index, check, is_frozen=True, keeps_set_id=self.keeps_set_id)
+
+    def _live_pass(self, settler: Settler) -> ScanPass:
+        return ScanPass(self.index, self.check, keeps_set_id=self.keeps_set_id, settler=settler)
 
     def _run(self, scan: ScanPass) -> ScanPass:
         self._emit_all(scan.changes(self.volumes))

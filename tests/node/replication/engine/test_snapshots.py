@@ -43,6 +43,39 @@ def test_changes_up_to_the_pause_are_included(pair, monkeypatch):
     assert tree(pair.receiver.copy) == tree(pair.volume)
 
 
+def count_reads(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Return a list that gets "read" for each chunk that is read, and "pause" for each pause."""
+    steps, read_chunk = [], reading.read_chunk
+    monkeypatch.setattr(reading, "read_chunk", lambda *e: steps.append("read") or read_chunk(*e))
+    before_each_pause(monkeypatch, lambda: steps.append("pause"))
+    monkeypatch.setattr(snapshots, "PAUSE_MAX_BYTES", 50_000)
+    return steps
+
+
+def test_a_large_file_that_has_just_changed_is_read_once_and_not_in_the_pause(pair, monkeypatch):
+    pair.sync()
+    steps = count_reads(monkeypatch)
+    (pair.volume / "table").write_bytes(os.urandom(60_000))
+    pair.sync()
+    assert steps == ["read", "pause"]
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+@pytest.mark.usefixtures("short_settling")
+@pytest.mark.parametrize(("changed", "reads"), [(1, 1), (60_000, 2)])
+def test_a_file_that_never_settles_is_read_again_only_after_many_changes(
+    pair, monkeypatch, changed, reads
+):
+    (table := pair.volume / "table").write_bytes(content := os.urandom(60_000))
+    pair.sync()
+    steps = count_reads(monkeypatch)
+    monkeypatch.setattr(scanner, "_is_old", lambda _: False)
+    table.write_bytes(bytes(each ^ 1 for each in content[:changed]) + content[changed:])
+    pair.sync()
+    assert steps == ["read"] * reads + ["pause", "read"]
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
 def test_too_many_changes_in_the_pause_leave_the_old_copy(pair, monkeypatch):
     pair.sync()
     monkeypatch.setattr(snapshots, "PAUSE_MAX_BYTES", 50_000)
