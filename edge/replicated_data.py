@@ -151,12 +151,19 @@ def find_diverged_volumes(
                 yield DivergedVolume(name=name, site=device.site)
 
 
+class _Candidate(Struct, frozen=True, order=True):
+    """A copy that could be promoted. Intact ones sort first."""
+
+    is_damaged: bool = False
+    device: str = ""
+
+
 def recovery_advice(
     deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
 ) -> dict[str, str]:
     """Return how to start each replica whose replicated or moved data is on an offline device."""
     lost: dict[str, DeviceData] = {}
-    copies: dict[str, list[tuple[bool, str]]] = {}
+    copies: dict[str, list[_Candidate]] = {}
     online: set[str] = set()
     for device in devices:
         for status in device.data:
@@ -166,7 +173,7 @@ def recovery_advice(
                 elif status.role == "primary":
                     online.add(slot)
                 elif status.role == "copy" and device.is_reporting:
-                    copies.setdefault(slot, []).append((status.is_damaged, device.name))
+                    copies.setdefault(slot, []).append(_Candidate(status.is_damaged, device.name))
     return {
         slot: _describe_recovery(deployments[deployment_of(slot)], slot, e.name, copies.get(slot))
         for slot, e in lost.items()
@@ -175,14 +182,14 @@ def recovery_advice(
 
 
 def _describe_recovery(
-    deployment: Deployment, slot: str, lost: str, copies: Sequence[tuple[bool, str]] | None
+    deployment: Deployment, slot: str, lost: str, copies: Sequence[_Candidate] | None
 ) -> str:
-    """Describe the best option. ``copies`` has whether each copy is damaged, and its device."""
-    is_damaged, standby = min(copies) if copies else (False, "")
+    best = min(copies or (), default=_Candidate())
+    standby = best.device
     own = (each for each in deployment.workloads if each.name == workload_of(slot))
     volume = min((name for each in own for name in volumes.named_volumes(each)), default="VOLUME")
     promote = f"edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}"
-    if is_damaged:
+    if best.is_damaged:
         return (
             f"its data is on {lost}, and the copy on {standby} is damaged; restore a backup,"
             f" or accept the damage with `{promote} --allow-damaged`"
