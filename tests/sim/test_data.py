@@ -234,7 +234,11 @@ def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
 
 
 @pytest.mark.parametrize("failover", MODES)
-@pytest.mark.parametrize("at", [30.5, 31.0, 31.5, 32.0, 32.5, 33.0, 34.0, 35.0, 36.0, 37.0])
+@pytest.mark.parametrize(
+    "at",
+    [31.0, 32.0, 34.0]
+    + [pytest.param(at, marks=pytest.mark.long) for at in (30.5, 31.5, 32.5, 33, 35, 36, 37)],
+)
 @pytest.mark.slow
 def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
     cut = faults.parse_link_cut(f"hub@{at}s-110s", NODES)
