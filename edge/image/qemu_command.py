@@ -7,6 +7,8 @@ console.
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from edge.units import MIB
+
 DEFAULT_MEMORY_MIB = 512
 """A test VM's memory in MiB: that of the smallest devices that Tutti supports."""
 QEMU_PROGRAMS: Mapping[str, str] = {"amd64": "qemu-system-x86_64", "arm64": "qemu-system-aarch64"}
@@ -26,6 +28,10 @@ UEFI_VARS_FILES: Mapping[str, str] = {
 }
 """The factory defaults of the UEFI variables."""
 FIRMWARE_PACKAGES: Mapping[str, str] = {"amd64": "ovmf", "arm64": "qemu-efi-aarch64"}
+FIRMWARE_STACK_BYTES = 8 * MIB
+"""The x86 firmware keeps its stack within this distance of the end of low memory."""
+SPLIT_MEMORY_MIB, SPLIT_LOW_MEMORY_MIB = 2816, 2048
+"""From the first size on, q35 maps only the second size below 4 GiB."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +63,8 @@ class VmFiles:
     disk: str
     variables: str
     console: str
+    zeros: str
+    """A file of `FIRMWARE_STACK_BYTES` zeros."""
 
 
 def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] = ()) -> list[str]:
@@ -82,10 +90,22 @@ def build_command(hardware: VmHardware, state: VmFiles, prefix: tuple[str, ...] 
         *("-smbios", f"type=1,manufacturer=QEMU,product=Guest,serial={hardware.serial}"),
         *("-device", "i6300esb", "-watchdog-action", "reset"),
         *("-device", "virtio-rng-pci"),
+        *(_clear_firmware_stack(hardware.memory, state.zeros) if arch == "amd64" else ()),
         *("-chardev", f"file,id=console,append=on,path={_escape(state.console)}"),
         *("-serial", "chardev:console", "-qmp", "stdio"),
         *hardware.extra_args,
     ]
+
+
+def _clear_firmware_stack(memory: int, zeros: str) -> tuple[str, str]:
+    """Return the arguments that overwrite the firmware's stack at every reset.
+
+    QEMU 7.2 keeps translated code across a reset, and every write to a page that has some is slow.
+    If the stack is in such a page, the timer interrupt outlasts its period, and the boot hangs.
+    """
+    low = memory if memory < SPLIT_MEMORY_MIB else SPLIT_LOW_MEMORY_MIB
+    address = low * MIB - FIRMWARE_STACK_BYTES
+    return ("-device", f"loader,file={_escape(zeros)},addr={address:#x},force-raw=on")
 
 
 def _flash(path: str, readonly: str) -> tuple[str, str]:

@@ -42,8 +42,12 @@ class QemuGuest:
         self.hardware = hardware
         self._image = image
         self._prefix = prefix
-        disk, variables = str(folder / "disk.qcow2"), str(folder / "variables.fd")
-        self._files = VmFiles(disk=disk, variables=variables, console=str(folder / "console.log"))
+        self._files = VmFiles(
+            disk=str(folder / "disk.qcow2"),
+            variables=str(folder / "variables.fd"),
+            console=str(folder / "console.log"),
+            zeros=str(folder / "zeros"),
+        )
         self._process: subprocess.Popen[bytes] | None = None
         self._console_offset = 0
 
@@ -143,6 +147,8 @@ class QemuGuest:
             self.folder.mkdir(parents=True)
             self._create_disk(image)
             stamp_file.write_text(stamp)
+        with Path(self._files.zeros).open("wb") as zeros:
+            zeros.truncate(qemu_command.FIRMWARE_STACK_BYTES)
         console = Path(self._files.console)
         self._console_offset = console.stat().st_size if console.exists() else 0
 

@@ -5,7 +5,7 @@ import pytest
 from edge.image import qemu_command
 from edge.image.qemu_command import VmFiles, VmHardware
 
-STATE = VmFiles(disk="/x/a,b.qcow2", variables="/x/v.fd", console="/x/c.log")
+STATE = VmFiles(disk="/x/a,b.qcow2", variables="/x/v.fd", console="/x/c.log", zeros="/x/zeros")
 
 
 def hardware(**changes: object) -> VmHardware:

@@ -1,6 +1,8 @@
 """Power control of a real QEMU with real firmware, and an image that cannot boot."""
 
+import json
 import os
+import re
 import signal
 
 import pytest
@@ -9,6 +11,7 @@ from edge.errors import ImageError
 from edge.image.qemu_command import VmHardware
 from edge.image.qemu_guest import QemuGuest
 from tests.support import images
+from tests.support.labs import wait
 
 FIRMWARE_TIMEOUT = 40.0
 """Seconds until an emulated OVMF prints its first output on a busy machine."""
@@ -68,3 +71,32 @@ def test_start_error_quotes_qemus_output(guest, tmp_path):
     broken = QemuGuest(tmp_path / "made.img", tmp_path / "g2", hardware, ("env", "-i", "PATH=/"))
     with pytest.raises(ImageError, match=r"cannot power on g2: .*qemu"):
         broken.start()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_reset_overwrites_the_stack_of_the_firmware(guest):
+    """Otherwise QEMU keeps the code that it translated there, and a reboot may hang."""
+
+    def execute(name, **arguments):
+        def answers():
+            lines = (guest.folder / "qmp.log").read_text().split("\n")[:-1]
+            return [each["return"] for each in map(json.loads, lines) if "return" in each]
+
+        count = len(answers())
+        command = json.dumps({"execute": name, "arguments": arguments})
+        guest._send_qmp(f"{command}\n".encode())  # noqa: SLF001
+        return wait(lambda: answers()[count:], name)[0]
+
+    def read_page(address):
+        execute("pmemsave", val=address, size=4096, filename=str(guest.folder / "page"))
+        return (guest.folder / "page").read_bytes()
+
+    guest.start()
+    guest.wait_for(FIRMWARE_OUTPUT, FIRMWARE_TIMEOUT)
+    execute("stop")
+    registers = execute("human-monitor-command", **{"command-line": "info registers"})
+    stack = int(re.findall(r"RSP=(\w+)", registers)[0], 16)
+    assert any(read_page(stack))
+    execute("system_reset")
+    wait(lambda: not any(read_page(stack)), "the stack is cleared")
