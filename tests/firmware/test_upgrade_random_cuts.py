@@ -5,6 +5,7 @@ The disk is copied many times during one upgrade, and a device is then booted fr
 
 import itertools
 import random
+import shutil
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -44,8 +45,12 @@ def cuts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cuts]:
             state = device.status()["state"]
             assert state != "failed"
             assert time.monotonic() < ends_at
-            disks.append(folder / f"{number:03}-{state}")
-            device.copy_disk(disks[-1])
+            # Reservoir sampling: each moment is equally likely, and the copies fit on the disk.
+            if number <= CUTS or moments.randrange(number) < CUTS:
+                if number > CUTS:
+                    shutil.rmtree(disks.pop(moments.randrange(CUTS)))
+                disks.append(folder / f"{number:03}-{state}")
+                device.copy_disk(disks[-1])
             if state == "committed" and number >= CUTS:
                 break
             time.sleep(moments.uniform(0, MAX_SECONDS_BETWEEN_COPIES))  # the test's input
