@@ -630,6 +630,7 @@ class _Daemon:
             copies=self._copy_commands,
             has_copies=lambda: self.replication.service is not None,
             failure_log=exchange.failure_log,
+            pause_folder=self.settings.pause_folder,
             clock=seconds_since_boot,
         )
 

@@ -132,6 +132,11 @@ class Settings:
     """
 
     @property
+    def pause_folder(self) -> Path:
+        """Return the folder that the replication process locks while it pauses containers."""
+        return Path("/run/tutti-replication") if self.guard == "unit" else self.run / "replication"
+
+    @property
     def uplink_profile(self) -> UplinkProfile:
         """Return the bandwidth profile (lan, wan or metered) with this device's overrides."""
         profile = UPLINK_PROFILES[self.uplink]

@@ -60,6 +60,8 @@ class HandlerContext:
     """Returns False if the device certainly has no copy, so that nothing needs to be loaded."""
     failure_log: Path | None = None
     """The file with the log of the last failed upgrade."""
+    pause_folder: Path | None = None
+    """The folder that is locked while containers are paused for a snapshot."""
     helper_containers: set[str] = field(default_factory=set)
     """Names of the helper containers that are copying volumes now."""
 

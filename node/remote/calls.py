@@ -42,6 +42,7 @@ class RemoteCallServer:
     copies: "Callable[[], Copies] | None" = None
     has_copies: Callable[[], bool] = lambda: False
     failure_log: Path | None = None
+    pause_folder: Path | None = None
     clock: Callable[[], float]
     """Returns seconds since boot, so that a wall clock change cannot time out a call."""
     _tasks: asyncio.TaskGroup | None = None
@@ -82,5 +83,6 @@ class RemoteCallServer:
             copies=self.copies,
             has_copies=self.has_copies,
             failure_log=self.failure_log,
+            pause_folder=self.pause_folder,
         )
         return CallDispatcher(context=context, tasks=tasks, publish=publish, clock=self.clock)

@@ -104,7 +104,7 @@ async def _run(call: RemoteCall, script: str, *arguments: str) -> bool:
     try:
         session = await exec_session.create_session(call.context.podman, call.container.id, request)
         async with aclosing(session):
-            reader = await session.start()
+            reader = await session.start(call.context.pause_folder)
             async for _ in session.output(reader):
                 pass
             return await session.exit_code() == 0

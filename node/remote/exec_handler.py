@@ -21,7 +21,7 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     request = _with_secret_variables(call, request)
     session = await exec_session.create_session(call.context.podman, container.id, request)
     try:
-        reader = await session.start()
+        reader = await session.start(call.context.pause_folder)
         async with run_in_background(_forward_input(session, stream, request.terminal)):
             async for piece in session.output(reader):
                 await stream.send(piece)

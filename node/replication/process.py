@@ -23,9 +23,9 @@ _REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | JobResult)
 class ReplicationProcess:
     """Starts the process when it is needed, and runs jobs in it."""
 
-    def __init__(self, run: Path, *, is_unit: bool) -> None:
-        """``run`` is the daemon's tmpfs folder. With ``is_unit``, systemd starts the process."""
-        self._notes, self._is_unit = run / "replication", is_unit
+    def __init__(self, notes: Path, *, is_unit: bool) -> None:
+        """``notes`` lists paused containers. With ``is_unit``, systemd starts the process."""
+        self._notes, self._is_unit = notes, is_unit
         self._socket: socket.socket | None = None
         self._children: list[subprocess.Popen[bytes]] = []
         self._jobs = 0

@@ -52,7 +52,7 @@ class ReplicationService:
     ) -> None:
         self._loop, self._agent, self._run = loop, loop.agent, settings.run
         self._on_volumes_changed = on_volumes_changed
-        self._process = ReplicationProcess(settings.run, is_unit=settings.guard == "unit")
+        self._process = ReplicationProcess(settings.pause_folder, is_unit=settings.guard == "unit")
         self.volumes = PodmanVolumes(settings.podman, self._container_ids, loop.wakeup.set)
         self._tasks: set[asyncio.Task[None]] = set()
         self._handshakes = 0

@@ -1,9 +1,12 @@
 """A real PostgreSQL under load keeps its rows through moves, and survives the loss of a device."""
 
 import json
+import shlex
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -16,6 +19,16 @@ NODES = ("n1", "n2", "n3")
 REPLICATED = (
     NAMED_VOLUME + 'replicate = { every = "10s", failover_after = "5s", max_lag = "60s" }\n'
 )
+PAUSE_REPEATEDLY = """
+import pathlib, time
+from node.replication.engine import freezer, jobs
+notes = pathlib.Path("{run}/node/replication")
+(control,) = freezer.find_controls([jobs.Writer("{container}", {pid})])
+for _ in range(12):
+    with freezer.pause_lock(notes), freezer.paused([control], notes):
+        time.sleep(1.5)
+    time.sleep(0.05)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -191,3 +204,16 @@ failover = "none"
     )
     assert lab.edgectl("exec", "picky/web", "--", "cat", "/data/marker").stdout.strip() == "kept"
     lab.edgectl("delete", "picky")
+
+
+def test_exec_waits_for_the_end_of_a_pause(lab: Lab, shop: LoadedDatabase) -> None:
+    node = shop.node()
+    shop.standby()
+    (container,) = lab.containers(node, "shop")
+    pid = lab.run(node, "podman inspect --format '{{.State.Pid}}' " + container)
+    pause = PAUSE_REPEATEDLY.format(container=container, pid=pid, run=lab.layout.machine(node).run)
+    with ThreadPoolExecutor() as pool:
+        pausing = pool.submit(lab.run, node, shlex.join((sys.executable, "-c", pause)))
+        while not pausing.done():
+            assert lab.edgectl("exec", "shop/postgres", "--", "echo", "ran").stdout == "ran\n"
+    pausing.result()

@@ -82,7 +82,7 @@ def test_a_container_that_a_user_has_paused_stays_paused(container, tmp_path):
 
 async def test_containers_are_resumed_after_the_process_is_killed(container, tmp_path, monkeypatch):
     monkeypatch.setattr(process, "COMMAND", hanging_command(limit=600, hang=600))
-    replication, notices = ReplicationProcess(tmp_path, is_unit=False), []
+    replication, notices = ReplicationProcess(tmp_path / "replication", is_unit=False), []
     job = backup_of(tmp_path / "n1" / VOLUME, container)
     request = JobRequest(store=str(tmp_path / "store"), name="backups/one", job=job)
     async with asyncio.TaskGroup() as group:

@@ -9,13 +9,14 @@ import os
 import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+from pathlib import Path
 
 from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import podman_api
 from node.containers.podman_api import PodmanApi, PodmanRequest
-from node.remote.podman import podman_stream
+from node.remote.podman import pause_lock, podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 DETACH_KEYS = ",".join(["ctrl-_"] * 16)
@@ -24,6 +25,8 @@ FRAME_HEADER_BYTES = 8
 POLL_INTERVAL = 0.02
 EXIT_CODE_TIMEOUT = 5.0
 """Seconds that Podman may take to record a command's exit code."""
+START_TIMEOUT = 5.0
+"""Seconds for which a command that is starting delays snapshots."""
 HANGUP_TIMEOUT = 30.0
 """Seconds that a busy Podman may take to name the process of a command that must end."""
 KILL_DELAY = 1.0
@@ -43,14 +46,26 @@ class ExecSession:
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
 
-    async def start(self) -> asyncio.StreamReader:
-        """Start the command and return the reader for its output."""
+    async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
+        """Start the command between two snapshots, and return the reader for its output."""
         body = {"Detach": False, "Tty": self._terminal is not None}
         path, upgrade = f"/exec/{self._name}/start", {"Connection": "Upgrade", "Upgrade": "tcp"}
         request = StreamingRequest(verb="POST", path=path, headers=upgrade, body=body)
-        self._stream = await podman_stream.send_request(self._podman, request)
-        await self._stream.read_status("start a command")
+        async with pause_lock.prevent_pauses(pause_folder) as is_held:
+            self._stream = await podman_stream.send_request(self._podman, request)
+            await self._stream.read_status("start a command")
+            if is_held:  # Podman answers before it calls the runtime
+                await self._wait_until_started()
         return self._stream.reader
+
+    async def _wait_until_started(self) -> None:
+        with suppress(TimeoutError, RuntimeFailure):  # Podman drops a session that has ended
+            async with asyncio.timeout(START_TIMEOUT):
+                while True:
+                    state = await self._inspect()
+                    if state["Running"] or state.get("CanRemove"):
+                        return
+                    await asyncio.sleep(POLL_INTERVAL)
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""

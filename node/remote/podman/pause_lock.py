@@ -1,0 +1,36 @@
+"""Keeps snapshots from pausing containers while a command starts, which the runtime refuses."""
+
+import asyncio
+import fcntl
+import os
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager, suppress
+from pathlib import Path
+
+LOCK_TIMEOUT, POLL_INTERVAL = 10.0, 0.02
+"""Seconds. A pause lasts at most 2 s, but several workloads may be paused in turn."""
+
+
+@asynccontextmanager
+async def prevent_pauses(folder: Path | None) -> AsyncIterator[bool]:
+    """Wait for the end of a pause, and delay the next one; yield whether the lock is held.
+
+    The folder does not exist on a device that has never taken a snapshot.
+    """
+    with ExitStack() as stack:
+        is_held = False
+        if folder is not None:
+            with suppress(OSError):  # which includes the timeout
+                descriptor = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
+                stack.callback(os.close, descriptor)
+                await asyncio.wait_for(_lock(descriptor), LOCK_TIMEOUT)
+                is_held = True
+        yield is_held
+
+
+async def _lock(descriptor: int) -> None:
+    while True:
+        with suppress(BlockingIOError):
+            fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            return
+        await asyncio.sleep(POLL_INTERVAL)
