@@ -151,19 +151,12 @@ def find_diverged_volumes(
                 yield DivergedVolume(name=name, site=device.site)
 
 
-class _Candidate(Struct, frozen=True, order=True):
-    """A copy that could be promoted. Intact ones sort first."""
-
-    is_damaged: bool = False
-    device: str = ""
-
-
 def recovery_advice(
     deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
 ) -> dict[str, str]:
     """Return how to start each replica whose replicated or moved data is on an offline device."""
     lost: dict[str, DeviceData] = {}
-    copies: dict[str, list[_Candidate]] = {}
+    copies: dict[str, dict[str, DataStatus]] = {}
     online: set[str] = set()
     for device in devices:
         for status in device.data:
@@ -173,23 +166,25 @@ def recovery_advice(
                 elif status.role == "primary":
                     online.add(slot)
                 elif status.role == "copy" and device.is_reporting:
-                    copies.setdefault(slot, []).append(_Candidate(status.is_damaged, device.name))
+                    copies.setdefault(slot, {})[device.name] = status
     return {
-        slot: _describe_recovery(deployments[deployment_of(slot)], slot, e.name, copies.get(slot))
+        slot: _describe_recovery(
+            deployments[deployment_of(slot)], slot, e.name, copies.get(slot, {})
+        )
         for slot, e in lost.items()
         if slot not in online and (slot in copies or _sets_replicate(deployments, slot))
     }
 
 
 def _describe_recovery(
-    deployment: Deployment, slot: str, lost: str, copies: Sequence[_Candidate] | None
+    deployment: Deployment, slot: str, lost: str, copies: Mapping[str, DataStatus]
 ) -> str:
-    best = min(copies or (), default=_Candidate())
-    standby = best.device
+    """Describe the best option; ``copies`` has the status of each online copy by its device."""
+    standby = max(sorted(copies), key=lambda name: copies[name].preference, default="")
     own = (each for each in deployment.workloads if each.name == workload_of(slot))
     volume = min((name for each in own for name in volumes.named_volumes(each)), default="VOLUME")
     promote = f"edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}"
-    if best.is_damaged:
+    if standby and copies[standby].is_damaged:
         return (
             f"its data is on {lost}, and the copy on {standby} is damaged; restore a backup,"
             f" or accept the damage with `{promote} --allow-damaged`"

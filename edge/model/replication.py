@@ -50,6 +50,10 @@ class DataStatus(Value, frozen=True):
     """For the original: whether a required copy is missing or older than ``max_lag``."""
     is_damaged: bool = False
     """For a copy: whether its files were changed after the last sync."""
+    generation: Counter = 0
+    """For a copy whose original is lost: a number that grows with each takeover or move."""
+    sync: Counter = 0
+    """For a copy whose original is lost: the number of its last sync in that generation."""
     problem: Text = ""
     """Why the last sync or the move failed, or ""."""
     move: MoveState = ""
@@ -61,6 +65,16 @@ class DataStatus(Value, frozen=True):
     """The device that the hub should assign the replicas to, because it has their data."""
     term: Counter = 0
     """The highest takeover counter of the replicas here, so that an old `hand_to` is ignored."""
+
+    @property
+    def rank(self) -> tuple[int, int]:
+        """Return a sort key by which the newest copy is the highest; zeros if that is unknown."""
+        return self.generation, self.sync
+
+    @property
+    def preference(self) -> tuple[bool, tuple[int, int]]:
+        """Return a sort key by which the best copy to promote is the highest."""
+        return not self.is_damaged, self.rank
 
     @property
     def note(self) -> str:

@@ -34,7 +34,7 @@ from node.replication.orders import (
     SyncOffer,
 )
 from node.replication.records import UnitRecord
-from node.replication.standby import StandbyRules
+from node.replication.standby import DAMAGED, StandbyRules
 from node.replication.units import UnitSpec
 
 MAX_CHANGES_PER_STEP = 8
@@ -105,7 +105,10 @@ class DataCoordinator(Struct, kw_only=True):
     def finish(self, unit: Unit, result: OrderResult) -> None:
         """Record the end of a unit's order."""
         inputs = replace(self.inputs[unit.id], now=self.loop.clock())
-        self.machines[unit.id].finish(inputs, result)
+        machine, copy = self.machines[unit.id], result.snapshot
+        if copy and copy.is_damaged and copy != machine.standby.copy:
+            self._emit_event(unit, f"the copy {DAMAGED}")
+        machine.finish(inputs, result)
         for note in result.notes:
             self._emit_event(unit, note)
         self.loop.wakeup.set()

@@ -16,6 +16,7 @@ from edge.text_utils import join_truncated
 from node.replication import primary, standby
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Position
+from node.replication.models import Snapshot
 from node.replication.orders import (
     DeleteOrder,
     DemoteOrder,
@@ -273,25 +274,11 @@ class UnitMachine(Struct, kw_only=True):
             raise ConfigError(f"{problem}: {why}; fix that, or use another copy or a backup")
         if record and (record.role != "copy" or self.order or not self.is_inspected):
             raise ConfigError(f"{problem}: the device is working on that data; try again shortly")
-        if record and copy and copy.is_damaged:
-            if not request.allow_damaged:
-                advice = "restore a backup, or use --allow-damaged to start from it anyway"
-                raise ConfigError(f"{problem}: the copy {standby.DAMAGED}; {advice}")
-            text = "an operator promoted a damaged copy; files may be missing or changed"
-            return RecordChange(standby.promotion(inputs, record, copy), text)
         if record and copy:
-            lag = self.standby.lag(inputs.now)
-            lacks = (
-                "" if lag == float("inf") else f" that lacks at most the last {lag:.1f} s of writes"
-            )
-            change = RecordChange(
-                standby.promotion(inputs, record, copy), f"an operator promoted a copy{lacks}"
-            )
-            return replace(change, lag=lag) if lacks else change
+            return self._promote_copy(inputs, record, copy, request)
         if not (request.allow_empty or inputs.local.has_volumes):
-            raise ConfigError(
-                f"{problem}: the device has no complete copy; --empty starts without data"
-            )
+            advice = self._intact_copy_advice(inputs) or "--empty starts without data"
+            raise ConfigError(f"{problem}: the device has no complete copy; {advice}")
         if inputs.local.missing_volumes and not request.allow_empty:
             missing = join_truncated(inputs.local.missing_volumes)
             advice = "restore that too, or use --empty to start without it"
@@ -300,6 +287,29 @@ class UnitMachine(Struct, kw_only=True):
         return RecordChange(
             standby.new_primary(inputs), f"promoted by an operator; it starts {source}"
         )
+
+    def _promote_copy(
+        self, inputs: UnitInput, record: UnitRecord, copy: Snapshot, request: PromoteVolumeRequest
+    ) -> RecordChange:
+        promoted = standby.promotion(inputs, record, copy)
+        if copy.is_damaged and not request.allow_damaged:
+            last_resort = "restore a backup, or use --allow-damaged to start from it anyway"
+            problem = f"cannot promote {inputs.volume_name}: the copy {standby.DAMAGED}"
+            raise ConfigError(f"{problem}; {self._intact_copy_advice(inputs) or last_resort}")
+        if copy.is_damaged:
+            text = "an operator promoted a damaged copy; files may be missing or changed"
+            return RecordChange(promoted, text)
+        text, lag = "an operator promoted a copy", self.standby.lag(inputs.now)
+        is_dated = lag != float("inf")
+        if is_dated:
+            text += f" that lacks at most the last {lag:.1f} s of writes"
+        if newer := self.standby.better_copy(inputs):
+            text += f"; the newer copy on {newer} is kept as diverged"
+        return RecordChange(promoted, text, lag if is_dated else None)
+
+    def _intact_copy_advice(self, inputs: UnitInput) -> str:
+        name = self.standby.better_copy(inputs)
+        return name and f"{name} has an intact copy: run `{standby.promote_command(inputs, name)}`"
 
     def notice(self, inputs: UnitInput) -> Notice | None:
         """Return this device's gossip about the unit, or None if it has nothing to announce."""
@@ -361,12 +371,16 @@ class UnitMachine(Struct, kw_only=True):
         elif decision.move == "handed-over":
             problem = self._problem
         is_copy = record is None or record.role in {"copy", "diverging"}
+        # While the original is online, each sync would otherwise cause a report.
+        orphan = self.standby.copy if self.standby.lost_at is not None else None
         return DataStatus(
             slots=inputs.unit.slots,
             role=("copy" if self.standby.copy else "none") if is_copy else "primary",
             copies=copies,
             is_behind=is_behind,
             is_damaged=self.standby.copy is not None and self.standby.copy.is_damaged,
+            generation=orphan.lineage.generation if orphan else 0,
+            sync=orphan.sync if orphan else 0,
             problem=problem[:2000],
             move="failed" if failure else decision.move,
             target=inputs.name(decision.target),

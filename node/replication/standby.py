@@ -69,6 +69,17 @@ class StandbyRules(Struct, kw_only=True):
         until = now if self.lost_at is None else self.lost_at
         return float("inf") if self.taken_at is None else max(0.0, until - self.taken_at)
 
+    def better_copy(self, inputs: UnitInput) -> str:
+        """Return the name of the neighbour with the best copy, or "" if this one is as good."""
+        peers = (e for e in inputs.peers if e.is_present and e.notice.role == "copy")
+        intact = (each for each in peers if not each.notice.is_damaged)
+        best = max(intact, key=lambda each: (each.notice.rank, each.device), default=None)
+        if best is None:
+            return ""
+        if self.copy and not self.copy.is_damaged and _rank(self.copy) >= best.notice.rank:
+            return ""
+        return inputs.name(best.device)
+
     def step_without_data(self, inputs: UnitInput) -> RecordChange | UnitDecision:
         """Decide about a replicated unit of which this device has no record."""
         local = inputs.local
@@ -128,7 +139,7 @@ class StandbyRules(Struct, kw_only=True):
             new = replace(
                 new, may_return=source.notice.may_return, return_reason=self.return_reason
             )
-            return RecordChange(new, f"data taken over from {name}; nothing was lost")
+            return RecordChange(new, f"data moved here from {name}, with all of its writes")
         self._offered_at = self._offered_at or inputs.now
         if source.is_present and inputs.now >= self._offered_at + ASSIGNMENT_TIMEOUT:
             return RecordChange(replace(record, declined=copy.sync))
@@ -140,7 +151,7 @@ class StandbyRules(Struct, kw_only=True):
         )
         if not is_wanted or inputs.failover == "none" or record.has_moved:
             return False
-        own = (Notice("copy", copy.lineage.generation, copy.position).rank, inputs.me)
+        own = (_rank(copy), inputs.me)
         is_best = all(
             each.notice.generation <= copy.lineage.generation
             and (
@@ -192,12 +203,15 @@ class StandbyRules(Struct, kw_only=True):
         if self.lost_at is None:
             return f"waiting for its data from {holder}"
         promote = f"edgectl volumes promote {inputs.volume_name}"
+        if better := self.better_copy(inputs):
+            command = promote_command(inputs, better)
+            return f"{holder} is lost; to start from the copy on {better}: {command}"
         if self.copy is None:
             peers = sorted(inputs.peers, key=lambda each: each.notice.is_damaged)
             copies = [inputs.name(each.device) for each in peers if each.notice.role == "copy"]
             if copies:
-                there = f"{inputs.volume_name.partition('@')[0]}@{copies[0]}"
-                return f"{holder} is lost; to start from a copy: edgectl volumes promote {there}"
+                command = promote_command(inputs, copies[0])
+                return f"{holder} is lost; to start from a copy: {command}"
             if inputs.local.has_volumes:
                 return f"{holder} is lost; to start from the volumes here: {promote}"
             return f"no reachable device has its data; to start without it: {promote} --empty"
@@ -206,8 +220,17 @@ class StandbyRules(Struct, kw_only=True):
         elif self.taken_at is None:
             state = "is of unknown age"
         else:
-            state = f"lacks {units.format_duration(round(self.lag(inputs.now)))}"
+            state = f"lacks at most {units.format_duration(round(self.lag(inputs.now)))}"
         return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+
+
+def promote_command(inputs: UnitInput, name: str) -> str:
+    """Return the command that promotes a neighbour's copy."""
+    return f"edgectl volumes promote {inputs.volume_name.partition('@')[0]}@{name}"
+
+
+def _rank(copy: Snapshot) -> tuple[int, int, int]:
+    return Notice("copy", copy.lineage.generation, copy.position).rank
 
 
 def new_primary(inputs: UnitInput) -> UnitRecord:

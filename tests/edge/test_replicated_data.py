@@ -16,17 +16,21 @@ def device(name, role, **status):
 
 
 @pytest.mark.parametrize(
-    ("damaged", "command"),
+    ("damaged", "newest", "command"),
     [
-        ((), "shop/data@n2`"),
-        (("n2",), "shop/data@n3`"),
-        (("n2", "n3"), "shop/data@n2 --allow-damaged`"),
+        ((), "n2", "shop/data@n2`"),
+        ((), "n3", "shop/data@n3`"),
+        (("n2",), "n2", "shop/data@n3`"),
+        (("n2", "n3"), "n2", "shop/data@n2 --allow-damaged`"),
     ],
 )
-def test_advice_prefers_an_intact_copy(damaged, command):
+def test_advice_names_the_newest_intact_copy(damaged, newest, command):
     volumes = (Volume(source="data", target="/data"),)
     db = builders.workload("db", volumes=volumes, replicate=Replicate(copies=2))
-    copies = [device(name, "copy", is_damaged=name in damaged) for name in ("n2", "n3")]
+    copies = [
+        device(name, "copy", is_damaged=name in damaged, sync=8 if name == newest else 7)
+        for name in ("n2", "n3")
+    ]
     deployments = {"shop": builders.deployment("shop", workloads=(db,))}
     advice = recovery_advice(deployments, [device("n1", "primary"), *copies])
     assert f"edgectl volumes promote {command}" in advice[SLOT]

@@ -133,6 +133,32 @@ def test_intact_copy_takes_over_if_the_other_one_is_damaged(failover, damaged):
     assert oldest_loss >= 50 - settings.every - 2
 
 
+def two_copies_without_original(*injected):
+    settings = replace(SETTINGS, copies=2)
+    return simulate(
+        *injected, fault("kill", "n1@70s"), failover="none", replicate=settings, until=99
+    )
+
+
+@pytest.mark.parametrize(("older", "newer"), [("n2", "n3"), ("n3", "n2")])
+def test_standbys_report_which_copy_is_newer(older, newer):
+    simulation = two_copies_without_original(fault("kill", f"{older}@45s-72s"))
+    statuses = {
+        name: simulation.nodes[name].daemon.driver.coordinator.statuses()[0] for name in NODES[1:]
+    }
+    assert statuses[older].preference < statuses[newer].preference
+    request = PromoteVolumeRequest(deployment="db", volume="data")
+    assert newer in simulation.nodes[older].daemon.driver.coordinator.promote(request)
+
+
+def test_refusal_of_a_damaged_copy_names_the_intact_one():
+    simulation = two_copies_without_original()
+    damage_copy(simulation, "n2")
+    simulation.nodes["n2"].daemon.driver.coordinator.inspect_copy("db", "data")
+    with pytest.raises(ConfigError, match="promote db/data@n3"):
+        promote(simulation.run(101.0), "n2")
+
+
 def test_damaged_copy_is_promoted_only_on_request():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
     damage_copy(simulation, copy := standby(simulation))

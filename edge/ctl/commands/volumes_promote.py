@@ -13,6 +13,7 @@ from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
+from edge.ctl.remote.data_holders import DataHolder
 from edge.ctl.remote.volumes import FleetVolumes
 from edge.ctl.rollout.move_progress import MoveTracker
 from edge.documents import Deployment
@@ -43,13 +44,15 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
 def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
     """Check a promotion and describe its effects, without changing anything."""
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
-    notes = [_describe_loss(listing, request, node)]
+    holders = data_holders.find_holders(fleet, request, node)
+    notes = [_describe_loss(listing, request, node, holders)]
+    if newer := data_holders.better_copy(holders, node, is_usable=True):
+        notes.append(f"{newer} has a newer copy; to lose less, {_promote_advice(request, newer)}")
     deployment = fleet.require_deployment(request.deployment)
     fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
     _refuse_diverged(deployment, request, node)
     workload = _find_owner(deployment, request, rows.nodes)
-    holders = data_holders.find_holders(fleet, request, node)
     request = replace(request, slots=next((each.slots for each in holders), ()))
     site = next(row.site for row in rows.nodes if row.name == node)
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
@@ -91,18 +94,26 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
 
 
-def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: str) -> str:
+def _promote_advice(request: PromoteVolumeRequest, node: str) -> str:
+    return f"run `edgectl volumes promote {request.deployment}/{request.volume}@{node}`"
+
+
+def _describe_loss(
+    listing: FleetVolumes, request: PromoteVolumeRequest, node: str, holders: Sequence[DataHolder]
+) -> str:
     """Return what a start from the device's data loses; raise if it has none and needs some."""
     problem = f"cannot promote {request.title} on {node}"
     if node in listing.unheard:
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {listing.unheard[node]}")
     rows = volumes.rows_for_volume(listing.volumes, request)
+    intact = data_holders.better_copy(holders, node, is_usable=False)
+    instead = intact and f"{intact} has an intact copy: {_promote_advice(request, intact)}"
     for row in rows:
         if row.is_damaged:
             damage = f"the copy on {node} is damaged: its files were changed after the last sync"
             if request.allow_damaged:
-                return damage
-            advice = "restore a backup, or use --allow-damaged to start from it anyway"
+                return f"{damage}; {instead}" if instead else damage
+            advice = instead or "restore a backup, or use --allow-damaged to start from it anyway"
             raise CommandExit(ExitCode.FAILURE, f"{problem}: {damage}; {advice}")
         if row.is_copy and row.age is not None:
             age = units.format_duration(row.age)
@@ -111,8 +122,10 @@ def _describe_loss(listing: FleetVolumes, request: PromoteVolumeRequest, node: s
         return f"the age of the data on {node} is unknown; it lacks what other devices wrote since"
     state = f"{node} has no {'complete ' if rows else ''}copy"
     if not request.allow_empty:
-        raise not_found(f"{problem}: {state}; to start without any data, use --empty")
-    return f"{state}, so the workload starts with empty volumes, without any of its data"
+        advice = instead or "to start without any data, use --empty"
+        raise not_found(f"{problem}: {state}; {advice}")
+    loss = f"{state}, so the workload starts with empty volumes, without any of its data"
+    return f"{loss}; {instead}" if instead else loss
 
 
 def _refuse_diverged(deployment: Deployment, request: PromoteVolumeRequest, node: str) -> None:

@@ -1,6 +1,6 @@
 """Finds the devices that report the original or a copy of a replicated volume."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
@@ -18,6 +18,8 @@ class DataHolder(Struct, frozen=True, kw_only=True):
     is_primary: bool
     is_online: bool
     slots: tuple[str, ...]
+    is_damaged: bool = False
+    rank: tuple[int, int] = (0, 0)
 
 
 def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
@@ -34,6 +36,8 @@ def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHo
             is_primary=data.role == "primary",
             is_online=view.reporting,
             slots=data.slots,
+            is_damaged=data.is_damaged,
+            rank=data.rank,
         )
         for view in views
         for data in view.data or ()
@@ -48,3 +52,15 @@ def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHo
 def online_primary(holders: Iterable[DataHolder]) -> str:
     """Return the online device that has the original, or ""."""
     return next((each.node for each in holders if each.is_primary and each.is_online), "")
+
+
+def better_copy(holders: Sequence[DataHolder], node: str, *, is_usable: bool) -> str:
+    """Return the online device with the newest intact copy if ``node`` has a worse one, or "".
+
+    ``is_usable`` is whether ``node`` has data that is complete and intact.
+    """
+    copies = [e for e in holders if e.is_online and not (e.is_primary or e.is_damaged)]
+    best = max((e for e in copies if e.node != node), key=lambda each: each.rank, default=None)
+    own = next((each for each in copies if each.node == node), None)
+    is_better = best and (not is_usable or (own and (0, 0) < own.rank < best.rank))
+    return best.node if best and is_better else ""

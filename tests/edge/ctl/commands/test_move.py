@@ -321,6 +321,25 @@ def test_a_copy_known_to_be_damaged_is_refused_before_the_prompt(site):
     assert [call[2].allow_damaged for call in site.calls] == [True]
 
 
+@pytest.mark.parametrize(
+    ("listed", "own_sync", "is_named"),
+    [
+        ([COPY], 7, True),
+        ([COPY], 9, False),
+        ([{**COPY, "is_damaged": True}], 9, True),
+        ([], 0, True),
+    ],
+    ids=["older", "newer", "damaged", "missing"],
+)
+def test_promote_names_a_better_copy_before_it_asks(site, listed, own_sync, is_named):
+    site.deploy(db(failover="available", replicate=Replicate(copies=2)))
+    site.listed["n2"] = listed
+    site.report("n2", data=[data_status(role="copy", sync=own_sync)] if listed else [])
+    site.report("n3", data=[data_status(role="copy", sync=8)])
+    assert site.run("volumes promote shop/data@n2") != 0
+    assert ("volumes promote shop/data@n3" in site.err, site.calls) == (is_named, [])
+
+
 def test_drain_names_the_data_of_a_stopped_workload(site):
     site.deploy(db())
     assert not site.hub.submit(builders.deployment("shop", 2, workloads=(db(replicas=0),)))
