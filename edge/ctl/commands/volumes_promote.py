@@ -46,8 +46,9 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     holders = data_holders.find_holders(fleet, request, node)
     notes = [_describe_loss(listing, request, node, holders)]
-    if newer := data_holders.better_copy(holders, node, is_usable=True):
-        notes.append(f"{newer} has a newer copy; to lose less, {_promote_advice(request, newer)}")
+    if newer := data_holders.newer_copy(holders, node):
+        advice = _promote_advice(request, newer)
+        notes.append(f"{newer.node} has a newer copy; to lose less data, {advice}")
     deployment = fleet.require_deployment(request.deployment)
     fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
@@ -94,8 +95,8 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
 
 
-def _promote_advice(request: PromoteVolumeRequest, node: str) -> str:
-    return f"run `edgectl volumes promote {request.deployment}/{request.volume}@{node}`"
+def _promote_advice(request: PromoteVolumeRequest, copy: DataHolder) -> str:
+    return f"run `edgectl volumes promote {request.deployment}/{request.volume}@{copy.node}`"
 
 
 def _describe_loss(
@@ -106,8 +107,8 @@ def _describe_loss(
     if node in listing.unheard:
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {listing.unheard[node]}")
     rows = volumes.rows_for_volume(listing.volumes, request)
-    intact = data_holders.better_copy(holders, node, is_usable=False)
-    instead = intact and f"{intact} has an intact copy: {_promote_advice(request, intact)}"
+    intact = data_holders.best_other_copy(holders, node)
+    instead = intact and f"{intact.node} has an intact copy: {_promote_advice(request, intact)}"
     for row in rows:
         if row.is_damaged:
             damage = f"the copy on {node} is damaged: its files were changed after the last sync"

@@ -10,6 +10,8 @@ from edge.names import deployment_of, workload_of
 from edge.placement.volumes import named_volumes
 from edge.remote.bodies import VolumeRequest
 
+UNKNOWN_RANK = (0, 0)
+
 
 class DataHolder(Struct, frozen=True, kw_only=True):
     """A device that has a version of a volume, according to its last report."""
@@ -19,7 +21,13 @@ class DataHolder(Struct, frozen=True, kw_only=True):
     is_online: bool
     slots: tuple[str, ...]
     is_damaged: bool = False
-    rank: tuple[int, int] = (0, 0)
+    rank: tuple[int, int] = UNKNOWN_RANK
+    """Higher for a newer copy. Devices report it only once the original is lost."""
+
+    @property
+    def is_intact_copy(self) -> bool:
+        """Return whether the device is online, and has a copy that is not known to be damaged."""
+        return self.is_online and not (self.is_primary or self.is_damaged)
 
 
 def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
@@ -54,13 +62,14 @@ def online_primary(holders: Iterable[DataHolder]) -> str:
     return next((each.node for each in holders if each.is_primary and each.is_online), "")
 
 
-def better_copy(holders: Sequence[DataHolder], node: str, *, is_usable: bool) -> str:
-    """Return the online device with the newest intact copy if ``node`` has a worse one, or "".
+def best_other_copy(holders: Iterable[DataHolder], node: str) -> DataHolder | None:
+    """Return the newest intact copy on an online device other than ``node``."""
+    others = (each for each in holders if each.node != node and each.is_intact_copy)
+    return max(others, key=lambda each: each.rank, default=None)
 
-    ``is_usable`` is whether ``node`` has data that is complete and intact.
-    """
-    copies = [e for e in holders if e.is_online and not (e.is_primary or e.is_damaged)]
-    best = max((e for e in copies if e.node != node), key=lambda each: each.rank, default=None)
-    own = next((each for each in copies if each.node == node), None)
-    is_better = best and (not is_usable or (own and (0, 0) < own.rank < best.rank))
-    return best.node if best and is_better else ""
+
+def newer_copy(holders: Sequence[DataHolder], node: str) -> DataHolder | None:
+    """Return the best other copy, if it is known to be newer than the intact copy on ``node``."""
+    own = next((each for each in holders if each.node == node and each.is_intact_copy), None)
+    best = best_other_copy(holders, node)
+    return best if own and best and UNKNOWN_RANK < own.rank < best.rank else None
