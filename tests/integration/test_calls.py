@@ -25,7 +25,7 @@ from edge.remote.bodies import (
 )
 from node.containers import podman_api
 from node.remote import copy_handler, exec_handler
-from node.remote.call import RemoteCall
+from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman import exec_session
 from node.remote.volumes import helper_containers, volume_admin, volume_copy
 from tests.integration.test_runs_rights import as_daemon
@@ -76,9 +76,12 @@ def ask(box, container):
             name="test",
             body=msgspec.json.encode(body).decode(),
             operators="me",
-            context=SimpleNamespace(
+            context=HandlerContext(
                 podman=box.url,
-                helper_containers=set(),
+                runtime=None,
+                status=None,
+                traffic=None,
+                runs=None,
                 host=SimpleNamespace(fleet="f"),
                 agent=SimpleNamespace(
                     assigned={}, replica={}.get, replicas=tuple, blue_replicas=tuple, revisions={}
