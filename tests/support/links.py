@@ -69,7 +69,8 @@ async def linked(
     )
     task = asyncio.create_task(link.run())
     try:
-        await eventually(lambda: link.is_connected)
+        # `is_connected` is true earlier, while the link has yet to handle the event.
+        await eventually(link.reconnected.is_set)
         yield link
     finally:
         task.cancel()
