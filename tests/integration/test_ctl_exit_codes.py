@@ -83,10 +83,14 @@ def test_ctrl_c_does_not_wait_for_a_registry(site):
             cwd=hubs.ROOT,
             stderr=subprocess.PIPE,
         )
-        assert asked.wait(TIMEOUT)
-        process.send_signal(signal.SIGINT)
-        _, output = process.communicate(timeout=TIMEOUT / 2)
-        ended.set()
+        with process:
+            try:
+                assert asked.wait(TIMEOUT)
+                process.send_signal(signal.SIGINT)
+                _, output = process.communicate(timeout=TIMEOUT / 2)
+            finally:
+                ended.set()
+                process.kill()
     assert process.returncode == 130, output
 
 

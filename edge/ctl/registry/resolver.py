@@ -6,6 +6,7 @@ with the program.
 
 import os
 import threading
+import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
@@ -35,6 +36,8 @@ from edge.registry.client import RegistryClient
 
 LOOKUP_TIMEOUT = 300.0  # seconds for all images of a manifest; a slow link takes ten
 IMAGE_CONFIG_TIMEOUT = 30.0  # seconds for image configs; a deploy continues without
+INTERRUPT_CHECK_INTERVAL = 0.2
+"""Seconds. A Ctrl-C that arrives just before a wait begins is handled only when it ends."""
 LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 """Registry hosts that may use plain HTTP by default. Any other address could be spoofed."""
 ResolvedImages = dict[str, Image | ManifestError]
@@ -64,7 +67,9 @@ class BackgroundTask(threading.Thread, Generic[T]):
 
     def result(self, timeout: float = LOOKUP_TIMEOUT) -> T:
         """Wait for the result; raise what the function raised, or `TemporaryError`."""
-        self.join(timeout)
+        deadline = time.monotonic() + timeout
+        while self.is_alive() and (remaining := deadline - time.monotonic()) > 0:
+            self.join(min(remaining, INTERRUPT_CHECK_INTERVAL))
         if self._error is not None:
             raise self._error
         if not self._results:

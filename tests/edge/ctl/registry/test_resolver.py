@@ -1,5 +1,6 @@
 """Registry queries in background threads, and local access settings."""
 
+import _thread
 import base64
 import json
 import threading
@@ -18,6 +19,22 @@ def test_slow_task_times_out():
         task.result(timeout=0.01)
     end.set()
     assert task.result()
+
+
+def test_ctrl_c_that_does_not_wake_the_waiting_thread_ends_the_wait():
+    """Like a signal just before the wait, `interrupt_main` interrupts no system call."""
+    end, has_finished = threading.Event(), threading.Event()
+
+    def query():
+        end.wait(0.1)
+        _thread.interrupt_main()
+        end.wait(20)
+        has_finished.set()
+
+    with pytest.raises(KeyboardInterrupt):
+        BackgroundTask(query).result()
+    assert not has_finished.is_set()
+    end.set()
 
 
 def test_error_is_raised_by_result():
