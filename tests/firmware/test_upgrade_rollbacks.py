@@ -85,7 +85,8 @@ def test_healthy_system_opens_the_second_wave_and_outlives_the_boot_watchdog(
     device: ImageDevice, variants: Variants, data: str
 ) -> None:
     device.upgrade(variants.build("healthy"), DEADLINE)
-    assert device.wait_for_result()["state"] == "committed"
+    status = device.wait_for_result()
+    assert status["state"] == "committed", status["reason"]
     wait(lambda: has_second_wave_started(device), "the second wave downloads")
     boot = device.run("cat /proc/sys/kernel/random/boot_id")
     timeout = "$(grep -Po 'tutti.trial=\\K\\d+' /proc/cmdline)"
