@@ -32,11 +32,13 @@ from edge.documents.codec import (
     sign,
     type_of,
 )
+from edge.documents.deploy_keys import Grant, ReleasedImage, RestrictedKey, RestrictedKeys
 from edge.documents.kinds import RESERVED
 from edge.documents.operator_signed import (
     Command,
     Control,
     Deployment,
+    ImageOrigin,
     Integration,
     Maintenance,
     Node,
@@ -77,9 +79,11 @@ __all__ = [
     "Deployment",
     "DeviceKeys",
     "Document",
+    "Grant",
     "HubSite",
     "Id",
     "Ids",
+    "ImageOrigin",
     "Integration",
     "KeySet",
     "Maintenance",
@@ -90,7 +94,10 @@ __all__ = [
     "Plan",
     "PlanSlot",
     "Recipient",
+    "ReleasedImage",
     "Report",
+    "RestrictedKey",
+    "RestrictedKeys",
     "Revocation",
     "Scheduling",
     "Scope",

@@ -10,6 +10,7 @@ from edge import envelope
 from edge.documents.base import Document
 from edge.documents.operator_signed import Deployment
 from edge.errors import WireError
+from edge.model import Workload
 
 COPY_MARKER = "sha256:" + "c" * 64
 """The ``parent`` of every copy. No document has this digest, and 0.2.0 devices ignore the field."""
@@ -39,3 +40,17 @@ def copy_digest(document: Document) -> str:
 def without_copy(revision: Deployment) -> Deployment:
     """Return a revision without its embedded copy, for output or for signing again."""
     return replace(revision, compatible="")
+
+
+def copy_with_workloads(revision: Deployment, workloads: tuple[Workload, ...]) -> Deployment:
+    """Return a revision's unsigned copy, without the fields that 0.2.0 cannot read."""
+    return replace(
+        revision,
+        workloads=workloads,
+        parent=COPY_MARKER,
+        compatible="",
+        temporary=False,
+        grant="",
+        origins={},
+        note="",
+    )

@@ -10,7 +10,7 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from edge.documents import operator_signed, root_signed, upgrades, voices
+from edge.documents import deploy_keys, operator_signed, root_signed, upgrades, voices
 from edge.documents.base import Document
 
 KEEP_ALL_VERSIONS = 0
@@ -33,6 +33,9 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
         # The whole chain of trust, against which everything else is verified.
         "trust": StoredDocumentKind(
             types=(root_signed.Trust,), versions=KEEP_ALL_VERSIONS, is_vital=True
+        ),
+        deploy_keys.RESTRICTED_KEYS_STREAM: StoredDocumentKind(
+            types=(deploy_keys.RestrictedKeys,), is_vital=True
         ),
         "revocation": StoredDocumentKind(types=(operator_signed.Revocation,)),
         "voucher": StoredDocumentKind(
@@ -69,6 +72,8 @@ SIGNED_TYPES: tuple[type[Document], ...] = (
     operator_signed.Session,
     operator_signed.SecretValue,
     operator_signed.Command,
+    deploy_keys.Grant,
+    deploy_keys.ReleasedImage,
 )
 """All document types."""
 _RANKS = {prefix: rank for rank, prefix in enumerate(STORED_KINDS)}

@@ -7,11 +7,18 @@ from msgspec import Meta
 from edge import model
 from edge.documents.base import Box, Document, Id, Ids, Parent, Recipient, Scheduling, SecretName
 from edge.model import Since
-from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short
+from edge.names import Counter, Digest, KeyText, Labels, Name, Seconds, Short, Text
 from edge.rollout.shapes import Rollout
 
 COMMAND_BODY_MAX = 16 * 1024
 """Maximum characters in a remote call's JSON arguments; larger data is streamed."""
+
+
+class ImageOrigin(model.Value, frozen=True):
+    """A workload's image in the manifest: its name as written, and its digest when deployed."""
+
+    name: Text
+    digest: Digest
 
 
 class Deployment(Document, frozen=True, tag="deployment"):
@@ -41,6 +48,16 @@ class Deployment(Document, frozen=True, tag="deployment"):
 
     A device runs it only after a downgrade (`edge.documents.compatible`).
     """
+    grant: Annotated[str, Since(11, called="deploy_keys")] = ""
+    """The operator's signed `Grant`, if a workload names deploy keys."""
+    released: Annotated[dict[Name, str], Meta(max_length=64), Since(11, called="releases")] = {}
+    """Workload name → its signed `ReleasedImage`. Only a deploy key's revision has any."""
+    origins: Annotated[
+        dict[Name, ImageOrigin], Meta(max_length=64), Since(11, called="deploy_keys")
+    ] = {}
+    """The manifest's images of the workloads with deploy keys, so that a deploy keeps releases."""
+    note: Annotated[Short, Since(11, called="--note")] = ""
+    """The signer's text for the history, such as a commit."""
 
     @property
     def stream(self) -> str:

@@ -96,6 +96,8 @@ def _container_keys() -> dict[str, tuple[Schema, str]]:
     return {
         "image": (TEXT, 'The image, with its registry: "docker.io/library/nginx:1.28".'),
         "build": (_build(), "The folder to build the image from. Use it instead of `image`."),
+        "deploy_keys": (_list(TEXT), "The deploy keys that may change the workload's image."),
+        "deploy_key_uploads": (BOOLEAN, "Let those keys upload images to the hub. Default: false."),
         "via_hub": (BOOLEAN, "Send the image to devices through the hub. Default: false."),
         "disk": (TEXT, "The boot disk image of a virtual machine. Use it instead of `image`."),
         "qemu": (TEXT, "The QEMU image that runs a virtual machine."),

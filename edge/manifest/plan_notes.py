@@ -22,7 +22,21 @@ PRIORITY_ULIMITS = frozenset({"nice", "rtprio"})
 
 def weakenings(workload: Workload) -> tuple[str, ...]:
     """Return a warning for each setting that is less secure than its default."""
-    return (*_security(workload), *_host_access(workload), *_process(workload))
+    return (
+        *_security(workload),
+        *_host_access(workload),
+        *_process(workload),
+        *_deploy_keys(workload),
+    )
+
+
+def _deploy_keys(workload: Workload) -> list[str]:
+    repository = workload.image.reference or "its repository"
+    code = "code" if workload.deploy_key_uploads else f"image of {repository}"
+    return [
+        f"deploy key {name} can run any {code} with this workload's secrets and volumes"
+        for name in workload.deploy_keys
+    ]
 
 
 def _security(workload: Workload) -> list[str]:

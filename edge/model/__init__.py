@@ -430,6 +430,10 @@ class Workload(Value, frozen=True):
     """Volume name → its initial contents, whichever workload of the deployment creates it."""
     busy: Annotated[Busy | None, Since(11)] = None
     replicate: Annotated[Replicate | None, Since(11)] = None
+    deploy_keys: Annotated[tuple[Name, ...], Meta(max_length=16), Since(11)] = ()
+    """The names of the deploy keys that may change `image` within its repository."""
+    deploy_key_uploads: Annotated[bool, Since(11)] = False
+    """Whether those keys may upload that image to the hub."""
 
     @property
     def images(self) -> tuple[Image, ...]:

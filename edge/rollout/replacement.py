@@ -57,6 +57,8 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         health=None,
         busy=None,
         replicate=None,
+        deploy_keys=(),
+        deploy_key_uploads=False,
         takers=0,
         serves=virtual_machines.forwarded_ports(workload) if workload.disk else (),
         aliases=(),

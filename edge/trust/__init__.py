@@ -6,6 +6,7 @@ version. It changes nothing: the caller first writes the accepted bytes to disk,
 then calls `Ledger.record`.
 """
 
+from edge.trust.grants import ReleaseHead
 from edge.trust.host_access import overreach
 from edge.trust.judge import judge
 from edge.trust.ledger import Approval, Enrolled, Head, Ledger, Word
@@ -20,6 +21,7 @@ __all__ = [
     "Known",
     "Ledger",
     "Refused",
+    "ReleaseHead",
     "Verdict",
     "Word",
     "approvers",

@@ -11,7 +11,8 @@ must not change that result.
 from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 
-from edge.documents import KeySet, Operator, Scope, Trust
+from edge.documents import KeySet, Operator, RestrictedKey, Scope, Trust
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.model import Workload
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput
@@ -60,6 +61,8 @@ def verified_signing_operators(
         problem = "the signing key belongs to no operator of this fleet"
         if signers & ledger.operators.keys():
             problem = OPERATOR_REMOVED
+        elif restricted := signers & ledger.restricted_keys.keys():
+            problem = f"{ledger.restricted_keys[min(restricted)].title} may not do this"
         return unauthorised(problem)
     if now is None:
         return signed
@@ -70,6 +73,30 @@ def verified_signing_operators(
     if len(valid) >= ledger.trust.operator_threshold:
         return valid
     return _too_few(ledger.trust, signed, valid, time)
+
+
+def verified_restricted_key(
+    ledger: Ledger, signers: frozenset[str], time: float | None
+) -> RestrictedKey | Refused:
+    """Return the deploy key or read-only operator that is a document's only signer.
+
+    ``time`` is None for a document that was accepted earlier, and removed keys then count too.
+    """
+    key = ledger.restricted_keys.get(min(signers)) if len(signers) == 1 else None
+    if key is None:
+        return unauthorised("the signing key is not a deploy key of this fleet")
+    if time is None:
+        return key
+    if ledger.is_hidden(RESTRICTED_KEYS_STREAM):
+        return unauthorised("the fleet's newest list of deploy keys is missing; send it first")
+    if key.is_removed:
+        return unauthorised(f"{key.title} was removed or replaced")
+    if key.expires_at <= time:
+        problem = f"{key.title} expired on {_format_date(key.expires_at)}"
+        advice = "renew it with the fleet's root key, unless this clock is wrong"
+        today = _format_date(time)
+        return Refused(reason="expired", problem=f"{problem}; today is {today}: {advice}")
+    return key
 
 
 def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:

@@ -52,13 +52,7 @@ def _is_copy_of(copy: Deployment, revision: Deployment) -> bool:
 
     Each device checks the host paths of the revision against its own private folders.
     """
-    expected = replace(
-        revision,
-        workloads=copy.workloads,
-        parent=compatible.COPY_MARKER,
-        compatible="",
-        temporary=False,
-    )
+    expected = compatible.copy_with_workloads(revision, copy.workloads)
     return copy == expected and _host_paths(copy) <= _host_paths(revision)
 
 

@@ -15,7 +15,7 @@ from types import MappingProxyType
 from edge import documents, envelope
 from edge.documents import Document
 from edge.errors import WireError
-from edge.trust import compatible_rules, device_rules, operator_rules, root_rules, versions
+from edge.trust import compatible_rules, device_rules, grants, operator_rules, root_rules, versions
 from edge.trust.ledger import Ledger
 from edge.trust.rule_input import VerificationInput, VerificationRule
 from edge.trust.verdict import Accepted, Known, Refused, Verdict
@@ -25,6 +25,7 @@ CLOCK_SKEW_MAX = 86_400.0
 RULES: Mapping[type[Document], VerificationRule] = MappingProxyType(
     {
         documents.Trust: root_rules.verify_trust_document,
+        documents.RestrictedKeys: root_rules.verify_restricted_keys,
         **operator_rules.RULES,
         **device_rules.RULES,
     }
@@ -61,6 +62,10 @@ def _refusal(context: VerificationInput) -> Refused | None:
         problem = f"it is for fleet {document.fleet!r}, but this is fleet {ledger.fleet!r}"
         return Refused(reason="wrong-fleet", problem=problem)
     rule = RULES.get(type(document))
+    if grants.is_release(document):
+        from edge.trust import release_rules  # noqa: PLC0415 - most devices never need it
+
+        rule = release_rules.verify_release
     if rule is None:
         return Refused(reason="wrong-kind", problem="this document type cannot be submitted alone")
     if refused := rule(context) or compatible_rules.check_copy(context) or _future_dated(context):

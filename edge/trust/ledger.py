@@ -21,6 +21,7 @@ from edge.documents import (
     Control,
     Deployment,
     Document,
+    Grant,
     Integration,
     Maintenance,
     Member,
@@ -28,6 +29,8 @@ from edge.documents import (
     Operator,
     Plan,
     Report,
+    RestrictedKey,
+    RestrictedKeys,
     Revocation,
     Secret,
     Tombstone,
@@ -36,6 +39,9 @@ from edge.documents import (
     Voters,
     Voucher,
 )
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.trust import grants
+from edge.trust.grants import ReleaseHead
 from edge.trust.verdict import Accepted, Known
 
 DocumentT = TypeVar("DocumentT", bound=Document)
@@ -107,7 +113,10 @@ class Ledger:
     """Every hub key that was ever trusted, so that documents signed earlier stay valid."""
     vouchers: dict[str, Voucher] = field(default_factory=dict)
     signed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Name of a join token, deployment, integration or upgrade → the keys that last signed it."""
+    """Name of a join token, deployment, integration or upgrade → the keys that last signed it.
+
+    For a release, these are the operators who signed its grant.
+    """
     members: dict[str, Enrolled] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
     """Device name → the ID of the first device with that name that is not revoked."""
@@ -122,6 +131,17 @@ class Ledger:
     """Secret name → recipient → the newest version of the secret for that recipient."""
     others: dict[type[Document], dict[str, Document]] = field(default_factory=dict)
     """The newest version of every other document, by document type and then by name."""
+    roots: tuple[documents.KeySet, ...] = ()
+    """Every set of root keys that was ever trusted, oldest first."""
+    restricted_keys: dict[str, RestrictedKey] = field(default_factory=dict)
+    """The deploy keys and read-only operators by public key, including removed ones."""
+    releases: dict[str, ReleaseHead] = field(default_factory=dict)
+    """Deployment name → its newest release, which an operator's revision may have replaced."""
+
+    def releasing_key(self, revision: Deployment) -> RestrictedKey | None:
+        """Return the deploy key that signed a deployment's newest revision, if one did."""
+        last = self.releases.get(revision.name)
+        return self.restricted_keys.get(last.key) if last and revision.released else None
 
     def newest(self, shape: type[DocumentT]) -> Mapping[str, DocumentT]:
         """Return the newest documents of a type by name, such as ``web`` for a deployment."""
@@ -208,6 +228,7 @@ class Ledger:
         held: dict[str, Document | None] = {
             "trust": self.trust,
             "revocation": self.revocation,
+            RESTRICTED_KEYS_STREAM: self.newest(RestrictedKeys).get(""),
             "member": enrolled.member if enrolled else None,
             "node": self.nodes.get(device),
             "voters": self.voters.get(device),
@@ -241,10 +262,17 @@ class Ledger:
         head = Head(counter=document.counter, digest=accepted.digest, scope=scope)
         self.revision += 1
         self.heads[document.stream] = head
-        # Only root's and operators' documents carry ``issued_at``.
-        self.floor = max(self.floor, getattr(document, "issued_at", 0.0))
+        # Only the dates of root and operators count: a deploy key must not make their keys expire.
+        issued_at, signers = getattr(document, "issued_at", 0.0), accepted.signers
+        if isinstance(document, Deployment) and grants.is_release(document):
+            grant, operators = grants.open_embedded(document.grant, Grant)
+            self.releases[document.name] = ReleaseHead(
+                document.version, grant.revision, min(signers)
+            )
+            issued_at, signers = grant.issued_at, operators
+        self.floor = max(self.floor, issued_at)
         self._index(document, accepted.digest)
-        self._remember_signers(document, accepted.signers & self.operators.keys())
+        self._remember_signers(document, signers & self.operators.keys())
 
     def forget_secret(self, stream: str) -> None:
         """Drop an encrypted secret, but remember its version so that no older one is accepted."""
@@ -265,6 +293,10 @@ class Ledger:
                 self.trust = document
                 self.operators.update({each.key: each for each in document.operators})
                 self.hubs.update(each.key for each in document.hubs)
+                self.roots = (*(e for e in self.roots if e != document.root), document.root)
+            case RestrictedKeys():
+                self.restricted_keys = {each.key: each for each in document.keys}
+                self._index_work(document)
             case Revocation():
                 self.revocation = document
                 self.gone = frozenset(document.devices)

@@ -8,7 +8,7 @@ from typing import cast
 
 import msgspec
 
-from edge.documents import Scope, Trust
+from edge.documents import RestrictedKeys, Scope, Trust
 from edge.names import is_label
 from edge.trust import authority
 from edge.trust.ledger import Ledger, root_fingerprint
@@ -34,6 +34,20 @@ def verify_trust_document(context: VerificationInput) -> Refused | None:
         problem = "the fleet's key list would return to an earlier hub generation"
         return Refused(reason="rolled-back", problem=problem)
     return _check_plausible(document, current.generation)
+
+
+def verify_restricted_keys(context: VerificationInput) -> Refused | None:
+    """Verify the list of deploy keys and read-only operators, which the root keys sign."""
+    ledger = context.ledger
+    roots = ledger.roots if context.was_accepted else ledger.roots[-1:]
+    if not any(authority.meets_signature_threshold(each, context.signers) for each in roots):
+        return unauthorised("the list of restricted keys is not signed by the current root keys")
+    if ledger.is_hidden("trust") and not context.was_accepted:
+        return unauthorised("the fleet's newest list of authorised keys is missing; send it first")
+    keys = [each.key for each in cast("RestrictedKeys", context.document).keys]
+    if len(set(keys)) < len(keys):
+        return Refused(reason="malformed", problem="the list of restricted keys has a key twice")
+    return None
 
 
 def _check_anchor(document: Trust, ledger: Ledger) -> Refused | None:

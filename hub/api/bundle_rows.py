@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from edge.api.bundles import ExportedDevice, ImportedReport, SiteExport, WorkloadRevision
 from edge.documents import Assignment, Operator, Report, schemas
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.names import NodeName
 from edge.text_utils import join_truncated
 from edge.trust import Accepted, Refused, Verdict, authority, evidence
@@ -113,7 +114,8 @@ def _batches(state: HubState, status: DeviceStatus) -> Iterator[Batch]:
     names |= {each.deployment for each in (status.latest.report.replicas if status.latest else ())}
     names |= {each.split("/")[1] for each in held if each.startswith(("deployment/", "secret/"))}
     plan = state.ledger.plans.get(status.site)
-    streams = [*site_messages.plan_document_names(state.ledger, plan)] if plan else []
+    streams = [RESTRICTED_KEYS_STREAM]
+    streams += site_messages.plan_document_names(state.ledger, plan) if plan else ()
     streams += (f"deployment/{name}" for name in sorted(names))
     needed = messages.prepend_rollback_revisions(cache, _cached(state, dict.fromkeys(streams)))
     secrets = messages.current_secrets(cache, status.device)

@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from edge import topics
 from edge.documents import Plan
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.names import FleetName, deployment_of
 from edge.trust import Ledger
 from hub.broker import messages
@@ -88,7 +89,12 @@ def plan_document_names(ledger: Ledger, plan: Plan) -> tuple[str, ...]:
 
 def _site_document_names(plan: Plan) -> tuple[str, ...]:
     deployments = (f"deployment/{deployment_of(each)}" for each in _slots_and_services(plan))
-    return (f"voters/{plan.site}", f"site/{plan.site}", *dict.fromkeys(deployments))
+    return (
+        f"voters/{plan.site}",
+        f"site/{plan.site}",
+        RESTRICTED_KEYS_STREAM,
+        *dict.fromkeys(deployments),
+    )
 
 
 def _slots_and_services(plan: Plan) -> Iterator[str]:

@@ -22,6 +22,7 @@ from edge.documents import (
     Member,
     Node,
     Report,
+    RestrictedKeys,
     Revocation,
     Secret,
     Session,
@@ -239,7 +240,7 @@ def affected_nodes(bundle: DocumentBatchResult, state: HubState) -> frozenset[st
             case Upgrade():
                 reports = (each.report for each in state.reports.values())
                 names.update(each.node for each in reports if can_read_upgrades(each))
-            case Integration():
+            case Integration() | RestrictedKeys():
                 names.update(state.ledger.names)
             case Control():
                 names.update(_holders(state, f"deployment/{verdict.document.name}"))

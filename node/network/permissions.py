@@ -7,7 +7,7 @@ from edge.documents import Deployment
 from edge.registry.access import RegistryAccess
 from edge.services import egress
 from edge.services.egress import EgressPolicy
-from edge.trust import authority, host_access
+from edge.trust import authority, grants, host_access
 from node.containers.replica import Replica
 from node.desired.agent import Agent
 
@@ -71,5 +71,6 @@ def _has_host_access(agent: Agent, revision: Deployment) -> bool:
         signers = ledger.signed.get(revision.stream, signers)
     elif revision.scope:  # the ledger has the signers of the newest revision only
         signers = agent.device.store.deployment_signing_keys(revision.name, revision.version)
+        signers = grants.authorising_keys(revision, signers)
     is_allowed = host_access.has_host_access
     return authority.signers_still_authorised(ledger, revision.scope, signers, is_allowed)

@@ -19,7 +19,7 @@ def add_copy(revision: Deployment, sign: Callable[[Deployment], bytes]) -> tuple
         workloads, _ = downgrade.downgrade_workloads(revision.workloads, downgrade.COPY_STEPS)
     except ConfigError:
         return revision, _warning(revision, "it mounts a large or binary file")
-    copy = replace(revision, workloads=workloads, temporary=False, parent=compatible.COPY_MARKER)
+    copy = compatible.copy_with_workloads(revision, workloads)
     number, field = schemas.required_schema(copy)
     if number >= downgrade.COMPOSE_SCHEMA:
         return revision, _warning(revision, f"it uses `{field}`")

@@ -43,6 +43,11 @@ def _without_busy_probe(workload: Workload) -> tuple[Workload, str]:
     return replace(workload, busy=None), "cannot delay a reboot" if workload.busy else ""
 
 
+def _without_deploy_keys(workload: Workload) -> tuple[Workload, str]:
+    loss = "its deploy keys cannot release it" if workload.deploy_keys else ""
+    return replace(workload, deploy_keys=(), deploy_key_uploads=False), loss
+
+
 def _without_start_conditions(workload: Workload) -> tuple[Workload, str]:
     needs = tuple(e.removesuffix(":started").removesuffix(":optional") for e in workload.needs)
     loss = "starts only when its dependencies are healthy or have finished"
@@ -84,6 +89,7 @@ STEPS: tuple[Step, ...] = (
     _without_internal,
     _without_new_health_settings,
     _without_busy_probe,
+    _without_deploy_keys,
     _without_start_conditions,
     mount_downgrade.without_mounts,
     mount_downgrade.without_permissions,

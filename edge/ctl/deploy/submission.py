@@ -15,6 +15,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Deployment, Document
 from edge.text_utils import join_truncated
+from edge.trust import grants
 
 
 def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
@@ -126,13 +127,14 @@ def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> N
     for document in documents:
         by_stream.setdefault(document.stream, document)
     if by_stream:
-        opened.submit(*(_with_compatible_copy(opened, each) for each in by_stream.values()))
+        opened.submit(*(_with_embedded_documents(opened, each) for each in by_stream.values()))
 
 
-def _with_compatible_copy(opened: Fleet, document: Document) -> Document:
+def _with_embedded_documents(opened: Fleet, document: Document) -> Document:
     if not isinstance(document, Deployment):
         return document
-    revision, warning = compatible_copy.add_copy(document, opened.sign)
+    granted = grants.with_grant(document, opened.operator_key.signer)
+    revision, warning = compatible_copy.add_copy(granted, opened.sign)
     if warning:
         terminal.print_message(warning)
     return revision

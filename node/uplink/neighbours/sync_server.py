@@ -11,6 +11,7 @@ from collections.abc import Set as AbstractSet
 
 from edge import documents, envelope
 from edge.documents import Plan
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
@@ -21,7 +22,7 @@ from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVe
 
 DocumentReader = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
-FLEET_WIDE_DOCUMENTS = ("trust", "revocation")
+FLEET_WIDE_DOCUMENTS = ("trust", "revocation", RESTRICTED_KEYS_STREAM)
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control"})
 
 

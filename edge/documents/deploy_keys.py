@@ -1,0 +1,77 @@
+"""The documents of deploy keys: the list of restricted keys, grants and released images.
+
+A *release* is a revision that a deploy key signed. It embeds the operator's grant and one
+`ReleasedImage` for each changed workload, so a device can verify it without any earlier revision.
+"""
+
+from typing import Annotated, Literal
+
+from msgspec import Meta
+
+from edge import model
+from edge.documents.base import Document
+from edge.model import Since
+from edge.names import Counter, Digest, KeyText, Name, Seconds, Short
+
+RESTRICTED_KEYS_STREAM = "restricted-keys"
+RESTRICTED_KEYS_MAX = 1024
+KeyRole = Literal["deploy", "read-only"]
+
+
+class RestrictedKey(model.Value, frozen=True):
+    """A deploy key or a read-only operator. Neither has a sealing key."""
+
+    name: Short
+    role: KeyRole
+    key: KeyText
+    expires_at: Seconds
+    quota: Counter = 0
+    """The bytes of images that a deploy key may store on the hub."""
+    is_removed: bool = False
+    """Removed keys stay listed, so that stored releases and the audit log can be verified."""
+
+    @property
+    def title(self) -> str:
+        """Return the role and name for messages, such as ``deploy key ci``."""
+        return f"{'deploy key' if self.role == 'deploy' else 'read-only operator'} {self.name}"
+
+
+class RestrictedKeys(Document, frozen=True, tag="restricted-keys"):
+    """The fleet's deploy keys and read-only operators, signed by its root key.
+
+    They are not in `Trust`, because a device that rolls back to 0.2.0 must be able to read that.
+    """
+
+    version: Annotated[Counter, Since(11, called="deploy keys and read-only operators")]
+    issued_at: Seconds
+    keys: Annotated[tuple[RestrictedKey, ...], Meta(max_length=RESTRICTED_KEYS_MAX)] = ()
+
+    @property
+    def stream(self) -> str:
+        """Return the name of the list's revision history."""
+        return RESTRICTED_KEYS_STREAM
+
+
+class Grant(Document, frozen=True, tag="release-grant"):
+    """An operator's permission for deploy keys to sign one revision again with other images."""
+
+    name: Name
+    revision: Annotated[Counter, Since(11, called="deploy_keys")]
+    issued_at: Seconds
+    template: Digest
+    """The digest of everything in the revision that a release must keep."""
+    images: Annotated[dict[Name, model.Image], Meta(max_length=64)]
+    """The revision's images, for the workloads that name deploy keys."""
+    fallback: Counter = 0
+    """The revision's rollback target."""
+
+
+class ReleasedImage(Document, frozen=True, tag="released-image"):
+    """A deploy key's choice of an image for one workload. Releases by other keys carry it on."""
+
+    name: Name
+    workload: Name
+    revision: Annotated[Counter, Since(11, called="deploy_keys")]
+    """The release that first had the image."""
+    image: Digest
+    """The digest of the whole `edge.model.Image`."""

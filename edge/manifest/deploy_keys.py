@@ -1,0 +1,31 @@
+"""Reads the workload keys `deploy_keys` and `deploy_key_uploads`."""
+
+from edge.manifest import builds, converters, scalars
+from edge.manifest.fields import TomlTable
+
+
+def read_deploy_keys(table: TomlTable) -> tuple[str, ...]:
+    """Return the names of the deploy keys that may change the workload's image."""
+    names = tuple(dict.fromkeys(table.read_list("deploy_keys", converters.parse_name)))
+    if names and "disk" in table:
+        raise table.error("deploy_keys", "cannot release a virtual machine: remove `deploy_keys`")
+    return names
+
+
+def read_uploads(table: TomlTable) -> bool:
+    """Return whether deploy keys may upload images, which is needed for an image on the hub."""
+    may_upload = table.read("deploy_key_uploads", scalars.parse_bool, default=False)
+    has_keys = bool(table.content.get("deploy_keys"))
+    is_on_hub = "build" in table or builds.read_via_hub(table)
+    is_local = str(table.content.get("image", "")).startswith(builds.LOCAL_PREFIX)
+    if may_upload and not has_keys:
+        advice = 'write deploy_keys = ["ci"]'
+        raise table.error("deploy_key_uploads", f"cannot allow uploads without a key: {advice}")
+    if may_upload and not (is_on_hub or is_local):
+        problem = "cannot upload an image that devices pull from a registry"
+        advice = 'use `build`, `via_hub = true` or image = "localhost/NAME", or remove this key'
+        raise table.error("deploy_key_uploads", f"{problem}: {advice}")
+    if has_keys and is_on_hub and not may_upload:
+        problem = "cannot release an image that the hub stores without uploading it"
+        raise table.error("deploy_keys", f"{problem}: write deploy_key_uploads = true")
+    return may_upload

@@ -1,0 +1,121 @@
+"""Builds and reads the grants and released images that are embedded in revisions."""
+
+from collections.abc import Mapping
+from typing import TypeVar
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import documents, envelope
+from edge.documents import Deployment, Document, Grant, ReleasedImage, canonical
+from edge.errors import WireError
+from edge.model import Image
+from edge.sealing import Signer
+
+RELEASES_PER_GRANT_MAX = 1000
+"""How far releases may raise the revision number, so that a deploy key cannot use it up."""
+EmbeddedT = TypeVar("EmbeddedT", Grant, ReleasedImage)
+
+
+class ReleaseHead(msgspec.Struct, frozen=True, order=True, gc=False):
+    """The number of a deployment's newest release, its grant's revision, and its deploy key."""
+
+    revision: int
+    grant: int
+    key: str
+
+
+def is_release(document: Document) -> bool:
+    """Return whether a document is a revision that needs a deploy key's signature."""
+    return isinstance(document, Deployment) and bool(document.released)
+
+
+def open_embedded(text: str, kind: type[EmbeddedT]) -> tuple[EmbeddedT, frozenset[str]]:
+    """Return an embedded document and the keys that signed it; raise `WireError`."""
+    payload_type, body, signers = envelope.opened(text.encode())
+    document = documents.parse(payload_type, body) if signers else None
+    if not isinstance(document, kind):
+        raise WireError(f"cannot find a signed {documents.kind_of(kind)} in the revision")
+    return document, signers
+
+
+def grant_of(revision: Deployment) -> Grant:
+    """Return the grant of a verified revision; raise `WireError` if it has none."""
+    return open_embedded(revision.grant, Grant)[0]
+
+
+def authorising_keys(revision: Deployment, signers: frozenset[str]) -> frozenset[str]:
+    """Return the keys whose permissions a revision runs with: for a release, its grant's."""
+    return open_embedded(revision.grant, Grant)[1] if is_release(revision) else signers
+
+
+def names_key(revision: Deployment, name: str) -> bool:
+    """Return whether any workload of a revision names this deploy key."""
+    return any(name in each.deploy_keys for each in revision.workloads)
+
+
+def with_images(revision: Deployment, images: Mapping[str, Image]) -> Deployment:
+    """Return a revision with other images, which are given by workload name."""
+    workloads = (replace(e, image=images.get(e.name, e.image)) for e in revision.workloads)
+    return replace(revision, workloads=tuple(workloads))
+
+
+def template_digest(revision: Deployment) -> str:
+    """Return the digest of a revision without the fields that each release sets.
+
+    Every other field is covered, including those that are added later. The encoding leaves out
+    defaults, so a new field does not change the digest of older revisions.
+    """
+    template = replace(
+        revision,
+        version=0,
+        issued_at=0.0,
+        parent="",
+        fallback=0,
+        note="",
+        grant="",
+        released={},
+        compatible="",
+    )
+    as_read = msgspec.json.decode(documents.encode(template), type=Deployment)
+    return documents.identity(canonical.canonicalise(as_read))
+
+
+def with_grant(revision: Deployment, *operators: Signer) -> Deployment:
+    """Return an operator's revision with a new grant, if any workload names a deploy key."""
+    images = {each.name: each.image for each in revision.workloads if each.deploy_keys}
+    if not images:
+        return revision
+    grant = Grant(
+        fleet=revision.fleet,
+        name=revision.name,
+        revision=revision.version,
+        issued_at=revision.issued_at,
+        template=template_digest(revision),
+        images=images,
+        fallback=revision.fallback,
+    )
+    return replace(revision, grant=documents.sign(grant, *operators).decode())
+
+
+def released_image(revision: Deployment, workload: str, image: Image) -> ReleasedImage:
+    """Return the unsigned record that this revision gives a workload an image."""
+    return ReleasedImage(
+        fleet=revision.fleet,
+        name=revision.name,
+        workload=workload,
+        revision=revision.version,
+        image=documents.identity(image),
+    )
+
+
+def with_released_images(
+    revision: Deployment, images: Mapping[str, Image], key: Signer
+) -> Deployment:
+    """Return a release of these images. ``revision`` already has its new number."""
+    records = {
+        name: documents.sign(released_image(revision, name, image), key).decode()
+        for name, image in images.items()
+    }
+    released = {**revision.released, **records}
+    return replace(with_images(revision, images), released=released, compatible="")

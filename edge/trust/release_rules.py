@@ -1,0 +1,178 @@
+"""Verification rules for releases: revisions that a deploy key signed.
+
+A release must be the revision that an operator granted, except for the images of workloads that
+name a deploy key. Each such image must be signed by a key that its own workload names.
+docs/adr/0026-deploy-keys.md gives the reasons.
+"""
+
+import re
+from typing import cast
+
+from msgspec.structs import replace
+
+from edge.documents import Deployment, Grant, ReleasedImage, RestrictedKey
+from edge.errors import WireError
+from edge.model import Image, Workload
+from edge.text_utils import join_truncated
+from edge.trust import authority, grants, operator_rules
+from edge.trust.grants import RELEASES_PER_GRANT_MAX
+from edge.trust.ledger import Ledger
+from edge.trust.rule_input import VerificationInput
+from edge.trust.verdict import Refused, unauthorised
+
+TAG_PATTERN = r"([A-Za-z0-9_][A-Za-z0-9_.-]{0,127})?"
+RENEWAL_ADVICE = "an operator must deploy it again"
+
+
+def verify_release(context: VerificationInput) -> Refused | None:
+    """Verify a release: its deploy key, its grant, and that only permitted images changed."""
+    release = cast("Deployment", context.document)
+    time = context.expiry_check_at
+    if context.is_held and time is not None:
+        time = release.issued_at  # it already runs, so it must stay readable after its key expires
+    key = authority.verified_restricted_key(context.ledger, context.signers, time)
+    if isinstance(key, Refused):
+        return key
+    if key.role != "deploy" or not grants.names_key(release, key.name):
+        return _out_of_scope(f"no workload of {release.name} names {key.title} in `deploy_keys`")
+    try:
+        grant, operators = grants.open_embedded(release.grant, Grant)
+        return (
+            _check_template(release, grant)
+            or _check_grantor(context, operators)
+            or _check_numbers(release, grant)
+            or _check_images(context, release, grant, key)
+            or (None if context.was_accepted else _check_not_replayed(context, release, grant))
+        )
+    except WireError as error:
+        return Refused(reason="malformed", problem=str(error))
+
+
+def image_problem(workload: Workload, granted: Image) -> str:
+    """Return why a workload's image cannot replace the one in its grant, or ""."""
+    image = workload.image
+    if (
+        replace(image, digest=granted.digest, platforms=granted.platforms, tag=granted.tag)
+        != granted
+    ):
+        return f"the image of {workload.name} must come from {granted.reference}, as deployed"
+    if image.on_hub and not workload.deploy_key_uploads:
+        return (
+            f"the image of {workload.name} is on the hub, which needs `deploy_key_uploads = true`"
+        )
+    if not re.fullmatch(TAG_PATTERN, image.tag):
+        return f"the image of {workload.name} has an invalid tag"
+    architectures = {each.architecture for each in image.platforms}
+    if lacking := sorted({each.architecture for each in granted.platforms} - architectures):
+        advice = "build it for the same architectures as before, or have an operator deploy it"
+        return f"the image of {workload.name} lacks {join_truncated(lacking)}; {advice}"
+    return ""
+
+
+def _check_template(release: Deployment, grant: Grant) -> Refused | None:
+    original = grants.with_images(release, grant.images)
+    if release.compatible or grants.template_digest(original) != grant.template:
+        return _out_of_scope(
+            f"it differs from revision {grant.revision} of {grant.name} in more than the images "
+            "of the workloads with `deploy_keys`"
+        )
+    return None
+
+
+def _check_grantor(context: VerificationInput, operators: frozenset[str]) -> Refused | None:
+    """Check that the operators who signed the grant could still sign the whole revision."""
+    refused = operator_rules.verify_deployment(replace(context, signers=operators))
+    if refused is None or refused.reason == "malformed":
+        return refused
+    return replace(refused, problem=f"its grant is not valid ({refused.problem}); {RENEWAL_ADVICE}")
+
+
+def _check_numbers(release: Deployment, grant: Grant) -> Refused | None:
+    if not 0 < release.version - grant.revision <= RELEASES_PER_GRANT_MAX:
+        problem = f"a grant covers the {RELEASES_PER_GRANT_MAX} revisions after {grant.revision}"
+        return Refused(reason="counter-jump", problem=f"{problem}; {RENEWAL_ADVICE}")
+    if release.rollout is None:
+        is_valid = not release.fallback
+    else:  # without a rollback target, every device would update at once
+        is_valid = release.fallback >= grant.revision or 0 < release.fallback == grant.fallback
+    problem = f"its grant does not allow revision {release.fallback} as the rollback target"
+    return None if is_valid else _out_of_scope(problem)
+
+
+def _check_images(
+    context: VerificationInput, release: Deployment, grant: Grant, key: RestrictedKey
+) -> Refused | None:
+    changed = [e for e in release.workloads if e.image != grant.images.get(e.name, e.image)]
+    if not {each.name for each in changed} <= release.released.keys() <= grant.images.keys():
+        return _out_of_scope("an image is not signed by a deploy key that its workload names")
+    for workload in (each for each in release.workloads if each.name in release.released):
+        record, signers = grants.open_embedded(release.released[workload.name], ReleasedImage)
+        expected = grants.released_image(release, workload.name, workload.image)
+        is_new = record.revision == release.version
+        if (
+            replace(record, revision=release.version) != expected
+            or not grant.revision < record.revision <= release.version
+            or (is_new and signers != {key.key})
+        ):
+            return _out_of_scope(f"the signature on the image of {workload.name} does not match")
+        # An image that is carried on outlives its key's expiry, but not the key's removal.
+        signer = authority.verified_restricted_key(
+            context.ledger, signers, None if context.was_accepted else 0.0
+        )
+        if isinstance(signer, Refused):
+            problem = f"the image of {workload.name} is no longer authorised: {signer.problem}"
+            return unauthorised(problem)
+        if signer.role != "deploy" or signer.name not in workload.deploy_keys:
+            allowed = join_truncated(workload.deploy_keys)
+            return _out_of_scope(f"only {allowed} may release {workload.name}, not {signer.title}")
+        if problem := image_problem(workload, grant.images[workload.name]):
+            return _out_of_scope(problem)
+    return None
+
+
+def _check_not_replayed(
+    context: VerificationInput, release: Deployment, grant: Grant
+) -> Refused | None:
+    """Reject a release that would undo a later revision by an operator or by another key."""
+    newest = context.ledger.deployments.get(release.name)
+    if newest is not None and release.version < newest.version:
+        is_current = _may_precede(newest, context.digest, grant)
+    else:
+        is_current = grant.revision >= _oldest_valid_grant(context.ledger, release)
+    if not is_current:
+        problem = f"its grant is for revision {grant.revision}, which an operator has replaced"
+        return Refused(reason="rolled-back", problem=problem)
+    if newest is None or newest.version >= release.version:
+        return None
+    for name, earlier in newest.released.items():
+        carried = release.released.get(name)
+        if carried != earlier and (_revision(carried) or grant.revision) <= _revision(earlier):
+            problem = f"it undoes the release of {name} in revision {_revision(earlier)}"
+            return Refused(reason="rolled-back", problem=problem)
+    return None
+
+
+def _revision(record: str | None) -> int:
+    return grants.open_embedded(record, ReleasedImage)[0].revision if record else 0
+
+
+def _oldest_valid_grant(ledger: Ledger, release: Deployment) -> int:
+    """Return the newest revision that may be an operator's: it ends all earlier grants."""
+    head, last = ledger.head(release.stream), ledger.releases.get(release.name)
+    if head is None:
+        return 0
+    return last.grant if last and (last.revision,) == head.counter else head.counter[0]
+
+
+def _may_precede(newest: Deployment, digest: str, grant: Grant) -> bool:
+    """Return whether an older release may be stored as the newest revision's rollback target.
+
+    That target is named only by its number, which a deploy key could sign with any old grant.
+    """
+    if grants.is_release(newest):
+        return grants.grant_of(newest) == grant
+    return newest.parent == digest
+
+
+def _out_of_scope(problem: str) -> Refused:
+    return Refused(reason="out-of-scope", problem=problem)
