@@ -71,6 +71,7 @@ PARTS = {
     "bundles": Part(
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),
+    "pipelines": Part(8, "deploy keys and read-only operators", integration("pipelines")),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "workloads": Part(
         18,

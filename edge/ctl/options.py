@@ -148,6 +148,9 @@ build_option = click.option(
     is_flag=True,
     help="Build even if a Compose service has an image, or images.lock pins the build.",
 )
+as_written_option = click.option(
+    "--as-written", is_flag=True, help="Use the manifest's images instead of released ones."
+)
 context_option = click.option(
     "--context",
     "context_name",
@@ -227,6 +230,7 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
         profiles: Iterable[str],
         without: Iterable[str],
         node: str,
+        as_written: bool = False,
         **rest: object,
     ) -> object:
         from edge.ctl.compose.selection import ComposeOptions
@@ -235,6 +239,7 @@ def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
             profiles=frozenset(profiles),
             without=frozenset(without),
             node=node,
+            is_as_written=as_written,
             prefers_build=prefers_build,
             more_files=tuple(compose_files),
             env_files=tuple(env_files),

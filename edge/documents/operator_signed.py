@@ -15,7 +15,7 @@ COMMAND_BODY_MAX = 16 * 1024
 
 
 class ImageOrigin(model.Value, frozen=True):
-    """A workload's image in the manifest: its name as written, and its digest when deployed."""
+    """A workload's image in the manifest: its name as written, and the `Image`'s digest."""
 
     name: Text
     digest: Digest

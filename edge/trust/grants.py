@@ -119,3 +119,15 @@ def with_released_images(
     }
     released = {**revision.released, **records}
     return replace(with_images(revision, images), released=released, compatible="")
+
+
+def releasing_keys(revision: Deployment) -> set[str]:
+    """Return the public keys that signed a revision's released images."""
+    return {key for e in revision.released.values() for key in open_embedded(e, ReleasedImage)[1]}
+
+
+def release_fallback(newest: Deployment, *, is_done: bool) -> int:
+    """Return the rollback target of the next release, given whether ``newest`` passed its waves."""
+    if newest.rollout is None:
+        return 0
+    return newest.version if is_done or not newest.fallback else newest.fallback

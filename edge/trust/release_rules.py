@@ -69,6 +69,20 @@ def image_problem(workload: Workload, granted: Image) -> str:
     return ""
 
 
+def lapsed_authority(ledger: Ledger, newest: Deployment, now: float) -> str:
+    """Return why a device that lacks an accepted release would now reject it, or ""."""
+    signer = ledger.releasing_key(newest)
+    if signer is None:
+        return ""
+    times = {**dict.fromkeys(sorted(grants.releasing_keys(newest)), 0.0), signer.key: now}
+    verdicts = (
+        *(authority.verified_restricted_key(ledger, frozenset({k}), t) for k, t in times.items()),
+        authority.verified_signing_operators(ledger, ledger.signed[newest.stream], now),
+    )
+    problem = next((each.problem for each in verdicts if isinstance(each, Refused)), "")
+    return problem.partition(";")[0]
+
+
 def _check_template(release: Deployment, grant: Grant) -> Refused | None:
     original = grants.with_images(release, grant.images)
     if release.compatible or grants.template_digest(original) != grant.template:
@@ -102,31 +116,40 @@ def _check_numbers(release: Deployment, grant: Grant) -> Refused | None:
 def _check_images(
     context: VerificationInput, release: Deployment, grant: Grant, key: RestrictedKey
 ) -> Refused | None:
+    if key.key not in grants.releasing_keys(release):
+        return _out_of_scope(f"it has no image from {key.title}")
     changed = [e for e in release.workloads if e.image != grant.images.get(e.name, e.image)]
     if not {each.name for each in changed} <= release.released.keys() <= grant.images.keys():
         return _out_of_scope("an image is not signed by a deploy key that its workload names")
-    for workload in (each for each in release.workloads if each.name in release.released):
-        record, signers = grants.open_embedded(release.released[workload.name], ReleasedImage)
-        expected = grants.released_image(release, workload.name, workload.image)
-        is_new = record.revision == release.version
-        if (
-            replace(record, revision=release.version) != expected
-            or not grant.revision < record.revision <= release.version
-            or (is_new and signers != {key.key})
-        ):
-            return _out_of_scope(f"the signature on the image of {workload.name} does not match")
-        # An image that is carried on outlives its key's expiry, but not the key's removal.
-        signer = authority.verified_restricted_key(
-            context.ledger, signers, None if context.was_accepted else 0.0
-        )
-        if isinstance(signer, Refused):
-            problem = f"the image of {workload.name} is no longer authorised: {signer.problem}"
-            return unauthorised(problem)
-        if signer.role != "deploy" or signer.name not in workload.deploy_keys:
-            allowed = join_truncated(workload.deploy_keys)
-            return _out_of_scope(f"only {allowed} may release {workload.name}, not {signer.title}")
-        if problem := image_problem(workload, grant.images[workload.name]):
-            return _out_of_scope(problem)
+    released = (each for each in release.workloads if each.name in release.released)
+    return next(filter(None, (_check_image(context, each, grant, key) for each in released)), None)
+
+
+def _check_image(
+    context: VerificationInput, workload: Workload, grant: Grant, key: RestrictedKey
+) -> Refused | None:
+    release = cast("Deployment", context.document)
+    record, signers = grants.open_embedded(release.released[workload.name], ReleasedImage)
+    expected = grants.released_image(release, workload.name, workload.image)
+    is_new = record.revision == release.version
+    if (
+        replace(record, revision=release.version) != expected
+        or not grant.revision < record.revision <= release.version
+        or (is_new and signers != {key.key})
+    ):
+        return _out_of_scope(f"the signature on the image of {workload.name} does not match")
+    # An image that is carried on outlives its key's expiry, but not the key's removal.
+    signer = authority.verified_restricted_key(
+        context.ledger, signers, None if context.was_accepted else 0.0
+    )
+    if isinstance(signer, Refused):
+        problem = f"the image of {workload.name} is no longer authorised: {signer.problem}"
+        return unauthorised(problem)
+    if signer.role != "deploy" or signer.name not in workload.deploy_keys:
+        allowed = join_truncated(workload.deploy_keys)
+        return _out_of_scope(f"only {allowed} may release {workload.name}, not {signer.title}")
+    if problem := image_problem(workload, grant.images[workload.name]):
+        return _out_of_scope(problem)
     return None
 
 
@@ -161,7 +184,7 @@ def _oldest_valid_grant(ledger: Ledger, release: Deployment) -> int:
     head, last = ledger.head(release.stream), ledger.releases.get(release.name)
     if head is None:
         return 0
-    return last.grant if last and (last.revision,) == head.counter else head.counter[0]
+    return last.grant if last and (last.revision,) >= head.counter else head.counter[0]
 
 
 def _may_precede(newest: Deployment, digest: str, grant: Grant) -> bool:

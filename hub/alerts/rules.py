@@ -4,7 +4,14 @@ from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import structs
 
-from hub.alerts import device_rules, fleet_rules, replication_rules, upgrade_rules, workload_rules
+from hub.alerts import (
+    deploy_key_rules,
+    device_rules,
+    fleet_rules,
+    replication_rules,
+    upgrade_rules,
+    workload_rules,
+)
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 
@@ -48,6 +55,7 @@ RULES: tuple[Rule, ...] = (
     device_rules.check_clock_skew,
     fleet_rules.check_certificate_expiry,
     fleet_rules.check_operator_keys,
+    deploy_key_rules.check_restricted_keys,
     fleet_rules.check_stuck_rollouts,
     fleet_rules.check_undecryptable_secrets,
     replication_rules.check_replication_lag,

@@ -89,7 +89,12 @@ class BlobRoutes:
         return await self._upload(
             request,
             lambda body: StorePieces(
-                digest=digest, size=size, scope=scope, first_piece=first, pack=body
+                digest=digest,
+                size=size,
+                scope=scope,
+                first_piece=first,
+                pack=body,
+                quota=_quota(request),
             ),
         )
 
@@ -97,7 +102,10 @@ class BlobRoutes:
         """Store an image whose layers are all there."""
         image_id, scope = _digest(request.path_params["digest"]), self._scope(request)
         response = await self._upload(
-            request, lambda body: StoreIndex(image_id=image_id, scope=scope, index=body)
+            request,
+            lambda body: StoreIndex(
+                image_id=image_id, scope=scope, index=body, quota=_quota(request)
+            ),
         )
         self.maintenance.uploads.notify()
         self.maintenance.is_due.set()
@@ -106,7 +114,9 @@ class BlobRoutes:
     async def get_index(self, request: Request) -> Response:
         """Return an image's compressed index."""
         image_id = _digest(request.path_params["digest"])
-        self._readable_images(request, image_id)
+        key = request.state.restricted  # a release compares the VOLUME paths of the old image
+        if not (key and access.is_releasable_image(self._writer.state, key, image_id)):
+            self._readable_images(request, image_id)
         self.maintenance.scrubs.downloaded.add(image_id)
         try:
             index = await asyncio.to_thread(self._store.index_path(image_id).read_bytes)
@@ -183,6 +193,8 @@ class BlobRoutes:
         """Return the calling operator's permission scope; "" for a device."""
         if request.state.device:
             return ""
+        if request.state.restricted:
+            return access.upload_scope(request.state.restricted)
         return self._writer.state.ledger.operators[request.state.operator].scope.name
 
     def _readable_images(self, request: Request, image_id: str) -> list[str]:
@@ -219,6 +231,10 @@ class _PackResponse(StreamingResponse):
                 problem = "too many downloads are in progress"
                 refusal = requests.error_response(requests.HTTP_UNAVAILABLE, "busy", problem)
                 await refusal(scope, receive, send)
+
+
+def _quota(request: Request) -> int | None:
+    return request.state.restricted.quota if request.state.restricted else None
 
 
 def _digest(text: str) -> str:

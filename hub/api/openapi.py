@@ -128,7 +128,7 @@ def _private(
     summary: str, schema: object, *parameters: JsonObject, errors: tuple[int, ...] = (400, 404)
 ) -> JsonObject:
     """Describe a route that requires an operator session."""
-    session = {"security": SESSION_AUTH, **_responses(schema, *sorted((401, *errors)))}
+    session = {"security": SESSION_AUTH, **_responses(schema, *sorted({401, 403, *errors}))}
     return _public(summary, schema, *parameters) | session
 
 
@@ -188,6 +188,9 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
     ("get", "/v1/revocation", "get_revocation_document"): _public(
         "The latest revocation list, for devices that cannot connect to the MQTT broker",
         BundleSchema,
+    ),
+    ("get", "/v1/restricted-keys", "get_restricted_keys"): _public(
+        "The fleet's signed list of deploy keys and read-only operators", BundleSchema
     ),
     ("post", "/v1/documents", "submit_documents"): _submission(
         "Submit signed documents; stops at the first rejected document", 400, 403, 409
@@ -324,7 +327,7 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         "Integrations whose metrics token has been revoked", RevokedIntegrations
     ),
     ("post", "/v1/blobs/query", "blobs.query"): {
-        **_posted("Find stored images and blobs", BlobQuery, BlobQueryResult, 400, 401, 413),
+        **_posted("Find stored images and blobs", BlobQuery, BlobQueryResult, 400, 401, 403, 413),
         "security": SESSION_AUTH,
     },
     ("post", "/v1/blobs/followers", "blobs.report_follower"): {

@@ -34,12 +34,22 @@ from edge.api.nodes import Neighbours, Nodes, Replicas, Vouchers
 from edge.api.telemetry import Figures
 from edge.api.upgrades import UpgradeProgress
 from edge.documents import schemas
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.errors import RequestError, StoreError
 from edge.names import is_name
 from edge.rate_limit import RateLimit
 from edge.runs.history import RUN_EVENT_KIND
 from edge.units import DAY
-from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
+from hub.api import (
+    openapi,
+    packages,
+    permissions,
+    requests,
+    rollout_rows,
+    rows,
+    sessions,
+    telemetry_rows,
+)
 from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
 from hub.api.blob_routes import BlobRoutes
 from hub.api.bundle_routes import BundleRoutes
@@ -47,7 +57,7 @@ from hub.api.call_routes import RemoteCallRoutes
 from hub.api.metrics_route import MetricsRoutes
 from hub.api.polling import DevicePaginator, LongPoller
 from hub.api.requests import JSON_MEDIA_TYPE
-from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions, is_operator
+from hub.api.sessions import NONCE_RANDOM_BYTES, TOKEN_TTL, Sessions
 from hub.fleet import devices
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, RateLimiter, ResourceQuota
 from hub.intake.bundles import HTTP_STATUSES
@@ -130,9 +140,9 @@ class Api:
         for (method, path, handler), operation in openapi.ROUTES.items():
             endpoint = attrgetter(handler)(self)
             if operation.get("security") == openapi.SESSION_AUTH:
-                endpoint = self.require_session(endpoint)
+                endpoint = self.require_session(endpoint, handler)
             elif operation.get("security") == openapi.DEVICE_OR_SESSION_AUTH:
-                endpoint = self._require_device_or_session(endpoint)
+                endpoint = self._require_device_or_session(endpoint, handler)
             self.app.router.add_route(path, endpoint, methods=[method])
 
     async def get_hub_info(self, _request: Request) -> Response:
@@ -169,7 +179,14 @@ class Api:
 
     async def get_revocation_document(self, _request: Request) -> Response:
         """Return the signed list of revoked devices, which those devices cannot get over MQTT."""
-        stored = self._writer.state.cache.get("revocation")
+        return self._public_document("revocation")
+
+    async def get_restricted_keys(self, _request: Request) -> Response:
+        """Return the signed list of restricted keys. Changing it needs only the root key."""
+        return self._public_document(RESTRICTED_KEYS_STREAM)
+
+    def _public_document(self, stream: str) -> Response:
+        stored = self._writer.state.cache.get(stream)
         body = envelope.bundle([stored.envelope] if stored else [])
         return Response(body, media_type=JSON_MEDIA_TYPE)
 
@@ -207,11 +224,13 @@ class Api:
 
     async def list_signed_documents(self, request: Request) -> Response:
         """Return one page of the latest signed documents (deployments, secrets, …)."""
-        if requests.UPCOMING_DEPLOY_HEADER in request.headers:
+        if requests.UPCOMING_DEPLOY_HEADER in request.headers and not request.state.restricted:
             self._writer.queue.deploy_started.set()
         prefix, after = (requests.get_query_param(request, name) for name in ("prefix", "after"))
         await self._writer.roll_back()  # or edgectl would cache a lost revision
-        result, following = self._writer.state.cache.page(prefix, after)
+        state = self._writer.state
+        is_visible = partial(permissions.may_read_document, request.state.restricted, state.ledger)
+        result, following = state.cache.page(prefix, after, is_visible)
         body = envelope.bundle(each.envelope for each in result)
         headers = {"Tutti-Next": following} if following else {}
         return Response(body, media_type=JSON_MEDIA_TYPE, headers=headers)
@@ -392,12 +411,14 @@ class Api:
         """Return the AsyncAPI description of the MQTT topics."""
         return requests.as_json(asyncapi.asyncapi_document())
 
-    def require_session(self, endpoint: Endpoint) -> Endpoint:
+    def require_session(
+        self, endpoint: Endpoint, handler: str = permissions.DASHBOARD_HANDLER
+    ) -> Endpoint:
         """Wrap an endpoint so that it requires an operator session.
 
         The endpoint finds the operator's key in ``request.state.operator``. A
         long-running one calls ``request.state.is_authorised`` periodically to check that
-        the operator is still trusted.
+        the operator is still trusted. ``request.state.restricted`` is None for a full operator.
         """
 
         async def guarded(request: Request) -> Response:
@@ -409,14 +430,20 @@ class Api:
                 raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
             request.state.operator, request.state.device = session.key, ""
             writer = self._writer
-            request.state.is_authorised = lambda: is_operator(session.key, writer.state.ledger)
+            request.state.is_authorised = lambda: sessions.is_authorised(
+                session.key, writer.state.ledger, writer.clock()
+            )
+            request.state.restricted = key = sessions.restricted_key(session.key, ledger)
+            name = request.path_params.get("name", requests.get_query_param(request, "deployment"))
+            if key and (problem := permissions.route_problem(key, handler, name, ledger)):
+                raise RequestError(requests.HTTP_FORBIDDEN, "out-of-scope", problem)
             return await endpoint(request)
 
         return guarded
 
-    def _require_device_or_session(self, endpoint: Endpoint) -> Endpoint:
+    def _require_device_or_session(self, endpoint: Endpoint, handler: str) -> Endpoint:
         """Like `require_session`, but also admit a device, as ``request.state.device``."""
-        for_operator = self.require_session(endpoint)
+        for_operator = self.require_session(endpoint, handler)
 
         async def guarded(request: Request) -> Response:
             if requests.bearer_token(request) is not None:
@@ -429,7 +456,7 @@ class Api:
                 raise RequestError(requests.HTTP_UNAUTHORISED, "no-session", problem)
             if ledger.is_revoked(device):
                 raise RequestError(requests.HTTP_FORBIDDEN, "revoked", "this device was revoked")
-            request.state.device = device
+            request.state.device, request.state.restricted = device, None
             response = await endpoint(request)
             self._rate_limits.refund_token(address)
             return response

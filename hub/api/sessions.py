@@ -3,7 +3,7 @@
 - A challenge carries its own expiry and HMAC, so issuing a million costs the hub no memory. It is
   valid once: answered challenges are remembered until they expire.
 - The response names the hub's key, so no hub can replay it to another. It must be signed by an
-  operator in the fleet's signed list of keys (the trust document).
+  operator in the fleet's signed list of keys (the trust document), or by a restricted key.
 - A token is random, stored as a digest, and stops working when its operator is removed from that
   list.
 - A device has no session. It sends a signed challenge with each download request, and may reuse it
@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from edge import documents, envelope, sealing
 from edge.api import blobs
-from edge.documents import Session
+from edge.documents import RestrictedKey, Session
 from edge.errors import WireError
 from edge.trust import Ledger, Refused, authority
 
@@ -67,18 +67,12 @@ class Sessions:
             document = documents.parse(sealed.payload_type, sealed.body)
         except WireError as error:
             return Refused(reason="malformed", problem=str(error))
-        operators = authority.verified_signing_operators(ledger, signers, now)
-        if isinstance(operators, Refused):
-            if operators.problem == authority.OPERATOR_REMOVED:
-                problem = (
-                    f"your key is no longer authorised ({operators.problem} this request);"
-                    " ask the holder of the root key to run `edgectl operator add`"
-                )
-                return Refused(reason=operators.reason, problem=problem)
-            return operators
+        key = _login_key(signers, ledger, now)
+        if isinstance(key, Refused):
+            return key
         refused = self._refusal(document, ledger, now)
         if refused is None:
-            self._remember(token, operators[0].key, now)
+            self._remember(token, key, now)
         return refused
 
     def find_session(self, token: str, ledger: Ledger, now: float) -> OperatorSession | None:
@@ -86,7 +80,7 @@ class Sessions:
         session = self.sessions.get(_digest(token))
         if session is None or session.ends_at <= now:
             return None
-        return session if is_operator(session.key, ledger) else None
+        return session if is_authorised(session.key, ledger, now) else None
 
     def find_device(self, authorization: str, ledger: Ledger, now: float) -> str:
         """Return the ID of the enrolled device that signed an Authorization header, or "".
@@ -151,6 +145,35 @@ class Sessions:
 
     def _proof(self, body: bytes) -> bytes:
         return hmac.digest(self.secret, body, "sha256")[:NONCE_HMAC_BYTES]
+
+
+def _login_key(signers: frozenset[str], ledger: Ledger, now: float) -> str | Refused:
+    """Return the public key that may open a session with these signatures."""
+    if any(restricted_key(each, ledger) for each in signers):
+        key = authority.verified_restricted_key(ledger, signers, max(now, ledger.floor))
+        return key if isinstance(key, Refused) else key.key
+    operators = authority.verified_signing_operators(ledger, signers, now)
+    if not isinstance(operators, Refused):
+        return operators[0].key
+    if operators.problem != authority.OPERATOR_REMOVED:
+        return operators
+    problem = (
+        f"your key is no longer authorised ({operators.problem} this request);"
+        " ask the holder of the root key to run `edgectl operator add`"
+    )
+    return Refused(reason=operators.reason, problem=problem)
+
+
+def restricted_key(key: str, ledger: Ledger) -> RestrictedKey | None:
+    """Return the deploy key or read-only operator with a public key; None for a full operator."""
+    return None if is_operator(key, ledger) else ledger.restricted_keys.get(key)
+
+
+def is_authorised(key: str, ledger: Ledger, now: float) -> bool:
+    """Return whether a key may still use its session."""
+    if entry := restricted_key(key, ledger):
+        return not entry.is_removed and now < entry.expires_at
+    return is_operator(key, ledger)
 
 
 def is_operator(key: str, ledger: Ledger) -> bool:

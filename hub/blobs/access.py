@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from msgspec import Struct
 
 from edge import placement
-from edge.documents import Deployment
+from edge.documents import Deployment, RestrictedKey
 from edge.model import Workload
 from edge.placement import platforms
 from edge.trust import Accepted, Refused
@@ -32,6 +32,20 @@ class ImageUse(Struct, frozen=True, kw_only=True):
     """
     users: tuple[Workload, ...]
     """The workloads that may need the image. Any of a deployment's may create a seeded volume."""
+
+
+def upload_scope(key: RestrictedKey) -> str:
+    """Return the scope that owns a deploy key's uploads. A read-only operator lists all images."""
+    return f"deploy-key:{key.key}" if key.role == "deploy" else ""
+
+
+def is_releasable_image(state: HubState, key: RestrictedKey, image_id: str) -> bool:
+    """Return whether a kept revision has this image in a workload that names a deploy key."""
+    return any(
+        key.name in use.workload.deploy_keys and use.name == use.workload.image.reference
+        for use in related_image_uses(state, image_id)
+        if use.image_id == image_id
+    )
 
 
 def image_uses(deployment: Deployment) -> Iterator[ImageUse]:

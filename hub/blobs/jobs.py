@@ -19,6 +19,7 @@ class StorePieces(Struct, frozen=True, kw_only=True, tag=True):
     scope: str
     first_piece: int
     pack: bytes
+    quota: int | None = None
 
 
 class StoreIndex(Struct, frozen=True, kw_only=True, tag=True):
@@ -27,6 +28,7 @@ class StoreIndex(Struct, frozen=True, kw_only=True, tag=True):
     image_id: str
     scope: str
     index: bytes
+    quota: int | None = None
 
 
 class MakeDelta(Struct, frozen=True, kw_only=True, tag=True):

@@ -84,7 +84,11 @@ class BlobStore(Struct, frozen=True):
 
     def upload_path(self, digest: str, size: int, scope: str) -> Path:
         """Return the file of an upload. Scopes share none, so each must send all the bytes."""
-        return Path(self.folder, "uploads", f"{_hex(digest)}-{_key(str(size), scope)}.pack")
+        return Path(self.folder, "uploads", f"{_hex(digest)}-{size}-{_key(scope)}.pack")
+
+    def upload_paths(self, scope: str) -> list[Path]:
+        """Return the files of a scope's unfinished uploads."""
+        return list(Path(self.folder, "uploads").glob(f"*-{_key(scope)}.pack"))
 
     @property
     def temporary_folder(self) -> Path:

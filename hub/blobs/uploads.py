@@ -13,7 +13,7 @@ from edge.blobs import image_index, packs
 from edge.blobs.image_index import INDEX_MAX_BYTES
 from edge.blobs.packs import PIECE_BYTES, Header, InvalidPackError, Piece
 from edge.errors import RequestError, StoreError
-from hub.blobs import pack_files
+from hub.blobs import pack_files, quota
 from hub.blobs.jobs import StoreIndex, StorePieces
 from hub.blobs.store import BlobStore
 
@@ -39,6 +39,7 @@ def store_index(store: BlobStore, job: StoreIndex) -> UploadStatus:
         if blob.size != layer.size:
             raise InvalidPackError(f"layer {layer.digest} has {blob.size} bytes, not {layer.size}")
     compressed = packs.compress(image_index.encode_index(index), packs.STORAGE_LEVEL)
+    quota.check_quota(store, job.scope, job.quota, len(compressed))
     store.make_room(len(compressed))
     store.add_image(job.image_id, index.layers, job.scope, compressed)
     return UploadStatus(stored=True)
@@ -68,6 +69,7 @@ def _continue_upload(store: BlobStore, job: StorePieces, path: Path) -> UploadSt
     received += len(records)
     if not records and received < total:
         return UploadStatus(pieces=received)
+    quota.check_quota(store, job.scope, job.quota, sum(map(len, records)))
     store.make_room(sum(map(len, records)))
     files.make_folder(path.parent)
     with path.open("ab") as file:

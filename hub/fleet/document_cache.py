@@ -5,7 +5,7 @@ list (the trust document) are kept, because a device that was offline follows th
 deployment revisions are kept for rollbacks. Nothing is verified here.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import Struct, field
 
@@ -121,12 +121,15 @@ class DocumentCache(Struct):
         """
         return documents_within_size_limit(reversed(self.trust[-count:]))[::-1]
 
-    def page(self, prefix: str, after: str) -> tuple[tuple[CachedDocument, ...], str]:
+    def page(
+        self, prefix: str, after: str, is_visible: Callable[[str], bool] = bool
+    ) -> tuple[tuple[CachedDocument, ...], str]:
         """Return one page of the documents whose names start with ``prefix``.
 
         The second value is the cursor for the next page, or "" on the last page.
         """
-        streams = sorted(each for each in self.newest if each.startswith(prefix) and each > after)
+        matching = (each for each in self.newest if each.startswith(prefix) and each > after)
+        streams = sorted(filter(is_visible, matching))
         documents = documents_within_size_limit(self.newest[stream] for stream in streams)
         return documents, documents[-1].stream if len(documents) < len(streams) else ""
 

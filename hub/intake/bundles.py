@@ -34,11 +34,12 @@ from edge.documents import (
     Voucher,
 )
 from edge.errors import WireError
-from edge.trust import Accepted, Known, Refused, judge
+from edge.trust import Accepted, Known, Refused, grants, judge
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.upgrades import releases
 from hub.blobs import access
 from hub.blobs.access import HasImage
+from hub.intake.releases import check_release
 from hub.keys import enrolment
 from hub.store.state import HubState
 from hub.upgrades.inputs import can_read_upgrades
@@ -149,9 +150,7 @@ def verify_and_apply_documents(
         if not isinstance(verdict, Refused):
             verdict = _check_hub_policy(state, verdict, now) or verdict
         if isinstance(verdict, Accepted):
-            verdict = access.check_deployment(state, verdict, has_image) or verdict
-        if isinstance(verdict, Accepted) and isinstance(verdict.document, Upgrade):
-            verdict = check_upgrade(state.ledger.upgrade, verdict.document, has_image) or verdict
+            verdict = _check_new_document(state, verdict, has_image) or verdict
         verdicts.append(verdict)
         if isinstance(verdict, Refused):
             break
@@ -294,6 +293,16 @@ def _check_hub_policy(state: HubState, verdict: Accepted | Known, now: float) ->
         return None
     problem = f"{request.subject} already has {len(issued)} certificates; wait until some expire"
     return Refused(reason="out-of-limits", problem=problem, kind=kind)
+
+
+def _check_new_document(state: HubState, accepted: Accepted, has_image: HasImage) -> Refused | None:
+    match accepted.document:
+        case Upgrade() as upgrade:
+            return check_upgrade(state.ledger.upgrade, upgrade, has_image)
+        case Deployment() as release if grants.is_release(release):
+            return check_release(state, accepted, release, has_image)
+        case _:
+            return access.check_deployment(state, accepted, has_image)
 
 
 def check_upgrade(last: Upgrade | None, upgrade: Upgrade, has_image: HasImage) -> Refused | None:

@@ -72,6 +72,8 @@ def accepted_document_events(
             parts["version"] = document.version
         keys = ledger.signed.get(document.stream, frozenset())
         names = sorted(ledger.operators[key].name for key in keys & ledger.operators.keys())
+        if isinstance(document, Deployment) and (key := ledger.releasing_key(document)):
+            names = [key.title]
         if names:
             parts["operator"] = join_truncated(names)
         text = f"accepted {KIND_LABELS.get(kind, f'{kind} version')} {version}"

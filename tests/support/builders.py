@@ -414,7 +414,7 @@ def certificate_request(device: Device, serial: int = 1) -> CertificateRequest:
 
 def digest(document: Document) -> str:
     """Return the digest other documents refer to this one by."""
-    kind = documents.payload_type(type(document))
+    kind = documents.type_of(document)
     return envelope.digest(kind, documents.encode(document))
 
 

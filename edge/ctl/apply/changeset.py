@@ -60,13 +60,14 @@ class ChangeSet(Struct, frozen=True, kw_only=True):
         return sum(map(len, (self.changed_deploys, self.nodes, self.voter_changes, self.deletions)))
 
 
-def compute_changes(
+def compute_changes(  # noqa: PLR0913 - four are flags
     opened: Fleet,
     folder: ManifestFolder,
     *,
     is_pruned: bool = False,
     is_dry: bool = False,
     is_yes: bool = False,
+    is_as_written: bool = False,
 ) -> ChangeSet:
     """Return the changes that would make the fleet match a folder."""
     fleet = opened.context.fleet
@@ -83,7 +84,7 @@ def compute_changes(
     rows = replace(rows, labels=folder.fleet.labels, voters=folder.fleet.voters)
     can_approve = is_yes or is_dry or sys.stdin.isatty()
     requests = [
-        _request(parsed, lookup, rows, folder.fleet.set)
+        replace(_request(parsed, lookup, rows, folder.fleet.set), is_as_written=is_as_written)
         for parsed, lookup in zip(folder.manifests, lookups, strict=True)
     ]
     rows = manifests.with_constraint_labels(opened, rows, requests, can_approve=can_approve)

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from edge import manifest
 from edge.api.nodes import NodeRow
-from edge.ctl.build import engine, hub_images, lab_registries
+from edge.ctl.build import engine, hub_images, lab_registries, origins
 from edge.ctl.build.engine import Engine
 from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.build.local_images import LocalImage
@@ -28,15 +28,11 @@ from edge.text_utils import join_truncated
 MACHINE_ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm/v7"}
 
 
-class ImageBuilder:
-    """Builds or finds the images of one manifest. It uploads nothing."""
+class LocalImages:
+    """The images on this machine that an upload can read."""
 
-    def __init__(
-        self, opened: Fleet, parsed: Manifest, nodes: Sequence[NodeRow], labels: ExtraLabels
-    ) -> None:
-        self._opened, self._manifest = opened, parsed
-        self._nodes, self._labels = nodes, labels
-        self._built: dict[tuple[Build, str], LocalImage] = {}
+    def __init__(self, opened: Fleet) -> None:
+        self._opened = opened
         self.local_images: dict[str, LocalImage] = {}
         """The images that were built or found, by image ID."""
 
@@ -46,6 +42,18 @@ class ImageBuilder:
         registries = lab_registries.registries_conf(self._opened.context, os.environ)
         return replace(engine.find_engine(os.environ), registries_conf=registries)
 
+
+class ImageBuilder(LocalImages):
+    """Builds or finds the images of one manifest. It uploads nothing."""
+
+    def __init__(
+        self, opened: Fleet, parsed: Manifest, nodes: Sequence[NodeRow], labels: ExtraLabels
+    ) -> None:
+        super().__init__(opened)
+        self._manifest = parsed
+        self._nodes, self._labels = nodes, labels
+        self._built: dict[tuple[Build, str], LocalImage] = {}
+
     def resolve(self, name: str) -> Image:
         """Return the image of this name; raise `ManifestError` at the line that names it."""
         drafts = [each for each in self._manifest.workloads if name in {each.image, each.disk}]
@@ -53,7 +61,8 @@ class ImageBuilder:
         reference = manifest.reference(name)
         for deployment in self._opened.ledger.deployments.values() if reference.digest else ():
             for image, _ in hub_images.stored_platforms(deployment.workloads).values():
-                if (image.reference, image.digest) == (reference.name, reference.digest):
+                digest = hub_images.make_image(reference, image.platforms).digest
+                if (image.reference, digest) == (reference.name, reference.digest):
                     return image  # as `edgectl show` writes it
         try:
             self._check_hub(name)
@@ -68,7 +77,7 @@ class ImageBuilder:
         except (ConfigError, ImageError) as error:
             raise manifest.image_error(self._manifest, name, str(error)) from error
         before = self._opened.ledger.deployments.get(self._manifest.name)
-        deployed = [e for workload in (before.workloads if before else ()) for e in workload.images]
+        deployed = origins.manifest_images(before)
         image = hub_images.make_image(reference, variants)
         kept = hub_images.keep_deployed(image, deployed)
         return kept if kept == image or self._is_stored(kept) else image

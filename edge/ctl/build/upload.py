@@ -8,7 +8,7 @@ from typing import BinaryIO
 from edge.blobs.hub_client import BlobClient
 from edge.ctl.build import folder_cache, hub_images, registry_copy
 from edge.ctl.build.local_images import LocalImage
-from edge.ctl.build.resolution import ImageBuilder
+from edge.ctl.build.resolution import LocalImages
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import progress_bar, terminal
 from edge.ctl.registry.resolver import ImageResolver, Logins
@@ -29,7 +29,7 @@ class ImageUploader:
     """Finds a manifest's images on this machine or in their registries, and uploads them."""
 
     def __init__(
-        self, opened: Fleet, builder: ImageBuilder, resolver: ImageResolver, logins: Logins
+        self, opened: Fleet, builder: LocalImages, resolver: ImageResolver, logins: Logins
     ) -> None:
         self._opened, self._builder = opened, builder
         self._resolver, self._logins = resolver, logins

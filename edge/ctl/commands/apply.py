@@ -17,6 +17,7 @@ from edge.ctl.options import (
     COMPLETE_DEPLOYMENTS,
     DURATION_PARAM,
     GlobalOptions,
+    as_written_option,
     build_option,
     global_options,
 )
@@ -34,6 +35,7 @@ from edge.errors import ConfigError
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
+@as_written_option
 @build_option
 @EXIT_CODE_OPTION
 @global_options
@@ -46,6 +48,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
+    as_written: bool,
     prefers_build: bool,
     exit_code: bool,
 ) -> None:
@@ -61,7 +64,9 @@ def apply(  # noqa: PLR0913 - one parameter for each option
         terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
-        change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
+        change = changeset.compute_changes(
+            fleet, manifest_folder, is_pruned=prune, is_yes=yes, is_as_written=as_written
+        )
         terminal.print_lines(changeset.format_changes(change))
         fleet_name = fleet.context.fleet
         if not adopt and (why := changeset.ownership_conflict(change, manifest_folder)):

@@ -1,22 +1,18 @@
 """`edgectl context`: manages the fleets that this machine knows."""
 
-import time
-from collections.abc import Iterable
-from pathlib import Path
 from typing import Any
 
 import click
 import msgspec
 
-from edge import names, tls
+from edge import names
+from edge.ctl.fleet import bootstrap
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT
 from edge.ctl.home import contexts, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.hub import http_client
-from edge.ctl.hub.api import HubClient
 from edge.ctl.options import GlobalOptions, global_options, make_shell_completer
 from edge.ctl.output import tables, terminal
-from edge.ctl.output.exits import add_unreachable_hub_hint
 from edge.errors import ConfigError
 
 
@@ -100,28 +96,14 @@ def add(name: str, fleet: str, url: str, root: str) -> None:
         raise ConfigError(f"cannot name a fleet {fleet!r}: use {names.NAME_RULE}")
     address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
     added = Context(fleet=fleet, anchor=root, hub=str(address))
-    unverified = tls.unverified_context()
-    with add_unreachable_hub_hint(), http_client.HubConnection(address, unverified) as connection:
-        envelopes = HubClient(connection).get_trusted_key_updates(0)
     folder = contexts.create_context(name, added)
     try:
-        _init_trust_store(folder, added, envelopes)
+        bootstrap.fetch_trusted_keys(trust_store.load(folder, fleet, root), added.hub)
     except BaseException:
         contexts.remove(name)
         raise
     contexts.use(name)
     terminal.print_message(f"switched to context {name}")
-
-
-def _init_trust_store(folder: Path, added: Context, envelopes: Iterable[bytes]) -> None:
-    """Verify the fleet's lists of trusted keys against its root key, and store them locally."""
-    store = trust_store.load(folder, added.fleet, added.anchor)
-    for data in envelopes:
-        verdict = store.verify_and_store_document(data, time.time())
-        trust_store.require_verified_document(verdict, f"the key list from {added.hub}")
-    if store.ledger.trust is None:
-        raise ConfigError(f"hub {added.hub} belongs to no fleet yet; run `edgectl hub adopt` first")
-    store.save()
 
 
 @context.command("insecure-registry")

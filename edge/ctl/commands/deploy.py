@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Deploy again when files change, and print the logs, until Ctrl-C.",
 )
+@options.as_written_option
 @options.compose_options
 @global_options
 def deploy(  # noqa: PLR0913 - one parameter for each option

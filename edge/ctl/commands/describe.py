@@ -46,6 +46,8 @@ def deployment(opts: GlobalOptions, name: str) -> None:
         assert status is not None  # noqa: S101 - None needs an ETag
         keys = fleet.ledger.signed.get(signed.stream, frozenset())
         signers = sorted(fleet.ledger.operators[key].name for key in keys)
+        if key := fleet.ledger.releasing_key(signed):
+            signers = [key.title]
     data = {
         "deployment": compatible.without_copy(signed),
         "operators": signers,

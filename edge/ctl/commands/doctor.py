@@ -2,6 +2,7 @@
 
 import ssl
 from collections.abc import Iterator
+from contextlib import suppress
 from http import HTTPStatus
 
 import click
@@ -16,7 +17,7 @@ from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover import voter_status
 from edge.ctl.fleet import device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
-from edge.ctl.home import contexts, keys
+from edge.ctl.home import keys
 from edge.ctl.hub import http_client
 from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
@@ -28,7 +29,7 @@ from edge.documents import SiteSettings
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.placement import left_behind
 from edge.text_utils import pluralise
-from edge.trust import Ledger
+from edge.trust import Ledger, release_rules
 
 MQTT_PORT = 8883
 
@@ -47,12 +48,11 @@ def doctor(opts: GlobalOptions, *, broker: bool) -> None:
 def diagnose(opts: GlobalOptions, *, with_broker: bool = False) -> tuple[Finding, ...]:
     """Run the checks, stopping early if the context or the hub is unusable."""
     try:
-        name, context = contexts.get(opts.context)
-        fleet = open_fleet(name)
+        fleet = open_fleet(opts.context)
     except EdgeError as error:
         advice = diagnostics.extract_suggested_command(str(error), "edgectl context list")
         return (findings.problem_finding("context", str(error), advice),)
-    context_ok = findings.passed_finding("context", f"{name}, fleet {context.fleet}")
+    context_ok = findings.passed_finding("context", f"{fleet.name}, fleet {fleet.context.fleet}")
     with fleet:
         try:
             snapshot = collect_fleet_state(fleet)
@@ -124,7 +124,12 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         documents=tuple(fleet.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
-        ),
+        )
+        | {
+            name: problem
+            for name, each in fleet.ledger.deployments.items()
+            if (problem := release_rules.lapsed_authority(fleet.ledger, each, fleet.now()))
+        },
     )
 
 
@@ -156,12 +161,10 @@ def _upgrade(fleet: Fleet) -> UpgradeProgress:
 
 def _operator(fleet: Fleet) -> tuple[str, float | None]:
     """Return the name of this machine's operator and when its key expires."""
+    with suppress(EdgeError):
+        return fleet.local_operator.name, fleet.local_operator.expires_at
     path = fleet.folder / OPERATOR_KEY_FILE
-    if not path.exists():
-        return "nobody", None
-    key = keys.read(path)
-    matches = [each for each in fleet.trusted_keys.operators if each.key == key.public]
-    return (matches[0].name, matches[0].expires_at) if matches else (key.name, None)
+    return keys.read(path).name if path.exists() else "nobody", None
 
 
 def _certificate_expiry(fleet: Fleet) -> float | None:

@@ -6,7 +6,7 @@ import click
 
 from edge.ctl.command_server import server
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, open_fleet
-from edge.ctl.home import agent, keys
+from edge.ctl.home import agent, credentials, keys
 from edge.ctl.home.keyring import MAX_KEY_UNLOCK_SECONDS
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
@@ -63,8 +63,9 @@ def list_keys(opts: GlobalOptions) -> None:
 @key.command()
 @click.option("--name", required=True, help="Your operator name.")
 @click.option("--no-passphrase", is_flag=True, help="Store the key unencrypted.")
+@click.option("--read-only", is_flag=True, help="Print the command for a read-only operator.")
 @global_options
-def make(opts: GlobalOptions, name: str, *, no_passphrase: bool) -> None:
+def make(opts: GlobalOptions, name: str, *, no_passphrase: bool, read_only: bool) -> None:
     """Create an operator key on this machine.
 
     It is not trusted until `edgectl operator add` is run on the machine with the fleet's root key.
@@ -77,5 +78,22 @@ def make(opts: GlobalOptions, name: str, *, no_passphrase: bool) -> None:
     created = keys.generate("operator", name, passphrase)
     keys.write(path, created)
     terminal.print_message("on the machine with the root key, run:")
-    options = f"--key={created.public} --seal={created.seal}"
+    options = f"--key={created.public} {'--read-only' if read_only else f'--seal={created.seal}'}"
     terminal.print_data(f"edgectl operator add {shlex.quote(name)} {options}")
+
+
+@key.command()
+@global_options
+def export(opts: GlobalOptions) -> None:
+    """Print your operator key, unencrypted, as a value for EDGE_OPERATOR_KEY.
+
+    With that variable, edgectl needs no context. Export a key that was made for the pipeline and
+    has a scope. A pipeline that only ships images needs just `edgectl deploy-key add`.
+    """
+    with open_fleet(opts.context) as fleet:
+        operator_key, seeds = keys.unlock_operator(fleet.folder / OPERATOR_KEY_FILE)
+        fleet.sync_trust()
+        if not (fleet.local_operator.scope.name or fleet.restricted_key):
+            terminal.print_message("warning: this key controls every device and reads every secret")
+        credential = fleet.export_credential(operator_key.name, seeds)
+    terminal.print_data(credentials.encode(credential, credentials.OPERATOR_KEY_VARIABLE))

@@ -10,13 +10,13 @@ import msgspec
 from edge import documents
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.token import build_next_revocation_list
-from edge.ctl.fleet import approval, leftovers, mqtt_certificates, trust_chain
+from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.documents import Operator, Scope, Trust
+from edge.documents import Operator, RestrictedKey, Scope, Trust
 from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
@@ -38,7 +38,8 @@ def operator() -> None:
 @operator.command()
 @click.argument("name")
 @click.option("--key", required=True, help="Signing key from `edgectl key make`.")
-@click.option("--seal", required=True, help="Encryption key from `edgectl key make`.")
+@click.option("--seal", default="", help="Encryption key from `edgectl key make`.")
+@click.option("--read-only", is_flag=True, help="Allow only viewing the fleet; needs no --seal.")
 @click.option("--scope", "scope_name", default="", help="Name of the operator's permission scope.")
 @click.option(
     "--site", "sites", type=NAME_PARAM, multiple=True, help="Limit to this site; repeatable."
@@ -62,6 +63,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
     name: str,
     key: str,
     seal: str,
+    read_only: bool,
     scope_name: str,
     sites: tuple[str, ...],
     labels: tuple[str, ...],
@@ -78,6 +80,16 @@ def add(  # noqa: PLR0913 - one parameter for each option
     programs and disabling seccomp. Upgrade the hub and every device first: older versions reject
     all updates to the trusted keys while an operator has --host.
     """
+    if read_only:
+        if scope_name or sites or labels or host:
+            raise click.UsageError("--read-only covers the whole fleet; omit the scope's options")
+        reader = RestrictedKey(
+            name=name, role="read-only", key=key, expires_at=time.time() + expires
+        )
+        _add_read_only(opts, reader, root_key)
+        return
+    if not seal:
+        raise click.UsageError("Missing option '--seal'.")
     if not (is_key(key) and can_seal(seal)):
         raise ConfigError("cannot add an operator: --key or --seal is invalid")
     limits = Scope(
@@ -94,11 +106,40 @@ def add(  # noqa: PLR0913 - one parameter for each option
         if host:
             _check_host(fleet, is_yes=yes)
         signer = _sync_and_unlock_root(fleet, root_key)
+        if name in restricted_keys.fetch_keys(fleet, "read-only"):
+            raise ConfigError(f"{name} is read-only; run `edgectl operator remove {name}` first")
         version = fleet.store.next_document_version("trust")
         document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
         _publish(fleet, document, signer)
     until, scope = tables.format_time(entry.expires_at), tables.format_permission_scope(limits)
     terminal.print_message(f"{name} may sign until {until} {scope}".rstrip())
+
+
+def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
+    if not is_key(entry.key):
+        raise ConfigError("cannot add an operator: --key is invalid")
+    with open_fleet(opts.context) as fleet:
+        restricted_keys.fetch_keys(fleet, "read-only")
+        if any(each.name == entry.name for each in fleet.trusted_keys.operators):
+            advice = f"run `edgectl operator remove {entry.name}` first"
+            raise ConfigError(f"{entry.name} is a full operator; {advice}")
+        if entry.key in fleet.ledger.operators:  # the hub still has secrets that are sealed for it
+            advice = "create a new one with `edgectl key make --read-only`"
+            raise ConfigError(f"cannot use a key that has belonged to a full operator; {advice}")
+        _publish_read_only(fleet, entry, root_key)
+
+
+def _publish_read_only(fleet: Fleet, entry: RestrictedKey, root_key: Path | None) -> None:
+    restricted_keys.publish(fleet, entry, root_key)
+    until = f"view the fleet until {tables.format_time(entry.expires_at)}"
+    permission = "no longer view the fleet" if entry.is_removed else until
+    terminal.print_message(f"{entry.name} may {permission}")
+
+
+def _find_read_only(fleet: Fleet, name: str) -> RestrictedKey | None:
+    if any(each.name == name for each in fleet.trusted_keys.operators):
+        return None
+    return restricted_keys.fetch_keys(fleet, "read-only").get(name)
 
 
 @operator.command()
@@ -110,10 +151,13 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
     now = time.time()
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
+        until = now + trust_chain.OPERATOR_KEY_LIFETIME
+        if reader := _find_read_only(fleet, name):
+            _publish_read_only(fleet, msgspec.structs.replace(reader, expires_at=until), root_key)
+            return
         matches = [each for each in fleet.trusted_keys.operators if each.name == name]
         if not matches:
             raise ConfigError(f"cannot renew operator {name!r}: no such operator")
-        until = now + trust_chain.OPERATOR_KEY_LIFETIME
         entry = msgspec.structs.replace(matches[0], expires_at=until)
         version = fleet.store.next_document_version("trust")
         document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
@@ -146,6 +190,9 @@ def remove(
     """
     with open_fleet(opts.context) as fleet:
         signer = _sync_and_unlock_root(fleet, root_key)
+        if reader := _find_read_only(fleet, name):
+            _publish_read_only(fleet, msgspec.structs.replace(reader, is_removed=True), root_key)
+            return
         version = fleet.store.next_document_version("trust")
         trust = fleet.trusted_keys
         document = trust_chain.without_trusted_operator(trust, name, version, time.time())
@@ -231,19 +278,29 @@ def _confirm(question: str) -> bool:
 def list_operators(opts: GlobalOptions) -> None:
     """List operators."""
     with open_fleet(opts.context) as fleet:
-        operators = fleet.trusted_keys.operators
+        readers = _list_read_only(fleet)
+        operators = (*fleet.trusted_keys.operators, *readers)
     fields = ("name", "key", "seal", "expires_at", "scope")
-    data = [tables.pick_fields(each, fields) for each in operators]
+    data = [{**tables.pick_fields(each, fields), "read_only": not each.seal} for each in operators]
     rows = (
         (
             row.name,
             tables.format_time(row.expires_at),
-            tables.format_permission_scope(row.scope),
+            tables.format_permission_scope(row.scope) if row.seal else "read-only",
             row.key,
         )
         for row in operators
     )
     opts.print_table(data, ("NAME", "EXPIRES", "SCOPE", "KEY"), rows)
+
+
+def _list_read_only(fleet: Fleet) -> list[Operator]:
+    try:
+        keys = restricted_keys.fetch_keys(fleet, "read-only").values()
+    except EdgeError as error:
+        terminal.print_message(f"warning: cannot list the read-only operators: {error}")
+        return []
+    return [Operator(name=e.name, key=e.key, seal="", expires_at=e.expires_at) for e in keys]
 
 
 def _check_host(fleet: Fleet, *, is_yes: bool) -> None:

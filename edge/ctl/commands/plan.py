@@ -11,7 +11,7 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import default_file
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import GlobalOptions, compose_options, global_options
+from edge.ctl.options import GlobalOptions, as_written_option, compose_options, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError
@@ -31,6 +31,7 @@ EXIT_CODE_OPTION = click.option(
 @click.command()
 @FILE_ARGUMENT
 @EXIT_CODE_OPTION
+@as_written_option
 @compose_options
 @global_options
 def plan(
@@ -59,6 +60,7 @@ def plan(
 @click.command()
 @FILE_ARGUMENT
 @EXIT_CODE_OPTION
+@as_written_option
 @compose_options
 @global_options
 def diff(
@@ -94,7 +96,9 @@ def _plan_drafts(
         manifest_folder = folder.read_manifest_folder(file, prefers_build=compose.prefers_build)
         for warning in manifest_folder.warnings:
             terminal.print_message(warning)
-        change = changeset.compute_changes(fleet, manifest_folder, is_dry=True)
+        change = changeset.compute_changes(
+            fleet, manifest_folder, is_dry=True, is_as_written=compose.is_as_written
+        )
         if why := changeset.ownership_conflict(change, manifest_folder):
             terminal.print_message(why)
         rows = changeset.fleet_setting_changes(change)

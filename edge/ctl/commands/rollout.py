@@ -19,7 +19,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.secrets import rotation
-from edge.documents import Control
+from edge.documents import Control, Deployment
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
@@ -159,9 +159,17 @@ def history(opts: GlobalOptions, name: str) -> None:
     """List the revisions of NAME that the hub keeps, newest first."""
     with open_fleet(opts.context) as fleet:
         rows = fleet.hub.revisions(name)
-        verified = () if opts.is_json else old_revisions.fetch_history(fleet, name, rows)
-        notes = {each.version: overrides.summarise_overrides(each) for each in verified}
-    opts.print_result(rows, rollout_text.format_history(rows, notes))
+        verified = list(old_revisions.fetch_signed_revisions(fleet, name, rows))
+    signers = {each.version: names for each, names in verified}
+    revisions = [each for each, _ in verified if isinstance(each, Deployment)]
+    notes = {each.version: each.note for each in revisions}
+    data = [
+        msgspec.structs.asdict(row)
+        | {"signed_by": signers.get(row.version, ""), "note": notes.get(row.version, "")}
+        for row in rows
+    ]
+    texts = {each.version: each.note or overrides.summarise_overrides(each) for each in revisions}
+    opts.print_result(data, rollout_text.format_history(rows, texts, signers))
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
@@ -206,6 +214,7 @@ def _draft_rollback(fleet: Fleet, name: str, to: int | None, *, is_yes: bool) ->
         name=name,
         workloads=workloads,
         together=old.together,
+        origins=old.origins,
         apply_rollout=lambda made, fleet, back: undo.recompute_rollout_waves(
             msgspec.structs.replace(made, rollout=newest.rollout), fleet, back
         ),

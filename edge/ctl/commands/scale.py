@@ -270,6 +270,7 @@ def _prepare(
         name=newest.name,
         workloads=workloads,
         together=changed.together,
+        origins=changed.origins,
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=newest.rollout),
         is_forced=changed.version != newest.version,
     )

@@ -18,6 +18,8 @@ class ComposeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """A name that takes precedence over the file's ``name``."""
     prefers_build: bool = False
     """Whether to build a service that has both ``build`` and ``image``."""
+    is_as_written: bool = False
+    """Whether the file's images replace those that deploy keys released."""
     is_discovered: bool = False
     """Whether the override file and the ``COMPOSE_*`` variables have been applied."""
     is_confined: bool = False

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from edge import image_volumes, manifest
 from edge.api.nodes import NodeRow
+from edge.ctl.build import origins
 from edge.ctl.build.hub_images import ExtraLabels
 from edge.ctl.deploy import image_defaults
 from edge.ctl.fleet.fleet import Fleet
@@ -102,7 +103,7 @@ class ManifestImages:
         logins = self._logins(resolved)
         if logins:  # earlier responses are cached
             resolved = self._resolver.resolve_images(self._names, lambda: wanted, logins).result()
-        known = [image for workload in self._deployed for image in workload.images]
+        known = origins.manifest_images(self._opened.ledger.deployments.get(self._manifest.name))
         copied = {name for e in self._manifest.workloads if e.via_hub for name in (e.image, e.disk)}
         images: dict[str, Image] = {}
         for name, image in resolved.items():

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from edge import envelope, folders, manifest, trust
 from edge.api.nodes import NodeRow
-from edge.ctl.build import hub_images
+from edge.ctl.build import hub_images, origins
 from edge.ctl.compose.selection import DEFAULT_COMPOSE_OPTIONS, NODE_LABEL, ComposeOptions
 from edge.ctl.deploy import (
     compose_fitting,
@@ -249,6 +249,7 @@ def prepare_from_manifest(  # noqa: PLR0913 - three are flags
     workloads = lookup.resolve_workloads(rows.nodes, rows.labels)
     request = build_request(parsed, workloads, lookup.declared_volumes)
     request = replace(request, can_retry=True, uploader=lookup.uploader)
+    request = replace(request, is_as_written=options.is_as_written or is_temporary)
     if is_temporary and not downgrade.is_forced(os.environ):
         is_readable = not _outdated_machines(opened, request, rows)
         request = replace(request, is_temporary=is_readable)
@@ -278,6 +279,10 @@ def prepare_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
+    if request.origins:
+        from edge.ctl.deploy import released_images  # most manifests have no deploy keys
+
+        request = released_images.with_released_images(opened, request)
     request, fitted = _fit_compose_to_fleet(opened, request, rows)
     request = _without_unsupported_archives(opened, request, rows)
     if downgrade.is_forced(os.environ):
@@ -333,6 +338,7 @@ def build_request(
         together=parsed.together,
         default_failover=frozenset(w.name for w in parsed.workloads if w.has_default_failover),
         set=set_name,
+        origins=origins.manifest_origins(parsed, workloads),
         given=parsed.given,
         optional_secrets=parsed.optional_secrets,
         local_folders=parsed.local_folders,

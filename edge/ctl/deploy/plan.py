@@ -156,7 +156,7 @@ def is_revision_unchanged(before: Deployment | None, after: Deployment) -> bool:
     """Return whether a new revision would be equivalent to the previous one."""
     if before is None or not wave_resolution.same_rollout_settings(before.rollout, after.rollout):
         return False
-    old, new = ((each.workloads, each.together, each.scope, each.set) for each in (before, after))
+    old, new = ((e.workloads, e.together, e.scope, e.set, e.origins) for e in (before, after))
     return old == new and (after.temporary or not before.temporary)
 
 

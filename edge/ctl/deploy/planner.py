@@ -34,7 +34,7 @@ from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt, distribution, eligibility, registry_logins
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
-from edge.documents import Deployment, Scope, Voters
+from edge.documents import Deployment, ImageOrigin, Scope, Voters
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.manifest.drafts import LocalFolder
@@ -44,7 +44,7 @@ from edge.names import NodeName
 from edge.placement import replica_counts
 from edge.rollout import strategies
 from edge.services import egress
-from edge.trust import authority, host_access
+from edge.trust import authority, grants, host_access, release_rules
 
 if TYPE_CHECKING:
     from edge.ctl.build.upload import ImageUploader
@@ -86,6 +86,10 @@ class DeployRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Workload name → its placement settings that come from a Swarm stack file."""
     default_failover: frozenset[str] = frozenset()
     """Workloads whose manifest does not set `failover`."""
+    origins: Mapping[str, ImageOrigin] = {}
+    """Workload name → the manifest's image, for the workloads with deploy keys."""
+    is_as_written: bool = False
+    """Whether the manifest's images replace released ones."""
     is_forced: bool = False
     """Whether to sign a new revision even if the newest one is identical."""
     can_retry: bool = False
@@ -144,6 +148,8 @@ def prepare_deploy(
 
     A dry run never prompts or decrypts.
     """
+    if not is_dry:
+        opened.require_full_operator()
     deployment = _next_revision(opened, request)
     before = opened.ledger.deployments.get(request.name)
     if before is None or before.workloads != deployment.workloads:
@@ -158,6 +164,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
     stream = f"deployment/{request.name}"
     head = opened.ledger.head(stream)
     before = opened.ledger.deployments.get(request.name)
+    releasable = {each.name for each in request.workloads if each.deploy_keys}
     deployment = Deployment(
         fleet=opened.context.fleet,
         name=request.name,
@@ -167,6 +174,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
         parent=head.digest if head else "",
         scope=opened.deployment_permission_scope(request.name),
         together=request.together,
+        origins={name: each for name, each in request.origins.items() if name in releasable},
         temporary=request.is_temporary,
         set=request.set or (before.set if before else ""),
     )
@@ -336,6 +344,10 @@ def _needs_new_revision(opened: Fleet, before: Deployment, deployment: Deploymen
     """Return whether a new revision must be signed, instead of keeping the last one."""
     if not is_revision_unchanged(before, deployment):
         return True
+    if grants.is_release(before):
+        used = before.version - grants.grant_of(before).revision
+        is_lapsed = release_rules.lapsed_authority(opened.ledger, before, opened.now())
+        return bool(is_lapsed) or used > grants.RELEASES_PER_GRANT_MAX // 2
     # New devices would reject a revision whose signer was removed.
     signers = opened.ledger.signed.get(before.stream, frozenset())
     return not authority.are_current_operators(opened.ledger, signers)

@@ -111,6 +111,7 @@ def _prepare_revision(
         name=name,
         workloads=tuple(map(add_request, map(locality.without_move_requests, current.workloads))),
         together=current.together,
+        origins=current.origins,
         # Without a revision to fall back to, it applies at once instead of in waves.
         apply_rollout=lambda new, _devices, _fallback: replace(new, rollout=current.rollout),
         is_forced=True,  # a device retries a failed move only for a newer revision

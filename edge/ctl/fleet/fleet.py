@@ -15,11 +15,12 @@ from msgspec import Struct, field, structs
 
 from edge import documents, tls, trust
 from edge.api.hub import Result
-from edge.ctl.fleet import approval, log_tails
+from edge.ctl.fleet import approval, bootstrap, log_tails
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.prefetch import PrefetchedRequests
-from edge.ctl.home import agent, contexts, keys, trust_store
+from edge.ctl.home import agent, contexts, credentials, keys, trust_store
 from edge.ctl.home.contexts import Context
+from edge.ctl.home.credentials import Credential
 from edge.ctl.home.keys import OperatorKey
 from edge.ctl.home.trust_store import TrustStore
 from edge.ctl.hub import api, http_client, session
@@ -27,10 +28,20 @@ from edge.ctl.hub.api import HubClient
 from edge.ctl.hub.session import CachedSession
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
-from edge.documents import Deployment, Document, Node, Operator, Secret, Tombstone, Trust, schemas
+from edge.documents import (
+    Deployment,
+    Document,
+    Node,
+    Operator,
+    RestrictedKey,
+    Secret,
+    Tombstone,
+    Trust,
+    schemas,
+)
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.sealing import SigningKey
-from edge.trust import Ledger, Refused, authority
+from edge.trust import Ledger, Refused, authority, grants
 
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
@@ -57,6 +68,8 @@ class Fleet(Struct, kw_only=True):
     """Warnings about documents from the hub that were rejected or are missing."""
     boxes: dict[str, Secret] = field(default_factory=dict)
     """Secret name → the copy of the secret that is encrypted for this machine's operator."""
+    credential: Credential | None = None
+    """The key from an environment variable, which replaces the context and its key file."""
     _hub: HubClient | None = None
     _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
@@ -135,6 +148,10 @@ class Fleet(Struct, kw_only=True):
     @property
     def operator_key(self) -> OperatorKey:
         """Return the operator's private key, from the key agent or else from the key file."""
+        if self._operator is None and self.credential:
+            self._operator = keys.operator_key_from_seeds(
+                self.credential.name, self.credential.seeds
+            )
         if self._operator is None:
             path = self.folder / OPERATOR_KEY_FILE
             key = keys.read(path)
@@ -145,6 +162,8 @@ class Fleet(Struct, kw_only=True):
     @property
     def is_key_unlocked(self) -> bool:
         """Return whether the operator's private key can be used without a passphrase prompt."""
+        if self.credential:
+            return True
         try:
             key = keys.read(self.folder / OPERATOR_KEY_FILE)
         except EdgeError:
@@ -153,13 +172,39 @@ class Fleet(Struct, kw_only=True):
 
     @property
     def local_operator(self) -> Operator:
-        """Return this machine's entry in the fleet's list of operators; raise if absent."""
+        """Return this machine's entry in the fleet's list of operators; raise if absent.
+
+        A read-only operator gets an entry without a sealing key, for previews and checks.
+        """
         public = self.operator_public_key
         for operator in self.trusted_keys.operators:
             if operator.key == public:
                 return operator
+        if (key := self.restricted_key) and key.role == "read-only" and not key.is_removed:
+            return Operator(name=key.name, key=public, seal="", expires_at=key.expires_at)
+        self.require_full_operator()
         problem = f"cannot sign: fleet {self.context.fleet!r} has no operator with key {public}"
         raise CommandExit(ExitCode.NOT_ALLOWED, problem)
+
+    @property
+    def restricted_key(self) -> RestrictedKey | None:
+        """Return this machine's deploy key or read-only operator; None for any other key."""
+        public = self.operator_public_key
+        if not self.trusted_keys.hubs or any(e.key == public for e in self.trusted_keys.operators):
+            return None
+        if public not in self.ledger.restricted_keys:
+            self.sync_restricted_keys()
+        return self.ledger.restricted_keys.get(public)
+
+    def require_full_operator(self) -> None:
+        """Raise if this machine has only a deploy key or a read-only operator's key."""
+        if key := self.restricted_key:
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{key.title} may not do this; ask an operator")
+
+    def export_credential(self, name: str, seeds: bytes) -> Credential:
+        """Return a key together with this context's settings, for an environment variable."""
+        context = structs.replace(self.context, hub=self.hub.address, before="")
+        return Credential(name=name, seeds=seeds, context=context, trust=self.trusted_keys.version)
 
     def next_device_settings_version(self, device: EnrolledDevice) -> Node:
         """Return an unsigned copy of a device's labels and approval, with the next version."""
@@ -214,6 +259,13 @@ class Fleet(Struct, kw_only=True):
         updates = self.hub.get_trusted_key_updates(self.trusted_keys.version)
         self.verify_and_store_trusted_keys(updates)
 
+    def sync_restricted_keys(self) -> None:
+        """Fetch the list of deploy keys and read-only operators."""
+        for data in self.hub.get_restricted_keys():
+            verdict = self.store.verify_and_store_document(data, self.now())
+            if isinstance(verdict, Refused):
+                self._record_rejection(data, verdict)
+
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
         for data in newer:
@@ -228,7 +280,8 @@ class Fleet(Struct, kw_only=True):
         """Update the context when the hub's URL changes, unless the user set a custom URL."""
         if new not in {"", old} and old and self.context.hub == _normalise_url(old):
             self.context = structs.replace(self.context, hub=_normalise_url(new))
-            contexts.update(self.name, self.context)
+            if self.credential is None:
+                contexts.update(self.name, self.context)
 
     @property
     def _signed_url(self) -> str:
@@ -259,6 +312,8 @@ class Fleet(Struct, kw_only=True):
 
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
+        if not grants.is_release(document):
+            self.require_full_operator()
         return documents.sign(document, self.operator_key.signer)
 
     def submit(self, *drafts: Document) -> tuple[Result, ...]:
@@ -296,20 +351,27 @@ class Fleet(Struct, kw_only=True):
 
     def _verify(self, data: bytes) -> None:
         verdict = self.store.verify_and_store_document(data, self.now())
+        if isinstance(verdict, Refused) and verdict.kind == "deployment":
+            self.sync_restricted_keys()  # only a release needs them, so most deploys save a request
+            verdict = self.store.verify_and_store_document(data, self.now())
         if isinstance(verdict, Refused):
-            self.store.record_rejected_document(data)
-            if not _is_expected_rejection(verdict):
-                what = verdict.kind or "a document"
-                message = f"rejected {what} from the hub: {verdict.problem}"
-                self.problems += [] if message in self.problems else [message]
+            self._record_rejection(data, verdict)
             return
         box = verdict.document
         if isinstance(box, Secret) and box.recipient == f"operator:{self.operator_public_key}":
             self.boxes[box.name] = box
 
+    def _record_rejection(self, data: bytes, verdict: Refused) -> None:
+        self.store.record_rejected_document(data)
+        if not _is_expected_rejection(verdict):
+            message = f"rejected {verdict.kind or 'a document'} from the hub: {verdict.problem}"
+            self.problems += [] if message in self.problems else [message]
+
     @property
     def operator_public_key(self) -> str:
         """Return the local operator's public key. Reading it needs no passphrase."""
+        if self.credential:
+            return self.operator_key.public
         if not self._public:
             self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
         return self._public
@@ -343,17 +405,34 @@ class Fleet(Struct, kw_only=True):
 
     def _key_if_unlocked(self) -> OperatorKey | None:
         """Return the operator's key, or None if that would need a passphrase."""
+        if self.credential:
+            return self.operator_key
         key = keys.read(self.folder / OPERATOR_KEY_FILE)
         is_available = self._operator is not None or not key.is_locked
         return self.operator_key if is_available else agent.find_unlocked_key(key.public)
 
 
 def open_fleet(name: str | None = None) -> Fleet:
-    """Open the fleet of the named edgectl context, by default the current context."""
+    """Open the fleet of the named edgectl context.
+
+    The default is the key in the environment, or else the current context.
+    """
+    if name is None and (credential := credentials.from_environment()):
+        return _open_with_credential(credential)
     context_name, context = contexts.get(name)
     folder = contexts.context_folder(context_name)
     store = trust_store.load(folder, context.fleet, context.anchor)
     return Fleet(name=context_name, context=context, folder=folder, store=store)
+
+
+def _open_with_credential(credential: Credential) -> Fleet:
+    context, folder = credential.context, credential.folder
+    store = trust_store.load(folder, context.fleet, context.anchor)
+    if store.ledger.trust is None:
+        bootstrap.fetch_trusted_keys(store, context.hub, credential.trust)
+    # No context can have this name, so a command cannot change a stored one by mistake.
+    name = f"{credential.name}@{context.fleet}"
+    return Fleet(name=name, context=context, folder=folder, store=store, credential=credential)
 
 
 def check_hub_supports_documents(drafts: Iterable[Document], hub: HubClient) -> None:

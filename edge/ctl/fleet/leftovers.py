@@ -15,7 +15,7 @@ from edge import documents, envelope, trust
 from edge.api.access import CertificateRow
 from edge.documents import Deployment
 from edge.errors import WireError
-from edge.trust import Ledger
+from edge.trust import Ledger, grants
 
 
 class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,8 +97,8 @@ def deployments_lacking_host_access(envelopes: Iterable[bytes], ledger: Ledger) 
         is_trusted = head is not None and head.digest == sealed.digest
         if not isinstance(document, Deployment) or not is_trusted:
             continue
-        signed = envelope.signers(sealed) & ledger.operators.keys()
-        scopes = [ledger.operators[key].scope for key in signed]
+        signed = grants.authorising_keys(document, envelope.signers(sealed))
+        scopes = [ledger.operators[key].scope for key in signed & ledger.operators.keys()]
         refused = trust.overreach(document, scopes)
         if refused is not None:
             problems[document.name] = refused.problem

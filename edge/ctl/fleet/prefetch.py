@@ -12,7 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from edge import tls
-from edge.ctl.home import contexts
+from edge.ctl.home import contexts, credentials
 from edge.ctl.hub import http_client, paths, session
 from edge.ctl.hub.http_client import PrefetchThread
 from edge.ctl.hub.session import CachedSession
@@ -69,6 +69,8 @@ def _next_page(reply: http_client.HttpReply) -> str:
 
 def _connection(context: str | None) -> tuple[CachedSession, http_client.HubConnection] | None:
     try:
+        if context is None and credentials.from_environment():
+            return None
         name, _ = contexts.get(context)
         saved = session.read(contexts.context_folder(name) / session.SESSION_FILE, time.time())
         if saved is None or not saved.ca:

@@ -24,7 +24,7 @@ from msgspec import Meta
 from nacl.exceptions import CryptoError
 
 from edge import files, sealing
-from edge.errors import ConfigError, KeyMissing, StoreError
+from edge.errors import ConfigError, KeyMissing, StoreError, TrustError
 from edge.model import Value
 from edge.names import KeyText, Short
 from edge.units import GIB, KIB, MIB
@@ -77,6 +77,11 @@ class OperatorKey(msgspec.Struct, frozen=True, kw_only=True):
     seal: str
     signer: sealing.Signer
     opener: sealing.Opener
+
+
+class _NoOpener:
+    def open(self, box: bytes) -> bytes:  # noqa: ARG002 - as in `sealing.Opener`
+        raise TrustError("not-sealed-to-us", "cannot decrypt: a deploy key has no sealing key")
 
 
 def generate(kind: KeyKind, name: str, passphrase: str | None, memory: int = KDF_MEMORY) -> KeyFile:
@@ -147,8 +152,12 @@ def unlock_operator(path: Path, instead: str = "") -> tuple[OperatorKey, bytes]:
 
 
 def operator_key_from_seeds(name: str, body: bytes) -> OperatorKey:
-    """Return the operator key derived from 64 bytes of seeds."""
+    """Return the operator key derived from 64 bytes of seeds, or from 32 if it only signs."""
     signer = sealing.SigningKey(body[: sealing.SEED_BYTES])
+    if len(body) == sealing.SEED_BYTES:
+        return OperatorKey(
+            name=name, public=signer.public, seal="", signer=signer, opener=_NoOpener()
+        )
     opener = _opening_key(body)
     return OperatorKey(
         name=name, public=signer.public, seal=opener.public, signer=signer, opener=opener

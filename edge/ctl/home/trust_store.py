@@ -6,7 +6,7 @@ is detected when it serves something older. The store also saves each version nu
 sent, so that none is signed twice.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,12 +18,13 @@ from edge.ctl.home import contexts
 from edge.documents import Document, Member, Node
 from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
-from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, Word
+from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, ReleaseHead, Word, grants
 from edge.units import MIB
 
 TRUST_CHAIN_FILE = "trust.jsonl"
 DOCUMENT_VERSIONS_FILE = "heads.json"
 COMPLETION_NAMES_FILE = "names.json"
+RELEASES_FILE = "releases.json"
 LOCK_FILE = "memory.lock"
 MAX_TRUST_CHAIN_BYTES = 16 * MIB  # bytes; a hundred trust documents of the largest kind
 MAX_VERSIONS_FILE_BYTES = 256 * MIB  # bytes; some million streams
@@ -115,7 +116,10 @@ class TrustStore(Struct, kw_only=True):
         except WireError:
             return
         self.served.add(document.stream)
-        if envelope.signers(sealed) & self.ledger.operators.keys():
+        is_release = grants.is_release(document) and not isinstance(
+            trust.judge(data, self.ledger, None), Refused
+        )
+        if is_release or envelope.signers(sealed) & self.ledger.operators.keys():
             self.used_versions[document.stream] = document.counter[0]
 
     def next_document_version(self, stream: str) -> int:
@@ -151,6 +155,7 @@ class TrustStore(Struct, kw_only=True):
             if not self.is_chain_saved:
                 files.write(self.folder / TRUST_CHAIN_FILE, b"\n".join(self.chain))
                 self.is_chain_saved = True
+            _save_releases(self.folder, self.ledger.releases)
             content = msgspec.json.encode(_merged(self, _read(self.folder)))
             files.write(self.folder / DOCUMENT_VERSIONS_FILE, content)
         self.is_saved = True
@@ -183,6 +188,7 @@ def load(folder: Path, fleet: str, anchor: str) -> TrustStore:
         if stream != "trust":
             ledger.heads[stream] = Head(counter=each.counter, digest=each.digest, scope=each.scope)
     ledger.names.update(stored.names)
+    ledger.releases.update(_read_releases(folder))
     ledger.approvals.update(stored.approvals)
     store = TrustStore(folder=folder, ledger=ledger, chain=chain)
     store.signed.update(stored.signed)
@@ -216,6 +222,22 @@ def _read(folder: Path) -> DocumentVersionsFile:
         return msgspec.json.decode(content or b"{}", type=DocumentVersionsFile)
     except msgspec.MsgspecError as error:
         raise _damaged(folder / DOCUMENT_VERSIONS_FILE, str(error)) from error
+
+
+def _read_releases(folder: Path) -> dict[str, ReleaseHead]:
+    content = files.read(folder / RELEASES_FILE, at_most=MAX_VERSIONS_FILE_BYTES)
+    try:
+        return msgspec.json.decode(content or b"{}", type=dict[str, ReleaseHead])
+    except msgspec.MsgspecError as error:
+        raise _damaged(folder / RELEASES_FILE, str(error)) from error
+
+
+def _save_releases(folder: Path, seen: Mapping[str, ReleaseHead]) -> None:
+    """Remember which revisions were releases, because their grants stay valid for later ones."""
+    stored = _read_releases(folder)
+    merged = stored | {name: max(each, stored.get(name, each)) for name, each in seen.items()}
+    if merged != stored:
+        files.write(folder / RELEASES_FILE, msgspec.json.encode(merged))
 
 
 def _damaged(path: Path, why: str) -> StoreError:

@@ -157,6 +157,11 @@ class HubClient:
         reply = self._connection.get(paths.trusted_keys_api_path(version))
         return envelope.unbundle(_require_ok(reply).body)
 
+    def get_restricted_keys(self) -> tuple[bytes, ...]:
+        """Return the signed list of deploy keys and read-only operators, if there is one."""
+        reply = self._connection.get("/v1/restricted-keys")
+        return () if reply.status == HTTP_NOT_FOUND else envelope.unbundle(_require_ok(reply).body)
+
     def submit_signed_documents(
         self, sealed: Iterable[bytes], code: str = "", keys: str = ""
     ) -> tuple[Result, ...]:

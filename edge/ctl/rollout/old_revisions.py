@@ -16,7 +16,7 @@ from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Deployment, Tombstone
 from edge.errors import RequestError, TrustError
-from edge.trust import Head, Ledger, Refused
+from edge.trust import Head, Ledger, Refused, grants
 
 ZERO_DIGEST = "sha256:" + "0" * 64
 RevisionDocument = Deployment | Tombstone
@@ -29,6 +29,8 @@ def fetch_revision(
 
     ``rows`` is the hub's list of stored revisions.
     """
+    if not opened.ledger.restricted_keys:
+        opened.sync_restricted_keys()
     between = sorted(row.version for row in rows if number <= row.version < newest.version)
     documents = (opened.hub.revision(newest.name, each) for each in reversed(between))
     revision = verify_revision_chain(newest, documents, opened.ledger, opened.now())
@@ -48,6 +50,25 @@ def fetch_history(opened: Fleet, name: str, rows: Sequence[Revision]) -> Iterato
             if revision is not None and number <= revision.version:
                 revision = fetch_revision(opened, revision, number, rows)
                 yield revision
+
+
+def fetch_signed_revisions(
+    opened: Fleet, name: str, rows: Iterable[Revision]
+) -> Iterator[tuple[RevisionDocument, str]]:
+    """Yield the revisions whose signatures are authentic, each with the names of its signers."""
+    opened.sync_trust()
+    opened.sync_restricted_keys()
+    ledger = replace(opened.ledger, heads={})
+    names = {key: each.title for key, each in ledger.restricted_keys.items()}
+    names |= {key: each.name for key, each in ledger.operators.items()}
+    for row in rows:
+        with suppress(RequestError):  # the hub has just dropped it
+            verdict = trust.judge(opened.hub.revision(name, row.version), ledger, None)
+            if isinstance(verdict, Refused) or not isinstance(verdict.document, RevisionDocument):
+                continue
+            if (verdict.document.name, verdict.document.version) == (name, row.version):
+                signers = sorted(names[each] for each in verdict.signers & names.keys())
+                yield verdict.document, ", ".join(signers)
 
 
 def fetch_running_fallback(
@@ -87,7 +108,22 @@ def verify_ancestor(
         raise _chain_error(child, f"the hub returned revision {document.version} instead")
     if now is None and verdict.digest != child.parent:
         raise _chain_error(child, "the hub returned a revision with the wrong digest")
+    if now is None and not _may_be_parent(document, verdict.signers, child):
+        raise _chain_error(child, "the release does not follow the revision of its grant")
     return document
+
+
+def _may_be_parent(
+    parent: RevisionDocument, signers: frozenset[str], child: RevisionDocument
+) -> bool:
+    """Return False if a deploy key names a parent from outside its grant, to vouch for it."""
+    if not (isinstance(child, Deployment) and grants.is_release(child)):
+        return True
+    return (
+        isinstance(parent, Deployment)
+        and parent.grant == child.grant
+        and grants.authorising_keys(parent, signers) == grants.authorising_keys(child, frozenset())
+    )
 
 
 def verify_revision_chain(

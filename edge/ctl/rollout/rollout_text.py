@@ -183,19 +183,23 @@ def format_failures(rollout: RolloutView) -> tuple[str, ...]:
     return tuple(lines)
 
 
-def format_history(rows: Iterable[Revision], notes: Mapping[int, str] | None = None) -> str:
-    """Return a deployment's revisions as a table, newest first; ``notes`` is by revision number."""
-    titles = ("REVISION", "SIGNED", "WORKLOADS", "")
+def format_history(
+    rows: Iterable[Revision], notes: Mapping[int, str], signers: Mapping[int, str]
+) -> str:
+    """Return a deployment's revisions as a table, newest first; the mappings are by revision."""
+    titles = ("REVISION", "SIGNED", "BY", "WORKLOADS", "NOTE")
     shown = sorted(rows, key=lambda row: -row.version)
-    return tables.format_table(titles, (_revision(row, notes or {}) for row in shown))
+    return tables.format_table(
+        titles, (_revision(row, notes, signers.get(row.version, "unverified")) for row in shown)
+    )
 
 
-def _revision(row: Revision, notes: Mapping[int, str]) -> tuple[str, ...]:
+def _revision(row: Revision, notes: Mapping[int, str], signer: str) -> tuple[str, ...]:
     override = notes.get(row.version, "")
     flags = {override: bool(override), "deleted": row.deleted, "newest": row.is_newest}
     note = ", ".join(flag for flag, is_set in flags.items() if is_set)
     workloads = str(row.workloads) if not row.deleted else ""
-    return str(row.version), tables.format_time(row.issued_at), workloads, note
+    return str(row.version), tables.format_time(row.issued_at), signer, workloads, note
 
 
 def _phase(rollout: RolloutView) -> str:

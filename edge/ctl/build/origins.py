@@ -1,0 +1,56 @@
+"""Decides when a deploy keeps a released image instead of the one in the manifest."""
+
+from collections.abc import Iterable, Mapping
+
+from edge import documents
+from edge.documents import Deployment, ImageOrigin
+from edge.manifest import Manifest
+from edge.model import Image, Workload
+
+
+def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:
+    """Return the images that a manifest gives its workloads with deploy keys."""
+    written = {each.name: each.image for each in parsed.workloads}
+    return {
+        each.name: ImageOrigin(name=written[each.name], digest=documents.identity(each.image))
+        for each in workloads
+        if each.deploy_keys
+    }
+
+
+def is_released(revision: Deployment, workload: Workload) -> bool:
+    """Return whether a workload's image comes from a release, not from its manifest."""
+    origin = revision.origins.get(workload.name)
+    return origin is not None and origin.digest != documents.identity(workload.image)
+
+
+def manifest_images(revision: Deployment | None) -> list[Image]:
+    """Return the images that an operator resolved. A deploy key could have forged the others."""
+    if revision is None:
+        return []
+    return [
+        image
+        for each in revision.workloads
+        for image in each.images
+        if image is not each.image or not is_released(revision, each)
+    ]
+
+
+def images_to_keep(
+    running: Deployment, workloads: Iterable[Workload], origins: Mapping[str, ImageOrigin]
+) -> dict[str, Image]:
+    """Return the released images of the workloads whose manifest names the same image as before."""
+    released = {each.name: each.image for each in running.workloads if is_released(running, each)}
+    return {
+        each.name: image
+        for each in workloads
+        if each.name in origins and (image := released.get(each.name))
+        if (origins[each.name].name, each.image.on_hub)
+        == (running.origins[each.name].name, image.on_hub)
+    }
+
+
+def describe_image(image: Image) -> str:
+    """Return an image's tag and the start of its digest: ``1.5 (91be03aa)``."""
+    digest = image.digest.removeprefix("sha256:")[:8]
+    return f"{image.tag} ({digest})" if image.tag else digest

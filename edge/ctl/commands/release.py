@@ -1,0 +1,200 @@
+"""`edgectl release`: rolls out new images for a deployment, without its manifest."""
+
+from collections.abc import Mapping, Sequence
+
+import click
+from msgspec.structs import replace
+
+from edge.ctl.build import hub_images, origins
+from edge.ctl.commands.plan import exit_if_changed
+from edge.ctl.commands.scale import ALLOW_UNPLACED_OPTION, NAME_ARGUMENT
+from edge.ctl.deploy import overrides, watch
+from edge.ctl.fleet.fleet import Fleet, open_fleet
+from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
+from edge.ctl.output import tables, terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.ctl.release import image_lookup, signing
+from edge.ctl.release.image_lookup import ReleaseImages
+from edge.ctl.rollout.current_revision import CurrentRevision, fetch_current
+from edge.documents import Deployment, RestrictedKey
+from edge.errors import ConfigError
+from edge.model import Image, Workload
+from edge.text_utils import join_truncated, replace_unprintable
+from edge.trust import grants, release_rules
+
+NOTE_MAX_CHARACTERS = 256
+
+
+@click.command()
+@NAME_ARGUMENT
+@click.argument("tag", required=False)
+@click.option(
+    "--upload",
+    "uploads",
+    multiple=True,
+    metavar="IMAGE",
+    help="Upload this image of the local Podman or Docker; repeat it for each architecture.",
+)
+@click.option("--note", default="", help="Text for `rollout history`, such as a commit.")
+@click.option("--check", is_flag=True, help="Sign nothing; exit with 2 if there is a new image.")
+@click.option(
+    "--timeout",
+    type=DURATION_PARAM,
+    help="How long to wait (default: 120s, or until a staged rollout ends).",
+)
+@ALLOW_UNPLACED_OPTION
+@global_options
+def release(  # noqa: PLR0913 - one parameter for each option
+    opts: GlobalOptions,
+    name: str,
+    tag: str | None,
+    *,
+    uploads: tuple[str, ...],
+    note: str,
+    check: bool,
+    timeout: float | None,
+    allow_unplaced: bool,
+) -> None:
+    """Roll out another image of NAME's repository, and watch the rollout.
+
+    NAME is a workload (shop/web) or a deployment (shop) with `deploy_keys`. TAG is a tag, a digest
+    or a full image name. Without TAG, the current tags are looked up again.
+
+    In a pipeline, set EDGE_DEPLOY_KEY. Exit codes are those of `edgectl deploy`, and 4 if the key
+    may not do this.
+    """
+    if uploads and tag is None:
+        raise click.UsageError("--upload needs a TAG for the image, such as the commit")
+    with open_fleet(opts.context) as fleet:
+        current = _fetch_deployment(fleet, name.partition("/")[0])
+        workloads = _select_workloads(current.newest, name, fleet.restricted_key)
+        lookup = ReleaseImages(fleet)
+        images = _new_images(current, _find_images(lookup, current, workloads, tag, uploads), tag)
+        lookup.check_volumes(current.effective, images)
+        revision, replicas = current.newest, []
+        if images and not check:
+            revision = _submit(fleet, current, lookup, images, _one_line(note))
+        if not check and (images or not current.is_rolled_back):
+            status = watch.wait_until_deployed(
+                fleet, revision, timeout, allow_unplaced=allow_unplaced
+            )
+            replicas = [tables.replica_to_json(row) for row in status.replicas]
+    if opts.is_json:
+        changed = {workload: image.pinned for workload, image in images.items()}
+        result = {"name": revision.name, "version": revision.version, "images": changed}
+        terminal.print_data(opts.format_data({**result, "replicas": replicas}))
+    exit_if_changed(exit_code=check, is_changed=bool(images))
+
+
+def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
+    fleet.sync_trust()
+    fleet.hub.revisions(name)  # the hub explains why this key may not read it
+    return fetch_current(fleet, fleet.require_deployment(name))
+
+
+def _select_workloads(newest: Deployment, target: str, key: RestrictedKey | None) -> list[Workload]:
+    """Return the workloads of ``target`` that the key may release; None stands for an operator."""
+    _, has_workload, name = target.partition("/")
+    named = [each for each in newest.workloads if not has_workload or each.name == name]
+    if not named:
+        known = join_truncated(each.name for each in newest.workloads)
+        raise not_found(f"cannot find workload {name!r} in {newest.name}, which has {known}")
+    allowed = [each for each in named if each.deploy_keys]
+    if key and key.role == "deploy":
+        allowed = [each for each in allowed if key.name in each.deploy_keys]
+    if not allowed:
+        keys = join_truncated(sorted({each for e in named for each in e.deploy_keys}))
+        problem = f"only {keys} may release it" if keys else "its manifest has no `deploy_keys`"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"cannot release {target}: {problem}")
+    if not any(map(overrides.is_active, allowed)):
+        problem = f"cannot release {target}: it is stopped, so no replica could test the image"
+        raise ConfigError(f"{problem}; an operator must start it first")
+    return allowed
+
+
+def _find_images(
+    lookup: ReleaseImages,
+    current: CurrentRevision,
+    workloads: Sequence[Workload],
+    tag: str | None,
+    uploads: Sequence[str],
+) -> dict[str, Image]:
+    """Return the image that each workload should run."""
+    if uploads and len({each.image.reference for each in workloads}) > 1:
+        choices = join_truncated(f"{current.newest.name}/{each.name}" for each in workloads)
+        raise ConfigError(
+            f"cannot upload one image for several repositories; name one of {choices}"
+        )
+    running, images = {each.name: each.image for each in current.effective.workloads}, {}
+    for workload in workloads:
+        is_built = hub_images.has_no_registry(workload.image)
+        wanted = running.get(workload.name, workload.image).tag if tag is None else tag
+        if tag is None and (is_built or not wanted):
+            terminal.print_message(f"{workload.name}: skipped, as it has no tag in a registry")
+            continue
+        reference = image_lookup.parse_reference(workload, wanted)
+        if uploads and not is_built:
+            problem = f"cannot upload an image for {workload.name}, which uses {reference.name}"
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; push it there, and omit --upload")
+        if is_built and not uploads:
+            raise ConfigError(
+                f"{workload.name} has no registry; name its image with --upload IMAGE"
+            )
+        images[workload.name] = (
+            lookup.from_engine(reference, uploads)
+            if uploads
+            else lookup.from_registry(workload, reference)
+        )
+    return images
+
+
+def _new_images(
+    current: CurrentRevision, wanted: Mapping[str, Image], tag: str | None
+) -> dict[str, Image]:
+    """Print and return the images that need a new revision; raise if one cannot be released."""
+    newest, running = current.newest, {e.name: e.image for e in current.effective.workloads}
+    granted, images = grants.grant_of(newest).images, {}
+    for workload in (each for each in newest.workloads if each.name in wanted):
+        old, new = running.get(workload.name, workload.image), wanted[workload.name]
+        if new == old and (tag is None or new == workload.image):
+            continue
+        subject = f"{newest.name}/{workload.name}"
+        if tag is None and new == workload.image:  # or a timer would break the canary every time
+            problem = f"{subject}: {origins.describe_image(new)} was rolled back before"
+            advice = f"push a fixed image, or retry with `edgectl release {subject} {new.tag}`"
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
+        changed = replace(workload, image=new)
+        if problem := release_rules.image_problem(changed, granted[workload.name]):
+            raise ConfigError(f"cannot release {subject}: {problem}")
+        terminal.print_message(f"{subject}: {' → '.join(map(origins.describe_image, (old, new)))}")
+        images[workload.name] = new
+    if not images:
+        terminal.print_message(f"{newest.name}: no new image")
+    return images
+
+
+def _submit(
+    fleet: Fleet,
+    current: CurrentRevision,
+    lookup: ReleaseImages,
+    images: Mapping[str, Image],
+    note: str,
+) -> Deployment:
+    key = fleet.restricted_key
+    if key is None or key.role != "deploy":
+        fleet.require_full_operator()
+        lookup.upload(current.effective, images)
+        return signing.submit_as_operator(fleet, current, images, note)
+    revision = replace(signing.build_release(fleet, key, current, images), note=note)
+    lookup.upload(current.effective, images)
+    fleet.submit(revision)
+    terminal.print_message(
+        f"{revision.name}: revision {revision.version} accepted from {key.title}"
+    )
+    return revision
+
+
+def _one_line(note: str) -> str:
+    """Shorten a note, which is often a whole commit message."""
+    text = replace_unprintable(" ".join(note.split()))
+    return text if len(text) <= NOTE_MAX_CHARACTERS else f"{text[: NOTE_MAX_CHARACTERS - 1]}…"

@@ -1,0 +1,44 @@
+"""Prepares an operator's deploy of a manifest that names deploy keys."""
+
+from msgspec.structs import replace
+
+from edge.ctl.build import origins
+from edge.ctl.deploy.planner import DeployRequest
+from edge.ctl.fleet import restricted_keys
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.ctl.rollout import current_revision
+from edge.errors import ConfigError
+
+
+def with_released_images(fleet: Fleet, request: DeployRequest) -> DeployRequest:
+    """Return a request that does not undo releases; raise if it names an unusable deploy key."""
+    _check_deploy_keys(fleet, request)
+    newest = fleet.ledger.deployments.get(request.name)
+    if newest is None or not newest.origins or request.is_as_written:
+        return request
+    running = current_revision.fetch_current(fleet, newest).effective
+    kept = origins.images_to_keep(running, request.workloads, request.origins)
+    for name, image in kept.items():
+        terminal.print_message(
+            f"{request.name}/{name}: keeping the released image {origins.describe_image(image)}; "
+            "--as-written deploys the manifest's"
+        )
+    return replace(
+        request,
+        workloads=tuple(replace(e, image=kept.get(e.name, e.image)) for e in request.workloads),
+        origins={**request.origins, **{name: running.origins[name] for name in kept}},
+    )
+
+
+def _check_deploy_keys(fleet: Fleet, request: DeployRequest) -> None:
+    known = restricted_keys.fetch_keys(fleet, "deploy")
+    for workload in request.workloads:
+        place = f"cannot deploy {request.name}: workload.{workload.name}.deploy_keys"
+        for name in sorted(set(workload.deploy_keys) - known.keys()):
+            advice = f"run `edgectl deploy-key add {name}`, or remove the name"
+            raise ConfigError(f"{place} names {name}, which is not a deploy key; {advice}")
+        if workload.deploy_keys and workload.image.on_hub and not workload.deploy_key_uploads:
+            raise ConfigError(
+                f"{place} needs deploy_key_uploads = true, as the hub stores the image"
+            )

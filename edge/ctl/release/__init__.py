@@ -1,0 +1,1 @@
+"""`edgectl release`: finds new images for deployed workloads, and signs them."""

@@ -1,0 +1,116 @@
+"""Finds the images to release, in their registries or in the local engine, and uploads them."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
+
+from msgspec.structs import replace
+
+from edge import manifest
+from edge.ctl.build import engine, hub_images
+from edge.ctl.build.local_images import LocalImage
+from edge.ctl.deploy import images
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.registry.lookup import RegistryAccessError
+from edge.documents import Deployment
+from edge.errors import ImageError, ManifestError, RequestError
+from edge.manifest import Reference
+from edge.model import Image, PlatformImage, Workload
+from edge.placement import platforms
+from edge.text_utils import join_truncated
+from edge.trust import grants
+
+
+def parse_reference(workload: Workload, text: str) -> Reference:
+    """Parse a tag, a digest or a full image name; raise if it names another repository."""
+    repository = workload.image.reference
+    separator = "@" if text.startswith("sha256:") else "" if text.startswith("@") else ":"
+    try:
+        reference = manifest.reference(text if "/" in text else f"{repository}{separator}{text}")
+    except ValueError as error:
+        advice = f"use a tag such as 1.5, a digest such as sha256:…, or {repository}:1.5"
+        raise CommandExit(ExitCode.FAILURE, f"cannot release {text[:80]!r}: {advice}") from error
+    if reference.name != repository:
+        problem = f"cannot release {reference.name}: {workload.name} runs images of {repository}"
+        advice = "an operator must deploy a manifest to change the repository"
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}")
+    return reference
+
+
+class ReleaseImages:
+    """Looks up images with this machine's own registry logins."""
+
+    def __init__(self, fleet: Fleet) -> None:
+        self._fleet, self._resolver = fleet, images.image_resolver(fleet)
+        self._local: dict[str, LocalImage] = {}
+
+    def from_registry(self, workload: Workload, reference: Reference) -> Image:
+        """Resolve an image for the same architectures as the workload's current one."""
+        old = workload.image
+        wanted = {each.architecture for each in old.platforms if not platforms.lacks_image_id(each)}
+        image = self._resolver.resolve_images({"": reference}, lambda: wanted).result()[""]
+        if isinstance(image, RegistryAccessError):
+            advice = f"a release uses this machine's own login: `docker login {reference.registry}`"
+            raise ImageError(f"{image.problem.partition('; ')[0]}; {advice}")
+        if isinstance(image, ManifestError):
+            raise ImageError(image.problem)
+        if (image.digest, image.tag) == (old.digest, old.tag):
+            return old
+        return replace(image, on_hub=old.on_hub)
+
+    def from_engine(self, reference: Reference, names: Sequence[str]) -> Image:
+        """Combine images of the local Podman or Docker, one for each architecture."""
+        local_engine, variants = engine.find_engine(os.environ), dict[str, PlatformImage]()
+        for name in names:
+            if (image := local_engine.find_image(name)) is None:
+                advice = f"build it, or choose another engine with {engine.BUILDER_VARIABLE}"
+                raise ImageError(f"cannot upload {name}: {local_engine.kind} lacks it; {advice}")
+            variant = hub_images.describe_platform(image.index)
+            if variants.setdefault(variant.architecture, variant) != variant:
+                raise ImageError(f"cannot upload two images for {variant.architecture}; omit one")
+            self._local[variant.image_id] = image
+            self._resolver.cache.put(variant.image_id, image.index.config)
+        return hub_images.make_image(reference, variants.values())
+
+    def check_volumes(self, running: Deployment, new: Mapping[str, Image]) -> None:
+        """Raise if an image drops a `VOLUME` path, because that would leave its data behind."""
+        after = grants.with_images(running, new).workloads
+        for old, changed in zip(running.workloads, after, strict=True):
+            if old.image == changed.image:
+                continue
+            before, kept = self._volume_paths(old), self._volume_paths(changed)
+            if before is None or kept is None:
+                problem = f"cannot compare the VOLUME paths of {old.name}'s old and new image"
+                terminal.print_message(f"warning: {problem}")
+            elif lost := join_truncated(sorted(before - kept)):
+                problem = f"cannot release {old.name}: the new image has no VOLUME {lost}"
+                raise ImageError(
+                    f"{problem}, so that data would be left; an operator must deploy it"
+                )
+
+    def upload(self, running: Deployment, new: Mapping[str, Image]) -> None:
+        """Upload the new images that the hub must store."""
+        workloads = [Workload(name=name, image=each) for name, each in new.items() if each.on_hub]
+        if workloads:
+            from edge.ctl.build import resolution, upload  # they import zstd
+
+            source = resolution.LocalImages(self._fleet)
+            source.local_images.update(self._local)
+            uploader = upload.ImageUploader(self._fleet, source, self._resolver, {})
+            uploader.upload(workloads, running.workloads)
+
+    def _volume_paths(self, workload: Workload) -> set[str] | None:
+        """Return the `VOLUME` paths that get an automatic volume; None if they cannot be read."""
+        image, resolver = workload.image, self._resolver
+        ids = [each.image_id for each in image.platforms if not platforms.lacks_image_id(each)]
+        if hub_images.has_no_registry(image):
+            with suppress(RequestError), closing(self._fleet.hub.new_blob_client()) as hub:
+                for image_id in (each for each in ids if not resolver.cache.get(each)):
+                    resolver.cache.put(image_id, hub.fetch_index(image_id).config)
+            declared = resolver.cached_image_volume_paths(ids)
+        else:
+            declared = resolver.fetch_image_volume_paths(dict.fromkeys(ids, image.reference), {})
+        paths = images.volumes_by_workload(self._fleet, [workload], declared)
+        return set(paths.get(workload.name, ())) if len(declared) == len(ids) else None

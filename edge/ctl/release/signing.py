@@ -1,0 +1,101 @@
+"""Signs a deployment again with other images, as a deploy key or as an operator."""
+
+from collections.abc import Mapping, Sequence
+
+from msgspec.structs import replace
+
+from edge.ctl.deploy import planner, submission, undo, wave_resolution
+from edge.ctl.deploy.planner import DeployRequest
+from edge.ctl.deploy.wave_resolution import RolloutDevice
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout.current_revision import CurrentRevision
+from edge.documents import Deployment, RestrictedKey
+from edge.model import Image
+from edge.placement import locality
+from edge.trust import grants
+
+
+def build_release(
+    fleet: Fleet, key: RestrictedKey, current: CurrentRevision, images: Mapping[str, Image]
+) -> Deployment:
+    """Return the next revision, ready for the deploy key's signature."""
+    newest = current.newest
+    _check_rollout_can_be_replaced(fleet, current)
+    following = replace(
+        newest,
+        version=fleet.store.next_document_version(newest.stream),
+        issued_at=fleet.now(),
+        parent=fleet.ledger.heads[newest.stream].digest,
+        fallback=grants.release_fallback(newest, is_done=current.is_done),
+    )
+    changes = with_failed_images_reverted(current, images, key.name)
+    return grants.with_released_images(following, changes, fleet.operator_key.signer)
+
+
+def with_failed_images_reverted(
+    current: CurrentRevision, images: Mapping[str, Image], key: str
+) -> dict[str, Image]:
+    """Add the running image of each other workload whose release was rolled back."""
+    newest, running = current.newest, {e.name: e.image for e in current.effective.workloads}
+    changes = dict(images)
+    for each in newest.workloads:
+        if each.name in images or each.name not in newest.released:
+            continue
+        if running.get(each.name, each.image) == each.image:
+            continue
+        if key not in each.deploy_keys:
+            problem = (
+                f"cannot release {newest.name}: the last release of {each.name} was rolled back"
+            )
+            advice = (
+                f"release a working {each.name} first, or run `edgectl rollout undo` as an operator"
+            )
+            raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; {advice}")
+        changes[each.name] = running[each.name]
+    return changes
+
+
+def _check_rollout_can_be_replaced(fleet: Fleet, current: CurrentRevision) -> None:
+    """Raise if most replicas run an unfinished revision, which a release would roll back."""
+    newest = current.newest
+    if current.is_done or current.is_rolled_back:
+        return
+    fleet.fetch(f"control/{newest.name}")
+    replicas, control = fleet.hub.replicas(newest.name), fleet.ledger.controls.get(newest.name)
+    if (
+        wave_resolution.rollback_target(newest, replicas, control, current.rollout)
+        == newest.version
+    ):
+        problem = f"cannot release {newest.name}: revision {newest.version} is still rolling out"
+        advice = f"wait with `edgectl rollout watch {newest.name}`, then release it again"
+        raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; {advice}")
+
+
+def submit_as_operator(
+    fleet: Fleet, current: CurrentRevision, images: Mapping[str, Image], note: str = ""
+) -> Deployment:
+    """Sign and submit the effective revision with these images and a new grant; return it."""
+    newest, changed = current.newest, grants.with_images(current.effective, images)
+
+    def apply_rollout(new: Deployment, devices: Sequence[RolloutDevice], target: int) -> Deployment:
+        new = replace(new, rollout=newest.rollout, note=note)
+        is_running = not images and (current.is_done or current.is_rolled_back)
+        return new if is_running else undo.recompute_rollout_waves(new, devices, target)
+
+    request = DeployRequest(
+        name=newest.name,
+        workloads=tuple(map(locality.without_move_requests, changed.workloads)),
+        together=changed.together,
+        origins=changed.origins,
+        apply_rollout=apply_rollout,
+        is_forced=True,
+    )
+    rows = planner.fetch_fleet_state(fleet, newest.name, request.workloads)
+    if fleet.ledger.deployments.get(newest.name) != newest:
+        problem = f"cannot sign {newest.name}: someone changed it meanwhile"
+        raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the command again")
+    draft = planner.prepare_deploy(fleet, request, rows, is_dry=False)
+    submission.check_schedulable(draft, allow_unplaced=not images)
+    submission.sign_and_submit_deploy(fleet, draft)
+    return draft.deployment

@@ -1,0 +1,31 @@
+"""Alert rules for deploy keys and read-only operators."""
+
+from collections.abc import Iterator
+
+from edge import health_rules
+from edge.trust import release_rules
+from hub.alerts.inputs import AlertInput
+from hub.alerts.models import DetectedProblem
+
+
+def check_restricted_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield keys that expire soon, and running releases that new devices would reject."""
+    ledger = snapshot.view.ledger
+    for key in ledger.restricted_keys.values():
+        left = key.expires_at - snapshot.now
+        if not key.is_removed and left <= health_rules.KEY_EXPIRY_WARNING_SECONDS:
+            command = "deploy-key" if key.role == "deploy" else "operator"
+            yield DetectedProblem(
+                kind="certificate-ending",
+                subject=key.title,
+                text=f"{key.title} {health_rules.format_expiry(left)}",
+                advice=f"edgectl {command} renew {key.name}, on the machine with the root key",
+            )
+    for name, revision in sorted(ledger.deployments.items()):
+        if problem := release_rules.lapsed_authority(ledger, revision, snapshot.now):
+            yield DetectedProblem(
+                kind="certificate-ending",
+                subject=f"release of {name}",
+                text=f"new devices cannot run revision {revision.version} of {name}: {problem}",
+                advice=f"deploy {name} again as an operator",
+            )

@@ -1,0 +1,92 @@
+"""The checks of a release that need the hub's state, beyond `edge.trust.release_rules`."""
+
+from collections.abc import Iterable, Iterator
+
+from edge.documents import Deployment, ReleasedImage, RestrictedKey
+from edge.model import PlatformImage, Workload
+from edge.placement import platforms
+from edge.trust import Accepted, Refused, grants
+from edge.trust.verdict import RejectReason
+from hub.blobs import access
+from hub.blobs.access import HasImage
+from hub.fleet.revisions import RevisionHistory
+from hub.store.state import HubState
+
+
+def check_release(
+    state: HubState, accepted: Accepted, release: Deployment, has_image: HasImage
+) -> Refused | None:
+    """Refuse a release that is stale, overrides an operator, or names somebody else's image."""
+    newest = state.ledger.deployments.get(release.name)
+    head = state.ledger.head(release.stream)
+    if newest is None or head is None or release.parent != head.digest:
+        return _refusal("conflict", f"{release.name} was changed meanwhile; release it again")
+    if problem := _rollout_problem(state, newest, release):
+        return _refusal("conflict", problem)
+    key = state.ledger.restricted_keys[min(accepted.signers)]
+    for workload in release.workloads:
+        record = release.released.get(workload.name)
+        if record is None or record == newest.released.get(workload.name):
+            continue
+        if grants.open_embedded(record, ReleasedImage)[0].revision != release.version:
+            return _refusal("out-of-scope", f"the image of {workload.name} was never released")
+        if problem := _image_problem(state, release.name, workload, key, has_image):
+            return _refusal("out-of-scope", problem)
+    return None
+
+
+def _rollout_problem(state: HubState, newest: Deployment, release: Deployment) -> str:
+    """Return why the newest revision's rollout does not allow this release, or ""."""
+    subject = f"revision {newest.version} of {newest.name}"
+    record = state.rollout_records.get(newest.name)
+    phase = record.memory.phase if record and record.version == newest.version else ""
+    control = state.ledger.controls.get(newest.name)
+    if (
+        phase == "paused"
+        and control
+        and (control.target, control.action) == (newest.version, "pause")
+    ):
+        return f"an operator paused {subject}, and must resume or abort it first"
+    if state.aborted.get(newest.name) == newest.version and not grants.is_release(newest):
+        return f"an operator aborted {subject}, and must deploy or undo it first"
+    # Devices outside the open waves run the rollback target, so that must have passed its waves.
+    if release.fallback != (target := grants.release_fallback(newest, is_done=phase == "done")):
+        return f"the rollback target must now be revision {target}; release it again"
+    return ""
+
+
+def _image_problem(
+    state: HubState, name: str, workload: Workload, key: RestrictedKey, has_image: HasImage
+) -> str:
+    """Return why an image is neither the workload's own nor the key's, or "".
+
+    The hub cannot ask a registry, so it only knows the images of other repositories in this fleet.
+    """
+    image, history = workload.image, state.cache.history
+    if any((e.name, e.image) == (workload.name, image) for e in _kept_workloads(history, [name])):
+        return ""
+    stored = [e for e in image.platforms if image.on_hub and not platforms.lacks_image_id(e)]
+    if not all(has_image(each.image_id, access.upload_scope(key)) for each in stored):
+        return f"{key.title} has not uploaded the image of {workload.name}"
+    own, foreign = _digests(stored), set[str]()
+    for other in _kept_workloads(history, history.by_deployment):
+        for each in other.images:
+            is_own = each.reference == image.reference
+            is_own = is_own or (each is other.image and key.name in other.deploy_keys)
+            (own if is_own else foreign).update(_digests(each.platforms))
+    problem = f"the image of {workload.name} belongs to another repository in this fleet"
+    is_foreign = _digests(image.platforms) & (foreign - own)
+    return f"{problem}; an operator must deploy it" if is_foreign else ""
+
+
+def _kept_workloads(history: RevisionHistory, names: Iterable[str]) -> Iterator[Workload]:
+    for revision in (each.document for name in names for each in history.revisions(name)):
+        yield from revision.workloads if isinstance(revision, Deployment) else ()
+
+
+def _digests(variants: Iterable[PlatformImage]) -> set[str]:
+    return {digest for each in variants for digest in (each.image_id, each.manifest)}
+
+
+def _refusal(reason: RejectReason, problem: str) -> Refused:
+    return Refused(reason=reason, problem=problem, kind="deployment")
