@@ -161,6 +161,7 @@ PARTS = {
         8, "pulls of packs, with faults", integration("pack_pulls hub_pulls pull_restarts")
     ),
     "sharing": Part(5, "a site downloads each image once", integration("image_sharing")),
+    "image-origin": Part(6, "images of deploy keys", integration("image_origin image_origin_site")),
     "upgrade": Part(
         20,
         "upgrades from earlier releases, and installation with pip",

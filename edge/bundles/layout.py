@@ -101,6 +101,8 @@ class Catalog(Struct, frozen=True, kw_only=True):
     """Image ID → its encoded `ImageIndex`."""
     layers: dict[str, tuple[PiecePosition, ...]]
     """Diff ID → the positions of its pieces."""
+    origins: list[str] = []
+    """``repository@ID`` for each image that the export verified to come from that repository."""
 
 
 class _FormatVersion(Struct):

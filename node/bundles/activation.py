@@ -49,9 +49,9 @@ class BundleActivator(Struct):
         """Handle a neighbour's message; return False if it is not about bundles."""
         return self._service is not None and self._service.transfers.handle_message(device, body)
 
-    def sources(self, image_id: str, reader: str = "") -> Sequence[SourceConfig]:
+    def sources(self, image_key: str, reader: str = "") -> Sequence[SourceConfig]:
         """Return the bundle if it has an image, and if the neighbour ``reader`` may read it."""
-        return self._service.sources(image_id, reader) if self._service else ()
+        return self._service.sources(image_key, reader) if self._service else ()
 
     def status(self) -> dict[str, Any]:
         """Return the progress of the bundle that was imported here; empty if there is none."""

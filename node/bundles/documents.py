@@ -23,12 +23,13 @@ def describe_import(bundle: OfflineBundle, device: Device, *, has_room: bool) ->
     box = reader.read_device_file(bundle, device.identity.device)
     content = open_device_file(box, bundle.index.id, device)
     check_documents(content.batches, device.ledger, device.clock())
-    catalog = media.read_file(bundle.folder, layout.CATALOG_FILE, layout.CATALOG_MAX_BYTES)
+    sealed = media.read_file(bundle.folder, layout.CATALOG_FILE, layout.CATALOG_MAX_BYTES)
+    catalog = layout.open_catalog(sealed, content.pack_key)
     return ImportRecord(
         bundle=content.bundle,
         attempt=os.urandom(8).hex(),
         devices=bundle.index.devices,
-        images=frozenset(layout.open_catalog(catalog, content.pack_key).images),
+        images=frozenset((*catalog.images, *catalog.origins)),
         pack_key=content.pack_key,
         drive="" if has_room else str(bundle.folder),
     )

@@ -9,7 +9,7 @@ from edge.documents import Report
 from edge.model import ReplicaPlace, ReplicaStatus
 from node.bundles import messages
 from node.bundles.messages import DeviceState
-from node.containers import container_spec
+from node.containers.actions import required_pulls
 from node.desired.agent import Agent
 
 FINAL_STATES = frozenset({"updated", "failed", "refused"})
@@ -66,7 +66,7 @@ def _is_working(status: ReplicaStatus, agent: Agent) -> bool:
 def lacks_standby_images(agent: Agent) -> bool:
     """Return whether an image is missing that only a failover or a later update would need."""
     architecture = agent.facts.architecture
-    wanted = (container_spec.image_ids(each, architecture) for each in agent.standby_replicas())
+    wanted = (required_pulls(each, architecture) for each in agent.standby_replicas())
     return not all(map(agent.observed.images.issuperset, wanted))
 
 

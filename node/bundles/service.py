@@ -65,10 +65,10 @@ class BundleService:
                 await asyncio.sleep(STEP_INTERVAL)
                 await self.wakeup.wait()
 
-    def sources(self, image_id: str, reader: str) -> Sequence[BundleSourceConfig]:
+    def sources(self, image_key: str, reader: str) -> Sequence[BundleSourceConfig]:
         """Return the bundle if it has an image. Every device in the bundle may read it."""
         record = self._record
-        if record is None or image_id not in record.images or not self._staging.has_copy(record):
+        if record is None or image_key not in record.images or not self._staging.has_copy(record):
             return ()
         if reader and not self._is_recipient(reader, record):
             return ()

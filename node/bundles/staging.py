@@ -39,6 +39,7 @@ class ImportRecord(Struct, frozen=True, kw_only=True):
     """A random ID for each import, and the name of the copy's folder."""
     devices: tuple[str, ...]
     images: frozenset[str]
+    """The keys (`edge.image_keys`) of the bundle's images."""
     pack_key: bytes
     drive: str = ""
     """The bundle's folder on the drive, if its images were not copied."""

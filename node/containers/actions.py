@@ -7,8 +7,10 @@ possible, because Podman treats an unknown name as an ID prefix.
 
 from msgspec import Struct
 
+from edge import image_keys
 from edge.model import Image, PlatformImage
 from edge.names import Slot, replica_of
+from edge.placement import platforms
 from node.containers.replica import Container, Replica
 
 
@@ -18,10 +20,29 @@ class Pull(Struct, frozen=True, kw_only=True):
     image: Image
     platform: PlatformImage
     reason: str
+    repository: str = ""
+    """The repository that the image must be known to come from; "" if its ID is enough."""
+
+    @property
+    def key(self) -> str:
+        """Return the image's key (`edge.image_keys`)."""
+        return image_keys.make_key(self.repository, self.platform.image_id)
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""
         return f"pull {self.image.reference}:{self.image.tag or '-'}: {self.reason}"
+
+
+def required_pulls(replica: Replica, architecture: str) -> dict[str, Pull]:
+    """Return a pull for each of a replica's images, by image key; none if one is unsupported."""
+    workload, pulls = replica.seeded_workload, {}
+    for image in workload.images:
+        if (platform := platforms.select_platform(image.platforms, architecture)) is None:
+            return {}
+        repository = image_keys.required_repository(workload, image)
+        pull = Pull(image=image, platform=platform, reason="", repository=repository)
+        pulls[pull.key] = pull
+    return pulls
 
 
 class Create(Struct, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from edge import image_keys
 from edge.blobs import stored_layers
 from edge.errors import RuntimeFailure, TrustError
 from edge.model import Image, PlatformImage
@@ -40,23 +41,26 @@ class ImageStore:
     def check_layers(self, image_id: str) -> None:
         """Raise before a container is created from an image that only has the right ID."""
         if self._has_wrong_layers(image_id):
-            self._seen.discard(image_id)
+            self.forget_cached_image(image_id)
             raise RuntimeFailure(f"cannot use image {image_id}: its layers are not the signed ones")
 
-    def has_image_cached(self, image_id: str) -> bool:
+    def has_image_cached(self, key: str) -> bool:
         """Return whether an image is present, using the cache."""
-        if image_id not in self._seen and self.has_image_uncached(image_id):
-            self._seen.add(image_id)
-        return image_id in self._seen
+        if key not in self._seen and self.has_image_uncached(key):
+            self._seen.add(key)
+        return key in self._seen
 
-    def has_image_uncached(self, image_id: str) -> bool:
+    def has_image_uncached(self, key: str) -> bool:
         """Ask Podman whether an image is present with the right layers, bypassing the cache."""
+        repository, image_id = image_keys.split_key(key)
+        if repository and repository not in image_keys.repositories_of(self._names(image_id)):
+            return False
         is_listed = self._api.exists(f"/images/{without_sha256_prefix(image_id)}")
         return is_listed and not self._has_wrong_layers(image_id)
 
     def forget_cached_image(self, image_id: str) -> None:
         """Drop an image from the cache, because it may be gone."""
-        self._seen.discard(image_id)
+        self._seen -= {key for key in self._seen.copy() if key.endswith(image_id)}
 
     def pull(self, image: Image, platform: PlatformImage, proxy: ProxyPull | None) -> str:
         """Pull an image by digest and return its ID; remove it if it is not the signed image.
@@ -101,7 +105,7 @@ class ImageStore:
         used_in = {e.partition("@")[0] for e in names if not runtime.has_proxy_name(e)}
         if not used_in <= repositories:
             return False
-        self._seen.discard(image_id)
+        self.forget_cached_image(image_id)
         self._volume_paths.pop(image_id, None)
         for path in (*map(quote, names[1:]), without_sha256_prefix(image_id)):
             self._api.delete(f"/images/{path}")
@@ -114,7 +118,7 @@ class ImageStore:
         """Remove an image with the wrong layers, as Podman stores only one image for each ID."""
         if not self._has_wrong_layers(image_id):
             return False
-        self._seen.discard(image_id)
+        self.forget_cached_image(image_id)
         short = without_sha256_prefix(image_id)
         try:
             self._api.delete(f"/images/{short}")

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, assert_never, cast
 
 import msgspec
 
+from edge import image_keys
 from edge.documents import Deployment
 from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
@@ -382,10 +383,11 @@ class PodmanRuntime:
             ours = [each for entry in listed if (each := self._container(entry))]
             self.veths.sync_with_containers(each for each in ours if each.name not in creating)
         present = frozenset(image for image in images if self._images.has_image_cached(image))
+        ids = {image_keys.split_key(key)[1] for key in present}
         return RuntimeSnapshot(
             containers=self._with_image_volumes(ours),
             images=present,
-            volume_paths={e: paths for e in present if (paths := self._volume_paths(e))},
+            volume_paths={e: paths for e in ids if (paths := self._volume_paths(e))},
             used=frozenset(image_store.with_sha256_prefix(entry.image_id) for entry in listed)
             | {each.disk_id for each in ours if each.disk_id},
             foreign=len(listed) - len(ours),

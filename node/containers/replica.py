@@ -197,7 +197,7 @@ class RuntimeSnapshot(Struct, frozen=True, kw_only=True):
 
     containers: tuple[Container, ...] = ()
     images: frozenset[str] = frozenset()
-    """The IDs of the needed images that are present in Podman's store."""
+    """The keys (`edge.image_keys`) of the needed images that are present in Podman's store."""
     used: frozenset[str] = frozenset()
     """The image IDs of all containers, including those that Tutti did not create."""
     foreign: int = 0

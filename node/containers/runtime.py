@@ -77,7 +77,7 @@ class Runtime(Protocol):
         """Return the size of a container's writable layer, in bytes."""
 
     async def has_image(self, image_id: str) -> bool:
-        """Return whether an image is present right now."""
+        """Return whether an image is present right now; an image key works too."""
 
     async def remove_image(self, image_id: str, repositories: Collection[str]) -> bool:
         """Remove an image, never by force; return whether it is gone.

@@ -20,7 +20,6 @@ from edge.model import Facts, ReplicaPlace
 from edge.names import Slot
 from edge.trust import Ledger
 from edge.upgrades import waves
-from node.containers import container_spec
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
 from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
@@ -311,8 +310,7 @@ class Agent:
         return all(each and self._has_image(each) and not each.waits_for for each in replicas)
 
     def _has_image(self, replica: Replica) -> bool:
-        images = container_spec.image_ids(replica, self.facts.architecture)
-        return bool(images) and self.observed.images.issuperset(images)
+        return self.observed.has_images(replica, self.facts.architecture)
 
     def _replicas(self, places: Iterable[ReplicaPlace]) -> tuple[Replica, ...]:
         secrets, proved = self.device.secret_versions(), self.rollouts.bake.state.proved

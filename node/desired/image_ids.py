@@ -53,5 +53,7 @@ class ImageIdCache:
     def _with_ids(self, replica: Replica) -> Replica:
         workload = replica.workload
         image = platforms.with_resolved_image_ids(workload.image, self._ids)
+        if workload.deploy_keys and image != workload.image:
+            image = replace(image, on_hub=False)  # the hub never checked who uploaded this ID
         disk = workload.disk and platforms.with_resolved_image_ids(workload.disk, self._ids)
         return replace(replica, workload=replace(workload, image=image, disk=disk))

@@ -3,7 +3,8 @@
 from msgspec import Struct
 
 from edge.model import ReplicaStatus
-from node.containers.replica import Container
+from node.containers.actions import required_pulls
+from node.containers.replica import Container, Replica
 
 
 class ObservedState(Struct, frozen=True, kw_only=True):
@@ -16,6 +17,18 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     statuses: tuple[ReplicaStatus, ...] = ()
     is_complete: bool = False
     """False until Podman has been asked for the first time."""
+
+    def has_images(self, replica: Replica, architecture: str) -> bool:
+        """Return whether a replica has its images.
+
+        A replica that gained `deploy_keys` keeps its container, wherever that image came from.
+        """
+        pulls = required_pulls(replica, architecture)
+        in_use = {each.image_id for each in self.containers if each.slot == replica.slot}
+        return bool(pulls) and all(
+            key in self.images or (pull.repository and pull.platform.image_id in in_use)
+            for key, pull in pulls.items()
+        )
 
     def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""

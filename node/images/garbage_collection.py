@@ -16,9 +16,8 @@ from msgspec.structs import replace
 
 from edge.errors import StoreError
 from edge.names import Digest, Short
-from edge.placement import platforms
 from edge.units import MIB
-from node.containers.actions import Pull
+from node.containers.actions import Pull, required_pulls
 from node.containers.replica import Replica
 from node.containers.runtime import Runtime
 from node.desired.agent import Agent
@@ -99,7 +98,7 @@ class ImageCollector(Struct, kw_only=True):
     pulled: PulledImages
     architecture: str
     sizes: Mapping[str, int] = field(default_factory=dict)
-    """Image ID → bytes needed, for pulls that did not fit on the disk."""
+    """Image key → bytes needed, for pulls that did not fit on the disk."""
     _idle: Mapping[str, float] = field(default_factory=dict)
 
     def load(self) -> None:
@@ -112,9 +111,16 @@ class ImageCollector(Struct, kw_only=True):
 
     async def record_pull(self, pull: Pull) -> None:
         """Record an image that is about to be pulled, unless it is already present."""
+        if not await self.runtime.has_image(pull.platform.image_id):
+            self._record(pull)
+
+    def record_new_name(self, pull: Pull) -> None:
+        """Record the name that a pull added to a tracked image, or it would look like a user's."""
+        if pull.platform.image_id in self.pulled.images:
+            self._record(pull)
+
+    def _record(self, pull: Pull) -> None:
         image = pull.platform.image_id
-        if await self.runtime.has_image(image):
-            return
         try:
             self.pulled.add(image, pull.image.reference)
             self.pulled.add(image, retention.local_image_name(pull.image, pull.platform))
@@ -140,7 +146,7 @@ class ImageCollector(Struct, kw_only=True):
         """Return the next image to garbage-collect.
 
         ``replicas`` includes the replicas that may fail over to this device, and ``present`` are
-        those of their images that are stored. Unneeded partial downloads are deleted immediately.
+        the keys of their stored images. Unneeded partial downloads are deleted immediately.
         """
         agent, replicas, used = self.agent, tuple(replicas), frozenset(used)
         usage = RetentionInput(
@@ -152,14 +158,13 @@ class ImageCollector(Struct, kw_only=True):
             resolve_id=agent.image_ids.resolve,
             names=self.pulled.images,
         )
-        images = retention.replica_image_ids(replicas, self.architecture)
-        largest_pull = max((self.sizes.get(each, 0) for each in images), default=0)
+        pulls = [pull for e in replicas for pull in required_pulls(e, self.architecture).values()]
+        largest_pull = max((self.sizes.get(each.key, 0) for each in pulls), default=0)
         retained = retention.retained_images(usage, self.architecture, used)
         retained = replace(retained, disk=largest_pull)
         resumable = retention.images_with_resumable_pulls(retained, used, space)
         partial.prune_partial_downloads(self.pulled.folder, resumable)
-        wanted = (platforms.images_to_pull(e.seeded_workload, self.architecture) for e in replicas)
-        missing = {key: each[key][0] for each in wanted for key in each if key not in present}
+        missing = {each.platform.image_id: each.image for each in pulls if each.key not in present}
         retained = retention.with_pull_inputs(retained, self.pulled.images, missing)
         removal = retention.choose_removal(self.pulled.images, retained, self._idle, space, now)
         self._idle = removal.idle

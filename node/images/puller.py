@@ -10,6 +10,7 @@ from weakref import WeakValueDictionary
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from edge import image_keys
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, StoreError, TemporaryError
 from edge.registry.access import ANONYMOUS_ACCESS, RegistryAccess
 from node.containers.actions import Pull
@@ -65,23 +66,21 @@ class ImagePuller(Struct, kw_only=True):
     claim: ClaimHook = lambda _: nullcontext(())
     """Asks the neighbours about an image, then about each layer, before the uplink is used."""
     bundles: Callable[[str], Sequence[SourceConfig]] = lambda _: ()
-    """Returns the offline bundles that contain an image ID."""
+    """Returns the offline bundles that contain an image key."""
     needed: dict[str, int] = field(default_factory=dict)
-    """Image ID → bytes needed, for pulls that did not fit on the disk."""
+    """Image key → bytes needed, for pulls that did not fit on the disk."""
     suspect_images: set[str] = field(default_factory=set)
     """The IDs of stored images in which a pull found a corrupt layer."""
     progress: dict[str, str] = field(default_factory=dict)
-    """Image ID → the progress message of a slow pull."""
+    """Image key → the progress message of a slow pull."""
     _retry_now: set[str] = field(default_factory=set)
     _waiting: dict[str, str] = field(default_factory=dict)
     """Image ID → the progress message while its pull waits for a neighbour."""
     _progress_timers: dict[str, asyncio.TimerHandle] = field(default_factory=dict)
     _finished_layers: int = 0
-    _layer_locks: WeakValueDictionary[str, asyncio.Lock] = field(
-        default_factory=WeakValueDictionary
-    )
+    _locks: WeakValueDictionary[str, asyncio.Lock] = field(default_factory=WeakValueDictionary)
     _failed: dict[str, tuple[str, RegistryAccess | None]] = field(default_factory=dict)
-    """Image ID → its reference, and the registry login with which the pull failed."""
+    """Image key → its reference, and the registry login with which the pull failed."""
 
     def __post_init__(self) -> None:
         self.proxy.on_warning = self._on_warning
@@ -103,6 +102,10 @@ class ImagePuller(Struct, kw_only=True):
         """Reset the backoff of all failed pulls, because a new source has appeared."""
         self._retry_now.update(self._failed)
 
+    def image_lock(self, image_id: str) -> asyncio.Lock:
+        """Return the lock for pulls of one ID from different repositories, which share files."""
+        return self._locks.setdefault(f"image {image_id}", asyncio.Lock())
+
     async def check_pullable(self, pull: Pull) -> None:
         """Raise an error unless an image can be pulled again right now."""
         request = await self._proxy_request(pull)
@@ -122,6 +125,12 @@ class ImagePuller(Struct, kw_only=True):
         Raises what `Runtime.pull` raises, and `TemporaryError` with the delay that the
         registry requested.
         """
+        await self._pull_image(pull)
+        if pull.repository and not await self.runtime.has_image(pull.key):
+            problem = "Podman stores it under another name; use the name that `podman images` shows"
+            raise RuntimeFailure(f"cannot use {pull.repository}: {problem}")
+
+    async def _pull_image(self, pull: Pull) -> None:
         image = pull.platform.image_id
         request = await self._proxy_request(pull)
         if request is None:
@@ -129,7 +138,7 @@ class ImagePuller(Struct, kw_only=True):
             return
         folder = partial.download_folder(self.folder, image)
         request = replace(self._with_sources(pull, request), partial=str(folder))
-        self._failed.pop(image, None)
+        self._failed.pop(pull.key, None)
         login = self.access(pull.image.reference)
         self._schedule_progress(request, PROGRESS_DELAY)
         try:
@@ -141,11 +150,11 @@ class ImagePuller(Struct, kw_only=True):
                 expects_more = self.is_watched(pull.image.reference)
                 await self.proxy.close(request.id, expects_more=expects_more)
         except EdgeError:
-            self._failed[image] = (pull.image.reference, login)
+            self._failed[pull.key] = (pull.image.reference, login)
             raise
         finally:
             self._progress_timers.pop(request.id).cancel()
-            self.progress.pop(image, None)
+            self.progress.pop(pull.key, None)
             await self.proxy.close(request.id)
         partial.delete_download(self.folder, image)
         await self._remove_interim_images(image)
@@ -165,7 +174,7 @@ class ImagePuller(Struct, kw_only=True):
             return answer.image_id
         if login is None and answer.is_locked_out:
             return await self._pull_directly(pull, answer)
-        self._failed[pull.platform.image_id] = (pull.image.reference, login)
+        self._failed[pull.key] = (pull.image.reference, login)
         raise _error(pull, answer)
 
     def _schedule_progress(self, request: ServeImageRequest, delay: float) -> None:
@@ -176,8 +185,9 @@ class ImagePuller(Struct, kw_only=True):
         """Update a pull's progress message, rarely, because each change costs a status report."""
         image, delay = request.image_id, PROGRESS_POLL_INTERVAL
         text = self._waiting.get(image) or self.proxy.progress(request.id)
-        if text and text != self.progress.get(image):
-            self.progress[image], delay = text, PROGRESS_INTERVAL
+        key = image_keys.make_key(request.required_repository, image)
+        if text and text != self.progress.get(key):
+            self.progress[key], delay = text, PROGRESS_INTERVAL
             self.on_progress()
         self._schedule_progress(request, delay)
 
@@ -216,12 +226,13 @@ class ImagePuller(Struct, kw_only=True):
             is_confined=self.is_confined(reference),
             has_registry=access is not None and not is_built,
             is_built=is_built,
+            required_repository=pull.repository,
         )
 
     def _with_sources(self, pull: Pull, request: ServeImageRequest) -> ServeImageRequest:
         image = pull.platform.image_id
         hubs = self.hubs() if pull.image.on_hub else ()
-        sources = (*self.bundles(image), *hubs) if self.can_read_packs else ()
+        sources = (*self.bundles(pull.key), *hubs) if self.can_read_packs else ()
         return replace(request, image_id=image, sources=sources)
 
     @asynccontextmanager
@@ -243,6 +254,7 @@ class ImagePuller(Struct, kw_only=True):
             digest=digest,
             received_bytes=lambda: self.proxy.activity(request.id) + self._finished_layers,
             report=report,
+            repository=request.required_repository,
         )
         try:
             async with self.claim(claim) as neighbours:
@@ -259,7 +271,7 @@ class ImagePuller(Struct, kw_only=True):
         self._check_room(pull, answer.needed)
         for digest in answer.missing or ("",):
             # Another image on this device may be downloading the same layer.
-            lock = self._layer_locks.setdefault(digest or request.id, asyncio.Lock())
+            lock = self._locks.setdefault(digest or request.id, asyncio.Lock())
             async with lock, self._claim(request, digest) as neighbours:
                 step = ServeLayerRequest(id=request.id, digest=digest, neighbours=tuple(neighbours))
                 if failure := await self._pull_layer(pull, step):
@@ -326,13 +338,13 @@ class ImagePuller(Struct, kw_only=True):
 
     def _check_room(self, pull: Pull, needed: int) -> None:
         """Raise before any layer is downloaded if the image would fill the disk."""
-        image = pull.platform.image_id
-        self.needed.pop(image, None)
+        self.needed.pop(pull.key, None)
         if problem := disk_space.disk_shortage_message(self.free_space(), pull.image, needed):
-            self.needed[image] = needed
+            self.needed[pull.key] = needed
             raise RuntimeFailure(problem)
 
 
 def _error(pull: Pull, failure: PullError) -> TemporaryError:
-    problem = f"cannot pull {pull.image.reference}: {failure.problem}"
+    rule = ", the only repository that `deploy_keys` allows" if pull.repository else ""
+    problem = f"cannot pull {pull.image.reference}{rule}: {failure.problem}"
     return TemporaryError(problem, retry_after=failure.retry_after)

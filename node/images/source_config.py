@@ -65,6 +65,8 @@ class Claim(Struct, frozen=True, kw_only=True):
     """Returns a count that grows every few seconds while the image's pull makes progress."""
     report: Callable[[str], None]
     """Sets the text that ``ps`` shows while the device waits, such as "waiting for n1"."""
+    repository: str = ""
+    """The repository that a neighbour's copy must come from; "" for any."""
 
 
 ClaimHook = Callable[[Claim], AbstractAsyncContextManager[Sequence[SourceConfig]]]
@@ -73,4 +75,4 @@ ClaimHook = Callable[[Claim], AbstractAsyncContextManager[Sequence[SourceConfig]
 If it yields none, this device holds the claim until the context exits.
 """
 BundleLookup = Callable[[str, str], Sequence[SourceConfig]]
-"""Returns the offline bundles that have an image ID and are addressed to a neighbour."""
+"""Returns the offline bundles that have an image key and are addressed to a neighbour."""

@@ -24,7 +24,7 @@ from edge.model import Port, ReplicaStatus
 from edge.names import Slot
 from edge.placement import platforms
 from node.containers import container_spec, processes
-from node.containers.actions import Action, ProvideSecrets, Pull, Start, Stop
+from node.containers.actions import Action, ProvideSecrets, Pull, Start, Stop, required_pulls
 from node.containers.container_spec import HostSettings
 from node.containers.processes import ExitWatcher
 from node.containers.replica import Replica, RuntimeSnapshot
@@ -35,7 +35,7 @@ from node.desired.agent import Agent
 from node.desired.observed import ObservedState
 from node.desired.wakeup import Wakeup
 from node.device.disk_space import FreeSpace
-from node.images import repair, retention
+from node.images import repair
 from node.images.garbage_collection import GC_KEY_PREFIX, ImageCollector
 from node.images.puller import ImagePuller
 from node.images.repair import FAILURES_BEFORE_CHECK, ImageRepairer
@@ -326,9 +326,8 @@ class Reconciler(Struct, kw_only=True):
 
     async def _repair_images(self, replica: Replica) -> bool:
         """Repair a replica's corrupt image and reset the backoff; return True if repaired."""
-        wanted = platforms.images_to_pull(replica.seeded_workload, self.host.architecture)
-        for image_id, (image, platform) in wanted.items():
-            pull = Pull(image=image, platform=platform, reason="damaged")
+        for pull in required_pulls(replica, self.host.architecture).values():
+            image_id = pull.platform.image_id
             is_due = self.image_repair.is_check_due(image_id, FAILURES_BEFORE_CHECK, self.clock())
             if is_due and await self.image_repair.repair(pull, self.clock()):
                 self._history = {}
@@ -351,7 +350,7 @@ class Reconciler(Struct, kw_only=True):
             return
         self.wakeup.needs_observation = False  # later events request a new observation
         finished = self._flight.begin_container_listing()
-        images = retention.replica_image_ids(replicas, self.host.architecture)
+        images = {key for e in replicas for key in required_pulls(e, self.host.architecture)}
         try:
             snapshot = await self.runtime.list_containers_and_images(images)
         except EdgeError:
@@ -438,12 +437,14 @@ class Reconciler(Struct, kw_only=True):
             image_id = await self.puller.resolve_image_id(action)
             self.agent.record_image_id(action.platform.manifest, image_id)
             return ()
-        await self.image_collector.record_pull(action)
-        try:
-            await self.puller.pull_image(action)
-        except (EdgeError, asyncio.CancelledError):
-            await self.image_collector.forget_failed_pull(action)
-            raise
+        async with self.puller.image_lock(action.platform.image_id):
+            await self.image_collector.record_pull(action)
+            try:
+                await self.puller.pull_image(action)
+            except (EdgeError, asyncio.CancelledError):
+                await self.image_collector.forget_failed_pull(action)
+                raise
+            self.image_collector.record_new_name(action)
         return ()
 
     async def _prepare_start(self, start: Start) -> None:

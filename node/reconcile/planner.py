@@ -23,9 +23,8 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaStatus
 from edge.names import Slot
-from edge.placement import platforms
 from node.containers import container_spec
-from node.containers.actions import Action, Create, Pull, WipeSecrets
+from node.containers.actions import Action, Create, WipeSecrets, required_pulls
 from node.containers.container_spec import HostSettings
 from node.containers.replica import (
     BLUE_KEY_SUFFIX,
@@ -72,7 +71,7 @@ class PlannerInput(Struct, frozen=True, kw_only=True):
     free_space: FreeSpace | None = None
     """Free disk and memory; None skips that check."""
     sizes: Mapping[str, int] = field(default_factory=dict)
-    """Image ID → bytes of disk needed, for images whose pull did not fit."""
+    """Image key → bytes of disk needed, for images whose pull did not fit."""
     pull_progress: Mapping[str, str] = field(default_factory=dict)
     """The progress message of each slow image pull, by the key of its `ActionChain`."""
     jobs: Mapping[str, JobState] = field(default_factory=dict)
@@ -205,7 +204,7 @@ class _Planner:
         return step, record
 
     def pulls(self, replicas: list[Replica]) -> dict[str, _Entry]:
-        """Plan a pull for each missing image, keyed by image ID."""
+        """Plan a pull for each missing image, by image key."""
         wanted: dict[str, list[Replica]] = {}
         for replica in replicas:
             wanted.setdefault(self._missing_image(replica) or "", []).append(replica)
@@ -214,13 +213,15 @@ class _Planner:
     def prefetches(self, needed: Mapping[str, _Entry], *, is_idle: bool) -> Iterable[_Entry]:
         """Plan pulls of the images needed for a failover or update; at most one runs at a time.
 
-        Only an idle device prefetches. A failed pull backs off, and the next one runs.
+        Only an idle device prefetches. A failed pull backs off, and the next one runs. A
+        replica that gained `deploy_keys` keeps its container, but its next one may need a pull.
         """
         present = self.observed.snapshot.images
-        missing = standby.missing_images(self.observed.standbys, present, self.host)
-        for image_id, replica in missing.items():
-            if image_id not in needed:
-                pull = self._pull(image_id, [replica])
+        kept = (e for e in self.replicas if e.workload.deploy_keys and self.current[e.key])
+        missing = standby.missing_images((*kept, *self.observed.standbys), present, self.host)
+        for image_key, replica in missing.items():
+            if image_key not in needed:
+                pull = self._pull(image_key, [replica])
                 yield pull if is_idle else replace(pull, actions=())
                 is_idle = is_idle and not pull.actions
 
@@ -382,20 +383,19 @@ class _Planner:
             or (current is None and has_its_data and container.id in self.leaving)
         )
 
-    def _pull(self, image_id: str, replicas: list[Replica]) -> _Entry:
+    def _pull(self, image_key: str, replicas: list[Replica]) -> _Entry:
         subject = ",".join(f"{each.slot}:{each.version}" for each in replicas)
-        key = f"{PULL_KEY_PREFIX}{image_id}"
+        key = f"{PULL_KEY_PREFIX}{image_key}"
         record = self._record(key, subject)
         workload = replicas[0].seeded_workload
-        image, platform = platforms.images_to_pull(workload, self.host.architecture)[image_id]
-        space = self.observed.free_space
-        needed = self.observed.sizes.get(image_id, disk_space.ASSUMED_IMAGE_SIZE_BYTES)
+        pull = required_pulls(replicas[0], self.host.architecture)[image_key]
+        space, image = self.observed.free_space, pull.image
+        needed = self.observed.sizes.get(image_key, disk_space.ASSUMED_IMAGE_SIZE_BYTES)
         problem = disk_space.image_pull_problem(space, workload, needed, image) if space else ""
         if problem:
             record = replace(record, problem=problem)
             return _Entry(key=key, record=record, wake_at=self.now + LOW_SPACE_RETRY_INTERVAL)
-        reason = f"{subject.replace(',', ', ')} needs it"
-        pull = Pull(image=image, platform=platform, reason=reason)
+        pull = replace(pull, reason=f"{subject.replace(',', ', ')} needs it")
         return self._with_backoff(_Entry(key=key, record=record, actions=(pull,)))
 
     def _with_pull_status(self, step: ReplicaStep, pull: _Entry) -> ReplicaStep:

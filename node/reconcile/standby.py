@@ -11,6 +11,7 @@ from collections.abc import Set as AbstractSet
 from edge import image_volumes
 from edge.names import Slot
 from node.containers import container_spec
+from node.containers.actions import required_pulls
 from node.containers.container_spec import HostSettings
 from node.containers.replica import Container, Replica, RuntimeSnapshot
 
@@ -18,15 +19,15 @@ from node.containers.replica import Container, Replica, RuntimeSnapshot
 def missing_images(
     standbys: Iterable[Replica], present: AbstractSet[str], host: HostSettings
 ) -> dict[str, Replica]:
-    """Return each missing image ID with a replica that needs it."""
+    """Return each missing image key with a replica that needs it."""
     return {image: each for each in standbys if (image := next_missing_image(each, present, host))}
 
 
 def next_missing_image(
     replica: Replica, present: AbstractSet[str], host: HostSettings
 ) -> str | None:
-    """Return a replica's next image ID to pull; None if all are present, "" if none is pinned."""
-    wanted = container_spec.image_ids(replica, host.architecture) or ("",)
+    """Return a replica's next image key to pull; None if all are present, "" if none is pinned."""
+    wanted = required_pulls(replica, host.architecture) or ("",)
     return next((each for each in wanted if each not in present), None)
 
 

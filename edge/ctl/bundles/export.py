@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from edge import envelope
+from edge import envelope, image_keys
 from edge.api.bundles import ExportedDevice, SiteExport
 from edge.bundles import reader, writer
 from edge.bundles.writer import BundleWriter
@@ -80,8 +80,9 @@ def _add_images(
         for entry in content.workloads:
             try:
                 workloads = _workloads(opened, entry.deployment, entry.revision)
-                for image, platform in _images(workloads, entry.workload, site, architectures):
-                    copier.add_image(image, platform)
+                images = _images(workloads, entry.workload, site, architectures)
+                for image, platform, repository in images:
+                    copier.add_image(image, platform, repository)
             except EdgeError as error:
                 if isinstance(error, StoreError) or not entry.is_rollback_target:
                     raise
@@ -102,7 +103,7 @@ def _workloads(opened: Fleet, name: str, revision: int) -> tuple[Workload, ...]:
 
 def _images(
     workloads: tuple[Workload, ...], name: str, site: str, architectures: list[str]
-) -> Iterator[tuple[Image, PlatformImage]]:
+) -> Iterator[tuple[Image, PlatformImage, str]]:
     """Yield a workload's images for each architecture, because any device may take it over."""
     # A volume's seed is signed in one workload, but needed by all that mount the volume.
     folders = [image for each in workloads for image in each.folder_images]
@@ -111,4 +112,5 @@ def _images(
             continue
         for image in (*workload.program_images, *folders):
             selected = (platforms.select_platform(image.platforms, e) for e in architectures)
-            yield from ((image, platform) for platform in selected if platform)
+            repository = image_keys.required_repository(workload, image)
+            yield from ((image, platform, repository) for platform in selected if platform)

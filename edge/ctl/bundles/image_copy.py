@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
 
+from edge import image_keys
 from edge.blobs import deltas, packs
 from edge.blobs.image_index import ImageIndex, Layer
 from edge.blobs.source import PackSource
@@ -33,9 +34,13 @@ class ImageCopier:
         """Close the connection to the hub's store."""
         self._hub.close()
 
-    def add_image(self, image: Image, platform: PlatformImage) -> None:
-        """Add one architecture of an image, unless the bundle has it already."""
-        if platform.image_id in self._bundle.catalog.images:
+    def add_image(self, image: Image, platform: PlatformImage, repository: str = "") -> None:
+        """Add one architecture of an image, unless the bundle has it already.
+
+        With ``repository``, the image must be complete there, even if the bundle has its layers.
+        """
+        catalog, key = self._bundle.catalog, image_keys.make_key(repository, platform.image_id)
+        if key in catalog.images or key in catalog.origins:
             return
         name = f"{image.reference} for {platform.architecture}"
         if platforms.lacks_image_id(platform):
@@ -50,7 +55,12 @@ class ImageCopier:
             logins = registry_logins.decrypt_logins(self._opened)
             resolver = images.image_resolver(self._opened)
             local = registry_copy.download(resolver, logins, image.reference, platform)
+            for layer in local.index.layers:
+                if repository and layer.digest in catalog.layers:
+                    local.open_layer(layer.digest)  # verifies its diff ID
             self._copy(name, local.index, partial(_local_pieces, local))
+        if repository:
+            catalog.origins.append(key)
 
     def _find_on_hub(self, image_id: str) -> ImageIndex | None:
         try:

@@ -108,7 +108,7 @@ class SimRuntime:
         """
         match action:
             case actions.Pull():
-                fetch = partial(self.images.add, action.platform.image_id)
+                fetch = partial(self.images.add, action.key)
                 self._later(self.rng.uniform(*IMAGE_PULL_SECONDS), fetch, done)
                 return
             case actions.Start():

@@ -7,6 +7,7 @@ disk until its end.
 """
 
 from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from threading import Lock
 from typing import TYPE_CHECKING
@@ -103,6 +104,8 @@ class ImagePull:
             self._step_config = manifest.interim_config(self._config, diff_ids)
         self._stored = stored_layers.open_layers(self._store)
         self._layers.pop(digest, None)
+        if self.request.required_repository and not self._indexes:
+            self._check_origin([e for e in diff_ids if e in self._stored and e not in self._layers])
         for each in diff_ids:
             if each in self._stored:
                 self._layers[each] = Layer(each, self._stored[each].size)
@@ -128,9 +131,7 @@ class ImagePull:
         elif digest in self._downloads and not at:
             yield from self._read_pack(*self._downloads[digest])
         elif self._registry.size(digest) is not None:
-            for part in self._registry.read(digest, at):
-                yield part
-                self._count(digest, len(part), "")
+            yield from self._read_registry(digest, at)
         else:
             raise SourceFailedError(f"cannot send layer {digest} to Podman again")
 
@@ -144,6 +145,30 @@ class ImagePull:
     @property
     def _diff_ids(self) -> tuple[str, ...]:
         return image_index.diff_ids(self._config)
+
+    def _check_origin(self, reused: Sequence[str]) -> None:
+        """Raise unless the repository has these stored layers, which Podman will not download."""
+        from node.images.registry_proxy import layer_origin  # noqa: PLC0415 - saves memory
+
+        images = podman_store.stored_images(self._store)
+        layers = podman_store.stored_layers(self._store)
+        known = layer_origin.repository_layers(images, layers, self.request.required_repository)
+        unpacked = {each.compressed_diff_digest: each.diff_digest for each in layers.values()}
+        for diff_id in dict.fromkeys(each for each in reused if each not in known):
+            blob = self._registry.layers[self._diff_ids.index(diff_id)].digest
+            with closing(self._read_registry(blob, 0)) as parts:
+                if unpacked.get(blob) == diff_id:  # Podman has unpacked this same blob
+                    is_there = any(parts)
+                else:
+                    is_there = layer_origin.unpacks_to(parts, diff_id, self._stored[diff_id].size)
+            if not is_there:
+                problem = f"the image lists layer {diff_id[:19]}, but the repository has other data"
+                raise TemporaryError(f"{problem}; build and push it again")
+
+    def _read_registry(self, digest: str, at: int) -> Generator[bytes]:
+        for part in self._registry.read(digest, at):
+            yield part
+            self._count(digest, len(part), "")
 
     def _finish_step(self) -> None:
         """Forget the last step's downloads, and the saved pieces of the layers that are stored."""
@@ -296,6 +321,7 @@ class ImagePull:
                 share = size * self._sizes.get(diff_id, 0) // layer.size
                 self._progress.count(share, source_name)
                 return
+        self._progress.count(0, source_name)  # a stored layer is being checked
 
     def _check_room(self, needed: int) -> None:
         """Raise before the disk fills up; other programs write to it too."""

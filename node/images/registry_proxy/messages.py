@@ -35,6 +35,8 @@ class ServeImageRequest(msgspec.Struct, frozen=True, kw_only=True, tag="fetch"):
     """Whether the registry is the last source."""
     is_built: bool = False
     """Whether ``manifest`` is the digest of the plain manifest, which fixes the layers' sizes."""
+    required_repository: str = ""
+    """The repository that each layer must come from. ``sources`` are known to satisfy that."""
 
 
 class ServeLayerRequest(msgspec.Struct, frozen=True, kw_only=True, tag="layer"):

@@ -1,10 +1,11 @@
 """Decides which images a neighbour may copy from this device."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 
+from edge import image_keys
 from edge.documents import Deployment
 from edge.documents.upgrades import Release
-from edge.model import Image
+from edge.model import Workload
 from edge.trust import Ledger
 from edge.upgrades.releases import release_id
 from node.desired import eligibility
@@ -16,7 +17,7 @@ NO_SCOPE = "?"
 def shareable_images(
     neighbour: str, scope: str, ledger: Ledger, revisions: Iterable[Deployment]
 ) -> set[str]:
-    """Return the signed IDs of the images that a neighbour may copy for a deployment of ``scope``.
+    """Return the keys of the images that a neighbour may copy for a deployment of ``scope``.
 
     A stored revision must use the image in a workload that may run on the neighbour. A scoped
     operator can sign any image ID, so two more rules protect the images of other scopes: a scope
@@ -25,12 +26,11 @@ def shareable_images(
     if not _is_at_site(neighbour, ledger):
         return set()
     return {
-        platform.image_id
+        key
         for revision in revisions
         if scope in {"", revision.scope}
-        for image in _images_for(neighbour, revision, ledger)
-        if not revision.scope or image in _images_for(ledger.me, revision, ledger)
-        for platform in image.platforms
+        for key in _images_for(neighbour, revision, ledger)
+        if not revision.scope or key in _images_for(ledger.me, revision, ledger)
     }
 
 
@@ -46,22 +46,29 @@ def _is_at_site(neighbour: str, ledger: Ledger) -> bool:
     return is_same and not ledger.is_revoked(neighbour)
 
 
-def _images_for(device: str, revision: Deployment, ledger: Ledger) -> list[Image]:
-    """Return the images that a device may need. Any workload may need another's volume seed."""
+def _images_for(device: str, revision: Deployment, ledger: Ledger) -> list[str]:
+    """Return the image keys that a device may need. Any workload may need another's volume seed."""
     allowed = [e for e in revision.workloads if eligibility.may_run_on(device, e, ledger)]
     folders = [image for each in revision.workloads if allowed for image in each.folder_images]
-    return [*folders, *(image for each in allowed for image in each.images)]
+    keys = [platform.image_id for image in folders for platform in image.platforms]
+    return [*keys, *(key for each in allowed for key in _signed_keys(each))]
+
+
+def _signed_keys(workload: Workload, resolve_id: Callable[[str], str] = str) -> Iterator[str]:
+    for image in workload.images:
+        repository = image_keys.required_repository(workload, image)
+        for platform in image.platforms:
+            yield image_keys.make_key(repository, resolve_id(platform.image_id))
 
 
 def scope_of_image(
-    image_id: str, revisions: Iterable[Deployment], resolve_id: Callable[[str], str]
+    key: str, revisions: Iterable[Deployment], resolve_id: Callable[[str], str]
 ) -> str:
     """Return the scope for which this device pulls an image: the widest of those that use it."""
     scopes = (
         revision.scope
         for revision in revisions
         for workload in revision.workloads
-        for image in workload.images
-        if any(resolve_id(each.image_id) == image_id for each in image.platforms)
+        if key in _signed_keys(workload, resolve_id)
     )
     return min(scopes, default=NO_SCOPE)

@@ -67,6 +67,7 @@ class Want(Struct, frozen=True, kw_only=True):
     digest: str
     scope: str
     received_bytes: Callable[[], int]
+    repository: str = ""
 
 
 class _PeerStatus(Struct, frozen=True):
@@ -181,7 +182,8 @@ class ClaimTable(Struct, kw_only=True):
         effects: list[ClaimEffect] = []
         if now >= claim.last_asked_at.get(device, -NEVER) + interval:
             claim.last_asked_at[device] = now
-            question = Question(self._next_sequence(), claim.want.digest, claim.want.scope)
+            want = claim.want
+            question = Question(self._next_sequence(), want.digest, want.scope, want.repository)
             effects.append(SendMessage(device, question))
         claim.wake_at = min(claim.wake_at, claim.last_asked_at[device] + interval)
         return effects

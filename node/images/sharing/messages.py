@@ -30,6 +30,8 @@ class Question(Struct, frozen=True, array_like=True, tag="ask"):
     digest: Digest
     scope: Short
     """The operator scope of the deployment that needs the data; "" for the whole fleet."""
+    repository: Short = ""
+    """The repository that the offered data must come from; "" for any."""
 
 
 class Answer(Struct, frozen=True, array_like=True, tag="answer"):

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from msgspec import Struct, field
 
-from edge.blobs import image_index, stored_layers
+from edge import image_keys
+from edge.blobs import image_index, podman_store, stored_layers
 from edge.blobs.stored_layers import StoredFile
 from edge.errors import WireError
 from node.images.sharing.grant import Grant
@@ -32,7 +33,7 @@ class OfferBook(Struct, kw_only=True):
 
     store: Callable[[], Path]
     shareable_images: Callable[[str, str], Collection[str]]
-    """Returns the IDs of the images that a device may copy for a scope."""
+    """Returns the keys of the images that a device may copy for a scope."""
     bundles: BundleLookup = lambda *_: ()
     release_files: Callable[[str, str], dict[str, StoredFile]] = lambda *_: {}
     """Returns the blobs of a release ID, if all are here and a device may copy them."""
@@ -42,11 +43,12 @@ class OfferBook(Struct, kw_only=True):
 
     def find_offer(self, device: str, question: Question) -> CopyOffer | None:
         """Return an offer if the image or layer is stored, and the device may copy it."""
-        images, digest = self.shareable_images(device, question.scope), question.digest
+        digest, repository = question.digest, question.repository
+        images = self._image_ids(device, question.scope, repository)
         image_id, size, is_bundled = digest, 0, False
         is_stored = digest in images and stored_layers.read_index(self.store(), digest) is not None
         if not is_stored and not self.release_files(device, digest):
-            is_bundled = bool(self.bundles(digest, device))
+            is_bundled = bool(self.bundles(image_keys.make_key(repository, digest), device))
             if not is_bundled:
                 image_id = next((e for e in sorted(images) if digest in self._layers(e)), "")
                 layer = stored_layers.open_layers(self.store()).get(digest) if image_id else None
@@ -66,7 +68,7 @@ class OfferBook(Struct, kw_only=True):
             return None
         bundles = self.bundles(offer.image_id, offer.device) if offer.is_bundled else ()
         files = self.release_files(offer.device, offer.image_id)
-        images = self.shareable_images(offer.device, offer.scope)
+        images = self._image_ids(offer.device, offer.scope)
         if not (bundles or files or offer.image_id in images):
             return None
         self._issued[token] = offer
@@ -78,6 +80,18 @@ class OfferBook(Struct, kw_only=True):
             store=str(self.store()),
             bundle=next((each for each in bundles if isinstance(each, BundleSourceConfig)), None),
         )
+
+    def _image_ids(self, device: str, scope: str, repository: str = "") -> set[str]:
+        """Return the shareable images that came from their key's repository and the given one."""
+        keys = [image_keys.split_key(key) for key in self.shareable_images(device, scope)]
+        needs_names = repository or any(required for required, _ in keys)
+        stored = podman_store.stored_images(self.store()).values() if needs_names else ()
+        origins = {f"sha256:{each.id}": image_keys.repositories_of(each.names) for each in stored}
+        return {
+            image_id
+            for required, image_id in keys
+            if {required, repository} <= {"", *origins.get(image_id, ())}
+        }
 
     def _layers(self, image_id: str) -> Collection[str]:
         with suppress(WireError):

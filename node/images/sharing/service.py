@@ -7,6 +7,7 @@ from pathlib import Path
 from random import SystemRandom
 from typing import assert_never
 
+from edge import image_keys
 from edge.blobs.stored_layers import StoredFile
 from edge.documents.upgrades import Release
 from netmesh.mesh import Mesh, seconds_since_boot
@@ -58,11 +59,13 @@ class SharingService:
         """Wait for this device's turn or for an offer; see `ClaimHook`."""
         image_id, pulling, agent = claim.image_id, self._offers.pulling, self._agent
         resolve = agent.image_ids.resolve
+        key = image_keys.make_key(claim.repository, image_id)
         want = Want(
             image_id=image_id,
             digest=claim.digest,
-            scope=access.scope_of_image(image_id, agent.revisions.values(), resolve),
+            scope=access.scope_of_image(key, agent.revisions.values(), resolve),
             received_bytes=claim.received_bytes,
+            repository=claim.repository,
         )
         number = self._table.claim(want, seconds_since_boot())
         offers = asyncio.get_running_loop().create_future()
@@ -145,7 +148,8 @@ class SharingService:
 
     def _may_copy(self, device: str, scope: str, image_id: str) -> bool:
         is_release = image_id in access.shareable_releases(device, self._agent.ledger)
-        return is_release or image_id in self._shareable_images(device, scope)
+        keys = self._shareable_images(device, scope)
+        return is_release or any(image_keys.split_key(key)[1] == image_id for key in keys)
 
     def _release_files(self, device: str, image_id: str) -> dict[str, StoredFile]:
         if (release := access.shareable_releases(device, self._agent.ledger).get(image_id)) is None:
@@ -156,4 +160,7 @@ class SharingService:
     def _shareable_images(self, device: str, scope: str) -> set[str]:
         agent = self._agent
         signed = access.shareable_images(device, scope, agent.ledger, agent.revisions.values())
-        return set(map(agent.image_ids.resolve, signed))
+        return {
+            image_keys.make_key(repository, agent.image_ids.resolve(image_id))
+            for repository, image_id in map(image_keys.split_key, signed)
+        }

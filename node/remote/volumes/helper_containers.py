@@ -11,6 +11,7 @@ from pathlib import Path
 
 import msgspec
 
+from edge import image_keys
 from edge.errors import ConfigError, EdgeError, RuntimeFailure
 from edge.remote.bodies import VolumeRequest
 from node.containers import container_spec, podman_api
@@ -144,6 +145,10 @@ async def _choose_helper(context: HandlerContext, volume: VolumeRequest) -> Help
     owner = path.stat() if path else None
     for replica in () if owner and owner.st_uid else calls.replicas_using_volume(context, volume):
         image = container_spec.image_id(replica, context.host.architecture)
+        if repository := image_keys.required_repository(replica.workload, replica.workload.image):
+            key = image_keys.make_key(repository, image)
+            if not await context.runtime.has_image(key):
+                continue
         if await _has_image(context, image := image.removeprefix("sha256:")):
             work = replica.workload
             at = next(e.target for e in work.volumes if e.source == volume.volume)

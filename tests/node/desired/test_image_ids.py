@@ -35,3 +35,11 @@ def test_full_cache_drops_the_oldest_entry(tmp_path):
     cache = ImageIdCache(tmp_path)
     assert cache.resolve(f"sha256:{0:064x}") != image_id()
     assert {cache.resolve(f"sha256:{n:064x}") for n in (1, MAX_CACHED_IDS)} == {image_id()}
+
+
+def test_id_that_a_deploy_key_left_out_never_comes_from_the_hub(tmp_path):
+    cache = ImageIdCache(tmp_path)
+    cache.add(MANIFEST, image_id())
+    workload = a_workload(image=msgspec.structs.replace(LATER, on_hub=True), deploy_keys=("ci",))
+    (replica,) = cache.fill_in_image_ids([a_replica(workload=workload)])
+    assert replica.workload.image == image()

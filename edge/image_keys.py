@@ -1,0 +1,31 @@
+"""Image keys: an image ID, or ``repository@ID`` if the image must come from that repository.
+
+A deploy key can sign any image ID, including that of another deployment's private image. So a
+workload with `deploy_keys` treats its image as missing until it was pulled from the signed
+repository, even if an image with that ID is stored.
+"""
+
+from collections.abc import Iterable
+
+from edge.model import Image, Workload
+
+
+def required_repository(workload: Workload, image: Image) -> str:
+    """Return the repository that one of a workload's images must come from, or "" for any."""
+    return image.reference if workload.deploy_keys and image == workload.image else ""
+
+
+def make_key(repository: str, image_id: str) -> str:
+    """Return the key of an image; ``repository`` may be ""."""
+    return f"{repository}@{image_id}" if repository else image_id
+
+
+def split_key(key: str) -> tuple[str, str]:
+    """Return a key's repository, which may be "", and its image ID."""
+    repository, _, image_id = key.rpartition("@")
+    return repository, image_id
+
+
+def repositories_of(names: Iterable[str] | None) -> set[str]:
+    """Return the repositories in Podman's names of an image, which end in a tag or a digest."""
+    return {name.rpartition("@" if "@" in name else ":")[0] for name in names or ()}
