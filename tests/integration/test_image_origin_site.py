@@ -38,7 +38,6 @@ def containers(lab: Lab) -> list[list[str]]:
 
 def wait_for_refusal(lab: Lab) -> None:
     wait(lambda: lab.edgectl("ps").stdout.count("deploy_keys") == len(NODES), "the refusals")
-    print(lab.rows("ps"))
 
 
 def test_adding_deploy_keys_restarts_nothing_and_one_device_checks_the_image(lab):
@@ -67,12 +66,12 @@ def test_image_that_the_site_has_from_another_repository_is_refused(lab):
 
 
 def test_bundle_proves_the_repository(lab):
+    lab.lab("partition", ",".join(NODES), "hub,broker")
     import_on_n3(lab, export(lab), 0)
     assert all(lab.fetch(each).startswith("web 2") for each in NODES)
 
 
 def test_neighbour_supplies_the_image_without_hub_or_registry(lab):
-    lab.cut_hub_and_broker()
     pull_again(lab, "n2")
     lab.lab("heal")
     route_registry(lab, "delete")
