@@ -29,7 +29,7 @@ def deploy(lab: Lab, name: str, image: str, *lines: str, waits=True) -> None:
 
 def route_registry(lab: Lab, verb: str) -> None:
     for node in NODES:
-        lab.run(node, f"ip route {verb} unreachable {lab.prefix}.1")
+        lab.run(node, f"ip rule {verb} ipproto tcp dport {registry_front.PORT} unreachable")
 
 
 def containers(lab: Lab) -> list[list[str]]:
