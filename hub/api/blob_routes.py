@@ -4,7 +4,7 @@ An image that the caller may not read gets the same response as one that does no
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 import msgspec
@@ -57,6 +57,7 @@ class BlobRoutes:
         """Return which of the given images and blobs the hub has."""
         query = await self._read_json(request, BlobQuery, QUERY_MAX_BYTES)
         scope, maintenance = self._scope(request), self.maintenance
+        await self._share_given_images(scope, query.images)
         if query.verify:
             digests = await asyncio.to_thread(maintenance.list_files, query, scope)
             await maintenance.verify(digests)
@@ -106,6 +107,7 @@ class BlobRoutes:
     async def get_index(self, request: Request) -> Response:
         """Return an image's compressed index."""
         image_id = _digest(request.path_params["digest"])
+        await self._share_given_images(self._scope(request), [image_id])
         self._readable_images(request, image_id)
         self.maintenance.scrubs.downloaded.add(image_id)
         try:
@@ -162,6 +164,13 @@ class BlobRoutes:
                 for job in await asyncio.to_thread(downloads.plan_deltas, self._store, *pair):
                     self.worker.start_delta(job)
             await changed.wait()
+
+    async def _share_given_images(self, scope: str, image_ids: Iterable[str]) -> None:
+        """Let a scope use those of the images that a fleet-wide operator deployed for it."""
+        if not scope:
+            return
+        for image_id in access.images_given_to_scope(self._writer.state, scope, set(image_ids)):
+            await asyncio.to_thread(self._store.share_image, image_id, frozenset({scope}))
 
     async def _read_json(self, request: Request, kind: type[BodyT], limit: int) -> BodyT:
         with self._bodies.reserve(request.state.device or request.state.operator) as hold:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from msgspec import Struct
 
-from edge import placement
+from edge import envelope, placement
 from edge.documents import Deployment
 from edge.model import Workload
 from edge.placement import platforms
@@ -103,6 +103,19 @@ def upgrade_paths(state: HubState, deployment: Deployment) -> list[tuple[str, st
         if old.role in new and old.deployment.version in (revisions or {deployment.version - 1})
     )
     return [pair for pair in dict.fromkeys(pairs) if pair[0] != pair[1]]
+
+
+def images_given_to_scope(state: HubState, scope: str, wanted: set[str]) -> set[str]:
+    """Return the ``wanted`` images that are in a revision a fleet-wide operator gave a scope."""
+    fleet_wide = readers.fleet_wide_operator_keys(state.ledger)
+    names = (name for name, each in state.ledger.deployments.items() if each.scope == scope)
+    given: set[str] = set()
+    for revision in (each for name in names for each in state.cache.history.revisions(name)):
+        if isinstance(revision.document, Deployment) and revision.document.scope == scope:
+            images = {each.image_id for each in image_uses(revision.document)} & wanted
+            if images - given and fleet_wide & envelope.signers(envelope.decode(revision.envelope)):
+                given |= images
+    return given
 
 
 def check_deployment(state: HubState, accepted: Accepted, has_image: HasImage) -> Refused | None:

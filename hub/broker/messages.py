@@ -176,13 +176,13 @@ def missing_documents(
 def prepend_rollback_revisions(
     cache: DocumentCache, documents: Iterable[CachedDocument]
 ) -> Iterator[CachedDocument]:
-    """Yield the documents, with each deployment preceded by its rollback revision.
+    """Yield the documents, with each deployment preceded by its rollback and handover revisions.
 
     The order matters: a device that has the newer revision rejects the older one.
     """
     for document in documents:
-        fallback = cache.rollback_revision(document)
-        yield from (fallback, document) if fallback else (document,)
+        yield from cache.required_revisions(document)
+        yield document
 
 
 def current_secrets(cache: DocumentCache, device: str) -> list[CachedDocument]:

@@ -83,21 +83,21 @@ class DocumentCache(Struct):
         """Return the latest version of the document with this name."""
         return self.newest.get(stream)
 
-    def rollback_revision(self, cached: CachedDocument) -> CachedDocument | None:
-        """Return the revision that a deployment rolls back to, if it is cached."""
-        if not cached.fallback:
-            return None
-        name = cached.stream.partition("/")[2]
-        revision = self.history.revision(name, cached.fallback)
-        if revision is None:
-            return None
-        return CachedDocument(
-            stream=cached.stream,
-            counter=(cached.fallback,),
-            digest=revision.digest,
-            envelope=revision.envelope,
-            schema=schemas.required_schema(revision.document)[0],
-        )
+    def required_revisions(self, cached: CachedDocument) -> Iterator[CachedDocument]:
+        """Yield a deployment's rollback target and its handover to a scope, oldest first."""
+        kind, _, name = cached.stream.partition("/")
+        if kind != "deployment":
+            return
+        handover = self.history.handovers.get(name, ())[-1:]
+        for number in sorted({cached.fallback, *handover} - {0, *cached.counter}):
+            if revision := self.history.revision(name, number):
+                yield CachedDocument(
+                    stream=cached.stream,
+                    counter=(number,),
+                    digest=revision.digest,
+                    envelope=revision.envelope,
+                    schema=schemas.required_schema(revision.document)[0],
+                )
 
     def trust_documents_after(self, version: int) -> tuple[CachedDocument, ...]:
         """Return the versions of the fleet's signed key list after ``version``.

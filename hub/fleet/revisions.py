@@ -5,6 +5,7 @@ It keeps the same revisions as the database (`obsolete_revisions`).
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 from edge.documents import Deployment, Tombstone, kinds
 
@@ -28,6 +29,12 @@ class RevisionHistory:
     """The recent signed revisions of each deployment; only `put` modifies the history."""
 
     by_deployment: dict[str, dict[int, SignedRevision]] = field(default_factory=dict)
+    handovers: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    """Deployment name → the revisions before and after its handover to its current scope.
+
+    A device or operator that missed the second rejects all that the scope signs, so it is never
+    pruned. The first is kept so that a restarted hub finds the handover again.
+    """
 
     def put(self, document: Deployment | Tombstone, digest: str, data: bytes) -> None:
         """Add an accepted revision and drop the oldest ones."""
@@ -35,7 +42,8 @@ class RevisionHistory:
         revision = SignedRevision(document=document, digest=digest, envelope=data)
         by_number[document.version] = revision
         known = {number: is_temporary(each.document) for number, each in by_number.items()}
-        for version in obsolete_revisions(known, revision_kept_for_rollback(document)):
+        handover = self.handovers[document.name] = _last_handover(self.revisions(document.name))
+        for version in obsolete_revisions(known, revision_kept_for_rollback(document), *handover):
             del by_number[version]
 
     def deployment(self, name: str, version: int) -> Deployment | None:
@@ -54,12 +62,19 @@ class RevisionHistory:
         return [by_number[version] for version in sorted(by_number)]
 
 
-def obsolete_revisions(is_temporary_by_number: Mapping[int, bool], pinned: int) -> list[int]:
-    """Return the revisions to drop; ``pinned`` is the newest one's rollback target, and stays."""
+def _last_handover(revisions: Iterable[SignedRevision]) -> tuple[int, ...]:
+    for old, new in reversed(list(pairwise(each.document for each in revisions))):
+        if old.scope != new.scope:
+            return (old.version, new.version) if new.scope else ()
+    return ()
+
+
+def obsolete_revisions(is_temporary_by_number: Mapping[int, bool], *pinned: int) -> list[int]:
+    """Return the revisions to drop; the ``pinned`` ones, such as a rollback target, stay."""
     numbers = sorted(is_temporary_by_number)
     regular = [each for each in numbers if not is_temporary_by_number[each]]
     temporary = [each for each in numbers if is_temporary_by_number[each]]
-    return sorted({*regular[:-HISTORY_LIMIT], *temporary[:-TEMPORARY_HISTORY_LIMIT]} - {pinned})
+    return sorted({*regular[:-HISTORY_LIMIT], *temporary[:-TEMPORARY_HISTORY_LIMIT]} - {*pinned})
 
 
 def is_temporary(document: object) -> bool:

@@ -178,7 +178,7 @@ class StateWriter:
             owners = recovery.recovered_owners(bundle.replica_assignments, self.state.slot_owners)
             self.state.slot_owners.update(owners)
             batch = replace(_batch(None, (), now, bundle.accepted_documents), slot_owners=owners)
-            await self.database.commit(batch)
+            await self.database.commit(records.keep_handovers(batch, self.state.cache.history))
             if bundle.accepted_documents:
                 self.state.recovery.extend_deadline(sender.device, now)
         self._after_commit((), bundle)
@@ -331,7 +331,7 @@ class StateWriter:
         batch = _batch(decided, signed, now, bundle.accepted_documents, issued)
         if bundle.has_dashboard_client_grant:
             batch = replace(batch, meta=self.state.viewers.encode_requesters(self.state.issued))
-        await self.database.commit(batch)
+        await self.database.commit(records.keep_handovers(batch, self.state.cache.history))
         self._meta.update(batch.meta)
         if bundle.first_refusal:
             self.backlog.record_rejected_message(bundle.first_refusal, now)

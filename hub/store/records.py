@@ -1,14 +1,14 @@
 """Plain record types that `hub.store.database` writes and reads."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from edge import documents
 from edge.api.hub import Event
 from edge.documents import Document
 from edge.names import Slot
 from edge.trust import Accepted
-from hub.fleet.revisions import is_temporary, revision_kept_for_rollback
+from hub.fleet.revisions import RevisionHistory, is_temporary, revision_kept_for_rollback
 from hub.keys.enrolment import IssuedCertificate
 from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
@@ -31,6 +31,8 @@ class DocumentRow:
     """When the hub accepted the document, in Unix time."""
     pinned_version: int = 0
     """An older revision of the deployment that must be kept for rollback, or 0 for none."""
+    handover: tuple[int, ...] = ()
+    """The revisions that must be kept because they show a handover to a scope."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,6 +78,15 @@ class HubDbSession:
     last_seen: float
     """When the hub's last query began or ended; 0.0 if PostgreSQL does not report it."""
     has_lock: bool
+
+
+def keep_handovers(batch: WriteBatch, history: RevisionHistory) -> WriteBatch:
+    """Return a batch whose new revisions do not prune their deployment's handover to a scope."""
+    rows = []
+    for row in batch.documents:
+        handover = history.handovers.get(row.stream.removeprefix("deployment/"))
+        rows.append(replace(row, handover=handover) if handover else row)
+    return replace(batch, documents=tuple(rows))
 
 
 def accepted_document_row(accepted: Accepted, at: float) -> DocumentRow:

@@ -26,6 +26,8 @@ class DocumentReceiver:
     """Records an event: kind, subject, text."""
     needs_resend: bool = False
     """Whether a document could not be stored and must be requested again."""
+    _has_foreign_secret: bool = False
+    """Whether a secret was refused for its scope; it may have overtaken a handover."""
 
     def receive(
         self, payload: bytes, revisions: Container[RevisionKey]
@@ -37,6 +39,7 @@ class DocumentReceiver:
         received = self.intake.receive(payload, self.device.clock())
         for refused in received.refused:
             self.emit("refused", refused.kind or "message", refused.problem)
+            self._has_foreign_secret |= (refused.kind, refused.reason) == ("secret", "out-of-scope")
         new = (*self._missing(received.rollback_targets, revisions), *received.accepted)
         try:
             self.device.store.save_documents((*new, *received.known), self.device.ledger)
@@ -48,6 +51,8 @@ class DocumentReceiver:
             self._emit_accepted(accepted)
             # The hub may have sent secrets before it learned that they were deleted.
             self.needs_resend |= self.device.store.lacks_deployment_secrets(accepted.document)
+            if self._has_foreign_secret and isinstance(accepted.document, documents.Deployment):
+                self.needs_resend, self._has_foreign_secret = True, False
         return received, bool(new)
 
     def record_store_error(self, error: StoreError) -> None:

@@ -1,6 +1,8 @@
 """Which images of a deployment the hub must have, who needs them, and which deltas it prepares."""
 
-from edge import model
+from msgspec.structs import replace
+
+from edge import documents, model
 from edge.model.folders import Folder, FolderArchive
 from hub.blobs import access
 from hub.store.state import HubState
@@ -35,6 +37,21 @@ def test_a_seed_is_readable_wherever_any_workload_of_its_deployment_may_run():
     for workloads, expected in (((away,), []), ((away, builders.workload()), [IMAGE_ID])):
         uses = list(access.image_uses(builders.deployment(workloads=workloads)))
         assert access.images_for_device(state_with(), N1.id, uses) == expected
+
+
+def test_a_scope_gets_only_the_images_that_a_fleet_wide_operator_signed_for_it():
+    earlier, given, claimed = ids = [f"sha256:{digit * 64}" for digit in "abc"]
+    state = state_with()
+    for version, image_id, scope, key in (
+        (1, earlier, "", builders.OPERATOR),
+        (2, given, "north", builders.OPERATOR),
+        (3, claimed, "north", builders.signing_key("north")),
+    ):
+        revision = replace(deployment("web", version, image_id), scope=scope)
+        state.cache.history.put(revision, "", documents.sign(revision, key))
+        state.ledger.deployments["web"] = revision
+    assert access.images_given_to_scope(state, "north", set(ids)) == {given}
+    assert not access.images_given_to_scope(state, "south", set(ids))
 
 
 def test_deltas_start_from_the_running_revisions_or_else_from_the_previous_one():

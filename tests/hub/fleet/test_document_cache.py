@@ -62,14 +62,27 @@ def test_returns_the_rollback_revision_if_it_is_cached() -> None:
     previous = signed(builders.deployment())
     newest = signed(builders.deployment(version=2, fallback=1))
     cache = cache_of(previous, newest)
-    result = cache.rollback_revision(cache.newest["deployment/web"])
-    assert result is not None
+    (result,) = cache.required_revisions(cache.newest["deployment/web"])
     assert (result.stream, result.counter) == ("deployment/web", (1,))
     assert result.envelope == previous
     alone = cache_of(newest)
-    assert alone.rollback_revision(alone.newest["deployment/web"]) is None
+    assert not list(alone.required_revisions(alone.newest["deployment/web"]))
     without = cache_of(previous)
-    assert without.rollback_revision(without.newest["deployment/web"]) is None
+    assert not list(without.required_revisions(without.newest["deployment/web"]))
+
+
+def test_keeps_the_last_handover_to_a_scope_for_devices_that_missed_it() -> None:
+    def required(*scopes: str) -> list[int]:
+        revisions = (
+            builders.deployment(version=number + 1, fallback=number, scope=scope)
+            for number, scope in enumerate(scopes)
+        )
+        cache = cache_of(*map(signed, revisions))
+        return [e.counter[0] for e in cache.required_revisions(cache.newest["deployment/web"])]
+
+    assert required("", "north") == [1]
+    assert required("", "north", *["south"] * 20) == [3, 21]
+    assert required("", "north", "", "", "") == [4]
 
 
 def test_split_into_bundles_keeps_order_and_size() -> None:
