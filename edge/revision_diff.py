@@ -60,6 +60,9 @@ def diff_revisions(before: Deployment | None, after: Deployment) -> tuple[Sectio
         parts.append(SectionDiff(name=COLOCATION_SECTION, kind=kind))
     if before.rollout != after.rollout:
         parts.append(_part(ROLLOUT_SECTION, before.rollout, after.rollout))
+    if before.scope != after.scope:
+        scope = FieldDiff(path="name", before=before.scope, after=after.scope)
+        parts.append(SectionDiff(name="scope", kind="changed", fields=(scope,)))
     return tuple(parts)
 
 

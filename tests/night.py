@@ -72,6 +72,7 @@ PARTS = {
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
+    "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
     "workloads": Part(
         18,
         "Compose, autoscaling, VMs, the examples and the demo",

@@ -182,6 +182,20 @@ def global_options(
     return run
 
 
+def scope_options(command: Callable[..., Any]) -> Callable[..., Any]:
+    """Add ``--scope`` and ``--fleet-wide``. The command receives ``scope``: a name, "" or None."""
+
+    @click.option("--scope", metavar="NAME", help="Hand over to this operator scope, with secrets.")
+    @click.option("--fleet-wide", is_flag=True, help="Take back from an operator scope.")
+    @functools.wraps(command)
+    def run(*args: object, scope: str | None, fleet_wide: bool, **rest: object) -> object:
+        if scope == "" or (scope and fleet_wide):  # "" may be an unset shell variable
+            raise click.UsageError("use either --scope with a name, or --fleet-wide")
+        return command(*args, scope="" if fleet_wide else scope, **rest)
+
+    return run
+
+
 def compose_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add the Compose options (``-f``, ``--profile``, ``--on`` and others) to a click command.
 

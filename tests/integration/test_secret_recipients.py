@@ -132,7 +132,23 @@ def test_plan_and_deploy_reject_the_same_scope_violations(shop):
         output = gus.edgectl(command, shop.manifest("wide"), code=4).stderr
         assert 'limit it with sites = ["lab"] and require = ["shelf=3"]' in output
         output = gus.edgectl(command, shop.manifest("till", "card"), code=4).stderr
-        assert "deployment/till: it belongs to another permission scope" in output
+        assert "--scope guss" in output
+
+
+@pytest.mark.long
+def test_handover_needs_an_approval_that_the_new_scope_accepts(shop):
+    ida = shop.operator("ida", "--site", "east")
+    shop.stage.join("e1", ida.edgectl("token", "create", "--site", "east").stdout)
+    ida.edgectl("secret", "set", "kiosk/pin", "--from-file", "-", given=b"7")
+    deploy = ("deploy", shop.manifest("kiosk", "pin", sites='["east"]'), "--yes")
+    ida.edgectl(*deploy)
+    assert "node approve e1" in shop.ec(*deploy, "--fleet-wide", code=4).stderr
+    ida.edgectl(*deploy)
+    shop.ec("node", "approve", "e1")
+    shop.ec(*deploy, "--fleet-wide")
+    ida.edgectl(*deploy, code=4)
+    shop.ec("delete", "kiosk")
+    shop.ec("node", "revoke", "e1", "--yes")
 
 
 @pytest.mark.long

@@ -19,6 +19,7 @@ from edge.ctl.options import (
     GlobalOptions,
     build_option,
     global_options,
+    scope_options,
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
@@ -34,6 +35,7 @@ from edge.errors import ConfigError
 @click.option(
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
+@scope_options
 @build_option
 @EXIT_CODE_OPTION
 @global_options
@@ -41,6 +43,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
     folder: Path,
+    scope: str | None,
     prune: bool,
     adopt: bool,
     timeout: float | None,
@@ -60,6 +63,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     for warning in manifest_folder.warnings:
         terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
+        fleet.requested_scope = scope
         fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(fleet, manifest_folder, is_pruned=prune, is_yes=yes)
         terminal.print_lines(changeset.format_changes(change))

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Deploy again when files change, and print the logs, until Ctrl-C.",
 )
+@options.scope_options
 @options.compose_options
 @global_options
 def deploy(  # noqa: PLR0913 - one parameter for each option
@@ -44,6 +45,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     *,
     file: Path | None,
     compose: "ComposeOptions",
+    scope: str | None,
     timeout: float | None,
     yes: bool,
     allow_unplaced: bool,
@@ -63,6 +65,8 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
     given = compose
     file, compose = default_file.choose(file, given)
     if watch:
+        if scope is not None:
+            raise click.UsageError("hand the deployment over first, without --watch")
         if opts.is_json or str(file) == "-" or not hasattr(os, "fork"):
             raise click.UsageError("--watch needs a FILE, text output, and Linux or macOS")
         from edge.ctl.autodeploy import session
@@ -71,7 +75,7 @@ def deploy(  # noqa: PLR0913 - one parameter for each option
         flags["discovers_files"] = compose.is_discovered
         options = given if compose.is_discovered else compose
         return session.watch(opts.context, file, options, timeout, **flags)
-    _deploy_once(opts, file, compose, timeout, yes=yes, allow_unplaced=allow_unplaced)
+    _deploy_once(opts, file, compose, timeout, scope=scope, yes=yes, allow_unplaced=allow_unplaced)
     return 0
 
 
@@ -81,6 +85,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     compose: "ComposeOptions",
     timeout: float | None,
     *,
+    scope: str | None,
     yes: bool,
     allow_unplaced: bool,
 ) -> None:
@@ -88,6 +93,7 @@ def _deploy_once(  # noqa: PLR0913 - the options of `deploy`
     from edge.ctl.fleet.fleet import open_fleet
 
     with open_fleet(opts.context) as fleet:
+        fleet.requested_scope = scope
         fleet.prefetch_hub_responses(
             *paths.deploy_prefetch_paths(fleet.trusted_keys.version), prefetched=prefetched
         )

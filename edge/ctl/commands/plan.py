@@ -11,7 +11,7 @@ from edge.ctl.compose.selection import ComposeOptions
 from edge.ctl.deploy import default_file
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.hub import paths
-from edge.ctl.options import GlobalOptions, compose_options, global_options
+from edge.ctl.options import GlobalOptions, compose_options, global_options, scope_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.errors import EdgeError
@@ -31,10 +31,16 @@ EXIT_CODE_OPTION = click.option(
 @click.command()
 @FILE_ARGUMENT
 @EXIT_CODE_OPTION
+@scope_options
 @compose_options
 @global_options
 def plan(
-    opts: GlobalOptions, file: Path | None, *, compose: ComposeOptions, exit_code: bool
+    opts: GlobalOptions,
+    file: Path | None,
+    *,
+    compose: ComposeOptions,
+    scope: str | None,
+    exit_code: bool,
 ) -> None:
     """Show what deploying FILE would change, and any problems.
 
@@ -46,6 +52,7 @@ def plan(
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
         from edge.ctl.deploy import data_warnings, download_sizes, plan_text
 
+        fleet.requested_scope = scope
         drafts, settings = _plan_drafts(fleet, file, compose)
         plans = [download_sizes.plan_with_download_sizes(fleet, each) for each in drafts]
     render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan

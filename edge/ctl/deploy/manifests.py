@@ -39,7 +39,7 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.home import contexts
 from edge.ctl.output import terminal
-from edge.ctl.secrets import eligibility, rotation
+from edge.ctl.secrets import eligibility, handover, rotation
 from edge.ctl.secrets.eligibility import FleetStatus
 from edge.documents import Node
 from edge.errors import ManifestError, TrustError
@@ -294,7 +294,8 @@ def prepare_from_request(
     is_stopped = progress.failed and not changed_secrets
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
     unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
-    warnings = (*fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
+    moved = handover.describe(opened, draft.deployment, rows.replicas)
+    warnings = (*moved, *fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
     plan = replace(_with_undeliverable(draft, rows.nodes), warnings=warnings)
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
@@ -356,7 +357,7 @@ def _fit_compose_to_fleet(
         devices.setdefault(workload_of(slot), set()).add(node)
     fleet = compose_fitting.FleetState(
         nodes=device_rows.with_extra_labels(views, rows.labels),
-        scope=opened.local_operator.scope,
+        scope=handover.scope_limits(opened),
         before={each.name: each for each in before.workloads} if before else {},
         image_volumes=images.volumes_by_workload(
             opened, request.workloads, request.declared_volumes
@@ -455,7 +456,7 @@ def _apply_fallback(
     from edge.ctl.deploy import plaintext  # only for some Compose files
 
     before = opened.ledger.deployments.get(request.name)
-    scope = opened.deployment_permission_scope(request.name)
+    scope = handover.target_scope_name(opened, request.name)
     # The plan of a first deploy assumes approval, as it does for all other secrets.
     can_approve = is_yes or sys.stdin.isatty() or (is_dry and before is None)
     devices = eligibility.load_eligibility(opened, rows, lambda _: False)

@@ -31,7 +31,7 @@ from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.rollout import old_revisions
-from edge.ctl.secrets import approval_prompt, distribution, eligibility, registry_logins
+from edge.ctl.secrets import approval_prompt, distribution, eligibility, handover, registry_logins
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
 from edge.documents import Deployment, Scope, Voters
@@ -146,7 +146,7 @@ def prepare_deploy(
     """
     deployment = _next_revision(opened, request)
     before = opened.ledger.deployments.get(request.name)
-    if before is None or before.workloads != deployment.workloads:
+    if not before or (before.workloads, before.scope) != (deployment.workloads, deployment.scope):
         _check_scope(opened, deployment)  # before any prompt or decryption
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=is_yes)
     sealed = _seal_secrets(opened, request, deployment, (rows, ask), is_dry=is_dry)
@@ -165,7 +165,7 @@ def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
         issued_at=opened.now(),
         workloads=request.workloads,
         parent=head.digest if head else "",
-        scope=opened.deployment_permission_scope(request.name),
+        scope=handover.target_scope_name(opened, request.name),
         together=request.together,
         temporary=request.is_temporary,
         set=request.set or (before.set if before else ""),
@@ -191,16 +191,21 @@ def _seal_secrets(
     A dry run only predicts them.
     """
     logins = () if is_dry else registry_logins.logins_for_deployment(opened, deployment)
-    if logins:
+    if is_handover := handover.is_handover(opened, deployment):
+        handover.fetch_secrets(opened, deployment)
+    elif logins:
         opened.fetch(*DEVICE_DOCUMENT_PREFIXES)
     elif not any(workload.secrets for workload in deployment.workloads):
         return SecretChanges()
 
     holders = eligibility.load_eligibility(opened, *known)
     distributor = SecretDistributor(holders=holders, given=request.given)
-    if is_dry:
+    if is_handover:
+        changes = handover.reseal_secrets(distributor, deployment, is_dry=is_dry)
+    elif is_dry:
         return distributor.preview_secret_recipients(deployment)
-    changes = distributor.seal_for_deployment(deployment)
+    else:
+        changes = distributor.seal_for_deployment(deployment)
     for login in logins:
         changes.extend(registry_logins.share_registry_login(distributor, login, [deployment]))
     return changes
@@ -327,7 +332,7 @@ def _with_site_conflicts(
     known = opened.ledger.deployments.values()
     contested = tuple(port_conflicts.find_site_conflicts(known, inputs.deployment, sites))
     if is_new:
-        check_site_ports(inputs.deployment, opened.local_operator.scope, contested)
+        check_site_ports(inputs.deployment, handover.scope_limits(opened), contested)
     notes = (*plan.call_notes, *(each.problem for each in contested))
     return replace(plan, call_notes=notes)
 
@@ -345,13 +350,16 @@ def _check_scope(opened: Fleet, deployment: Deployment) -> None:
     """Raise if a deployment's name, placement or privileges exceed the operator's permissions."""
     scope, owner = opened.local_operator.scope, opened.ledger.owner(deployment.stream)
     if not authority.may_sign_for_scope(scope, owner, deployment.scope):
-        raise _refusal(deployment, "it belongs to another permission scope; choose another name")
+        raise _refusal(deployment, handover.ownership_problem(owner or "", scope.name))
+    scope = handover.scope_limits(opened)
     for workload in deployment.workloads:
         if not authority.scope_covers_workload(scope, workload):
-            problem = f"workload {workload.name!r} exceeds your permission scope"
+            problem = f"workload {workload.name!r} exceeds permission scope {scope.name!r}"
             raise _refusal(deployment, f"{problem}; limit it with {_scope_selectors(scope)}")
     if (refused := trust.overreach(deployment, [scope])) is not None:
-        raise TrustError(refused.reason, f"cannot sign {deployment.stream}: {refused.problem}")
+        target = f" for scope {scope.name!r}" if opened.requested_scope else ""
+        problem = f"cannot sign {deployment.stream}{target}: {refused.problem}"
+        raise TrustError(refused.reason, problem)
     check_network_permissions(deployment, scope)
 
 
@@ -396,7 +404,7 @@ def check_network_permissions(deployment: Deployment, scope: Scope) -> None:
         if workload.publish == "site" and scope.labels:
             problem = (
                 f'workload.{workload.name}.publish is "site", which opens ports on devices outside '
-                "your permission scope; remove it to publish only where the workload runs"
+                "the permission scope; remove it to publish only where the workload runs"
             )
             raise _refusal(deployment, problem)
 

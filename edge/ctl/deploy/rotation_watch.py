@@ -22,7 +22,7 @@ from edge.text_utils import join_truncated
 def wait_for_deploy(
     opened: Fleet, draft: PreparedDeploy, timeout: float | None, *, allow_unplaced: bool
 ) -> Status:
-    """Wait for a deploy, and for the rotation of the secrets that its Compose file supplies."""
+    """Wait for a deploy, and for the rotation of the secrets that it supplies or hands over."""
     deployment, began = draft.deployment, time.monotonic()
     tracker = StabilityTracker(
         workloads=deployment.workloads,
@@ -36,7 +36,10 @@ def wait_for_deploy(
         allow_unplaced=allow_unplaced,
         tracker=tracker,
     )
-    if not (draft.is_compose and secret_rotation.services_with_secrets(deployment)):
+    is_handover = draft.before is not None and draft.before.scope != deployment.scope
+    if not (
+        (draft.is_compose or is_handover) and secret_rotation.services_with_secrets(deployment)
+    ):
         return deploy(timeout)
     if timeout is None and deployment.rollout is None:
         timeout = watch.DEFAULT_WATCH_TIMEOUT

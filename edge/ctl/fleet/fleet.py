@@ -15,7 +15,7 @@ from msgspec import Struct, field, structs
 
 from edge import documents, tls, trust
 from edge.api.hub import Result
-from edge.ctl.fleet import approval, log_tails
+from edge.ctl.fleet import approval, log_tails, missed_handovers
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.prefetch import PrefetchedRequests
 from edge.ctl.home import agent, contexts, keys, trust_store
@@ -57,6 +57,8 @@ class Fleet(Struct, kw_only=True):
     """Warnings about documents from the hub that were rejected or are missing."""
     boxes: dict[str, Secret] = field(default_factory=dict)
     """Secret name → the copy of the secret that is encrypted for this machine's operator."""
+    requested_scope: str | None = None
+    """The scope that this command hands deployments over to; "" for the whole fleet."""
     _hub: HubClient | None = None
     _connection: http_client.HubConnection | None = None
     _tls: SSLContext | None = None
@@ -295,7 +297,7 @@ class Fleet(Struct, kw_only=True):
         self.store.save()
 
     def _verify(self, data: bytes) -> None:
-        verdict = self.store.verify_and_store_document(data, self.now())
+        verdict = missed_handovers.verify_after_catching_up(self.store, self.hub, data, self.now())
         if isinstance(verdict, Refused):
             self.store.record_rejected_document(data)
             if not _is_expected_rejection(verdict):
@@ -386,4 +388,5 @@ def _is_expected_rejection(verdict: Refused) -> bool:
     The hub keeps the join tokens of a removed operator, although they admit no more devices.
     """
     is_void_token = (verdict.kind, verdict.problem) == ("voucher", authority.OPERATOR_REMOVED)
-    return is_void_token or (verdict.kind, verdict.reason) in EXPECTED_DOCUMENT_REJECTIONS
+    expected = EXPECTED_DOCUMENT_REJECTIONS | missed_handovers.FORMER_SCOPE_REJECTIONS
+    return is_void_token or (verdict.kind, verdict.reason) in expected

@@ -62,6 +62,8 @@ class SecretDistributor(Struct, kw_only=True):
     """The IDs of the devices that this command has already approved."""
     given: Mapping[str, bytes] = field(default_factory=dict)
     """Secret name → value, for the secrets that a Compose file supplies with the deploy."""
+    handed_over: tuple[str, ...] = ()
+    """The secrets that come from another scope; `edge.ctl.secrets.handover` encrypts them."""
 
     def seal_for_deployment(self, deployment: Deployment) -> SecretChanges:
         """Return the device approvals and encrypted secret copies that a deployment still needs."""
@@ -71,6 +73,8 @@ class SecretDistributor(Struct, kw_only=True):
         for name in existing:
             full = f"{deployment.name}/{name}"
             devices = self._recipients(changes, deployment, name)
+            if name in self.handed_over:
+                continue
             heads = self._versions(full, deployment.scope)
             keys = self.recipient_keys(devices, deployment.scope)
             newest = sealed.newest_secret_version(heads)
@@ -79,7 +83,7 @@ class SecretDistributor(Struct, kw_only=True):
             if (new := self._new_value(full, deployment.scope, keys)) is not None:
                 self._seal(changes, new, keys)
             elif lacking:
-                value = self._value(full, deployment.scope)
+                value = self.decrypt_value(full, deployment.scope)
                 self._seal(changes, value, {each: keys[each] for each in lacking})
         return changes
 
@@ -151,7 +155,8 @@ class SecretDistributor(Struct, kw_only=True):
         existing, ledger = [], self._opened.ledger
         for name in recipients.secret_names(deployment):
             full = f"{deployment.name}/{name}"
-            if self._newest_version(full, deployment.scope) or name in self.given:
+            is_supplied = name in self.given or name in self.handed_over
+            if is_supplied or self._newest_version(full, deployment.scope):
                 existing.append(name)
                 continue
             changes.missing.append(full)
@@ -197,14 +202,14 @@ class SecretDistributor(Struct, kw_only=True):
         opened = self._opened
         if self._newest_version(name, scope):
             with suppress(TrustError):  # if it cannot be decrypted, set it again
-                if self._value(name, scope).content == content:
+                if self.decrypt_value(name, scope).content == content:
                     return None
         streams = (f"secret/{name}/{recipient}" for recipient in keys)
         version = max(opened.store.next_document_version(stream) for stream in streams)
         fleet, content = opened.context.fleet, sealed.check_secret_size(content)
         return PlainSecret(fleet=fleet, name=name, version=version, content=content, scope=scope)
 
-    def _value(self, name: str, scope: str) -> PlainSecret:
+    def decrypt_value(self, name: str, scope: str) -> PlainSecret:
         """Return a secret's newest value, by decrypting this operator's own copy."""
         opened, version = self._opened, self._newest_version(name, scope)
         box = opened.boxes.get(name)

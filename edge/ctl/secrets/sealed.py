@@ -79,10 +79,15 @@ def secret_versions_by_recipient(ledger: Ledger, name: str, scope: str) -> dict[
     """Return recipient → version of a secret, counting only copies set in this permission scope.
 
     A secret may be set before its deployment exists. The scope check stops another team from
-    getting the value by creating a deployment of that name.
+    getting the value by creating a deployment of that name. A device's fleet-wide copy counts in
+    every scope, because the device can open it in every scope.
     """
-    copies = ledger.secrets.get(name, {})
-    return {key: copies[key] for key in copies if ledger.owner(f"secret/{name}/{key}") == scope}
+
+    def counts(recipient: str) -> bool:
+        owner = ledger.owner(f"secret/{name}/{recipient}")
+        return owner == scope or (owner == "" and not recipient.startswith(OPERATOR_PREFIX))
+
+    return {key: version for key, version in ledger.secrets.get(name, {}).items() if counts(key)}
 
 
 def wrong_scope_message(name: str, scope: str) -> str:

@@ -53,6 +53,7 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
         hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")), ledger=ledger
     )
     fleet.local_operator = SimpleNamespace(scope=Scope())
+    fleet.requested_scope = None
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
@@ -68,6 +69,7 @@ def choose(before, after, rollout):
         hub=SimpleNamespace(get_rollout_status=lambda _: (rollout, "")),
         ledger=a.ledger_of([a.signed(a.trusted()), a.signed(before)]),
         local_operator=SimpleNamespace(scope=Scope()),
+        requested_scope=None,
     )
     request = DeployRequest(
         name="web", workloads=after.workloads, apply_rollout=lambda e, *_: e, can_retry=True

@@ -99,7 +99,7 @@ def test_compose_deploy_waits_for_the_rotation(is_new, state, code):
     workloads = (a.workload("web", secrets={"pw": "$PW"}),)
     deployment = a.deployment("web", 2, workloads=workloads, rollout=a.rollout(), fallback=1)
     plan = SimpleNamespace(is_new_version=is_new)
-    draft = SimpleNamespace(deployment=deployment, plan=plan, is_compose=True)
+    draft = SimpleNamespace(deployment=deployment, before=None, plan=plan, is_compose=True)
     with pytest.raises(CommandExit) as caught:
         rotation_watch.wait_for_deploy(SimpleNamespace(hub=hub), draft, 0.05, allow_unplaced=False)
     assert caught.value.code == code

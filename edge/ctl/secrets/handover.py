@@ -1,0 +1,172 @@
+"""Hands a deployment and its secrets over to another permission scope (``--scope``).
+
+A fleet-wide operator signs a revision for the new scope, and a new version of each secret with the
+same value. Registry logins are not handed over, because other deployments use them too.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from edge import trust
+from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet.approval import EnrolledDevice
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.output.exits import not_found
+from edge.ctl.secrets import distribution, recipients, registry_logins, rotation, sealed
+from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
+from edge.ctl.secrets.sealed import PlainSecret
+from edge.documents import Deployment, Document, Scope, Secret
+from edge.errors import TrustError
+from edge.registry import access
+from edge.text_utils import join_truncated
+
+
+def target_scope_name(opened: Fleet, name: str) -> str:
+    """Return the scope of a deployment's next revision; "" for the whole fleet."""
+    if opened.requested_scope is None:
+        return opened.deployment_permission_scope(name)
+    return scope_limits(opened).name
+
+
+def scope_limits(opened: Fleet) -> Scope:
+    """Return the limits that a deploy must meet: the requested scope's, or else the operator's.
+
+    A scope has host access if any of its operators has.
+    """
+    own, name = opened.local_operator.scope, opened.requested_scope
+    if name is None or name == own.name:
+        return own
+    problem = f"cannot hand a deployment over to {_title(name)}"
+    if own.name:
+        raise TrustError("out-of-scope", f"{problem}: only an operator without a scope can")
+    scopes = [e.scope for e in opened.trusted_keys.operators if e.expires_at > opened.now()]
+    if matching := [each for each in scopes if each.name == name]:
+        return max(matching, key=lambda each: each.host)
+    advice = "see `edgectl operator list`, or add one with `edgectl operator add`"
+    raise not_found(f"{problem}: it has no operator with a valid key; {advice}")
+
+
+def ownership_problem(owner: str, scope: str) -> str:
+    """Return the error for an operator of ``scope`` who deploys under another scope's name."""
+    remedy = f"ask an operator without a scope to run `edgectl deploy FILE --scope {scope}`"
+    return f"it belongs to {_title(owner)}; choose another name, or {remedy}"
+
+
+def is_handover(opened: Fleet, deployment: Deployment) -> bool:
+    """Return whether an unsigned revision moves its deployment to another scope."""
+    return deployment.scope != _former_scope(opened, deployment)
+
+
+def fetch_secrets(opened: Fleet, deployment: Deployment) -> None:
+    """Fetch the secrets to hand over, which may exist even if the manifest uses none."""
+    distribution.fetch_devices_and_secrets(opened, secrets=f"{deployment.name}/")
+
+
+def reseal_secrets(
+    distributor: SecretDistributor, deployment: Deployment, *, is_dry: bool
+) -> SecretChanges:
+    """Return the secret changes of a handover; raise if a device would lose a secret it needs."""
+    opened = distributor.holders.opened
+    names = distributor.handed_over = _secrets_to_move(opened, deployment)
+    prepare = distributor.preview_secret_recipients if is_dry else distributor.seal_for_deployment
+    changes = prepare(deployment)
+    for name in names:
+        full = f"{deployment.name}/{name}"
+        holders = _current_holders(distributor, full)
+        for node, why in changes.denied.get(full, {}).items():
+            if node in holders:
+                problem = f"cannot hand {deployment.name} over: {node} would lose secret {full}"
+                raise TrustError("out-of-scope", f"{problem}: {why}")
+        if not is_dry:
+            nodes = holders | changes.sealed.get(full, frozenset())
+            members = (distributor.holders.members[each] for each in sorted(nodes))
+            devices = distributor.holders.devices_eligible_for_secrets(members, deployment.scope)
+            changes.extend(_reseal(distributor, deployment, name, devices))
+    changes.documents = list(map(_without_scope_for_devices, changes.documents))
+    return changes
+
+
+def describe(
+    opened: Fleet, deployment: Deployment, replicas: Iterable[ReplicaRow]
+) -> Iterator[str]:
+    """Yield the warnings about a handover: who knows the secrets, and what restarts."""
+    if not is_handover(opened, deployment):
+        return
+    former, scope = _former_scope(opened, deployment), deployment.scope
+    yield f"handing {deployment.name} over from {_title(former)} to {_title(scope)}"
+    names, rows = _secrets_to_move(opened, deployment), tuple(replicas)
+    secrets = ", ".join(f"{deployment.name}/{each}" for each in names)
+    if names and scope:
+        readers = trust.readers(opened.trusted_keys, scope, opened.now())
+        yield f"{join_truncated(e.name for e in readers if e.scope.name)} can then read {secrets}"
+    if names and former:
+        advice = "replace the values with `edgectl secret set`"
+        yield f"the operators of {_title(former)} still know {secrets}; {advice}"
+    users = {e.slot: e for name in names for e in rotation.replicas_using(deployment, name, rows)}
+    for effect in rotation.describe_effects(deployment, users.values()):
+        yield f"the secrets are encrypted again: {effect.removeprefix('warning: ')}"
+    for registry in registry_logins.logins_for_deployment(opened, deployment):
+        owner = opened.boxes[access.login_secret_name(registry)].scope
+        if scope not in {"", owner}:
+            advice = f"the operators of {_title(scope)} need their own to look up images"
+            yield f"the login for {registry} stays with {_title(owner)}; {advice}"
+
+
+def _former_scope(opened: Fleet, deployment: Deployment) -> str:
+    return opened.deployment_permission_scope(deployment.name)
+
+
+def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
+    """Return the short names of the secrets whose newest value belongs to the former scope.
+
+    Unused secrets are included if this operator has them, because a rollback may need them.
+    """
+    prefix, former = f"{deployment.name}/", _former_scope(opened, deployment)
+
+    def newest(name: str, scope: str) -> int:
+        heads = sealed.secret_versions_by_recipient(opened.ledger, prefix + name, scope)
+        return sealed.newest_secret_version(heads)
+
+    names = {each.removeprefix(prefix) for each in opened.boxes if each.startswith(prefix)}
+    names.update(recipients.secret_names(deployment))
+    return tuple(e for e in sorted(names) if newest(e, former) > newest(e, deployment.scope))
+
+
+def _current_holders(distributor: SecretDistributor, secret: str) -> set[str]:
+    """Return the devices with a secret's newest value; the hub may move a replica to any."""
+    heads = distributor.holders.opened.ledger.secrets[secret]
+    newest, members = sealed.newest_secret_version(heads), distributor.holders.members
+    return {node for node, each in members.items() if heads.get(each.id, 0) >= newest}
+
+
+def _reseal(
+    distributor: SecretDistributor,
+    deployment: Deployment,
+    name: str,
+    devices: tuple[EnrolledDevice, ...],
+) -> SecretChanges:
+    opened, full = distributor.holders.opened, f"{deployment.name}/{name}"
+    content = distributor.given.get(name)
+    if content is None:
+        content = distributor.decrypt_value(full, _former_scope(opened, deployment)).content
+    keys = {*distributor.recipient_keys(devices, deployment.scope), *opened.ledger.secrets[full]}
+    value = PlainSecret(
+        fleet=deployment.fleet,
+        name=full,
+        version=max(opened.store.next_document_version(f"secret/{full}/{key}") for key in keys),
+        content=sealed.check_secret_size(content),
+        scope=deployment.scope,
+    )
+    return distributor.share_with_missing_recipients(value, devices, full)
+
+
+def _without_scope_for_devices(document: Document) -> Document:
+    """Make a device's copy fleet-wide, so that it opens before and after the revision arrives."""
+    if isinstance(document, Secret) and not document.recipient.startswith(sealed.OPERATOR_PREFIX):
+        return replace(document, scope="")
+    return document
+
+
+def _title(scope: str) -> str:
+    return f"scope {scope!r}" if scope else "the whole fleet"

@@ -1,0 +1,182 @@
+"""A deployment moves between operator scopes. The tests share one lab and run in order."""
+
+import dataclasses
+import shutil
+
+import pytest
+
+from edge.ctl.output.exits import ExitCode
+from hub.fleet.revisions import HISTORY_LIMIT
+from tests.support import labs
+from tests.support.labs import Lab, wait
+
+pytestmark = pytest.mark.long
+
+MANIFEST = """\
+name = "shop"
+[workload.web]
+image = "REGISTRY/web:1"
+via_hub = true
+command = ["sh", "-c", "trap exit TERM; httpd -f -p 80 -h /run/secrets & wait"]
+ports = ["8080:80"]
+sites = ["lab"]
+volumes = ["data:/data"]
+secrets = { pw = "/run/secrets/pw" }
+[rollout]
+healthy_for = "1s"
+"""
+COMPOSE = """\
+name: till
+services:
+  web:
+    image: REGISTRY/web:1
+    command: [sleep, "9999"]
+    stop_signal: SIGKILL
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    environment: {DB_PASSWORD: hunter2hunter2}
+"""
+
+
+@pytest.fixture(scope="module")
+def admin(tmp_path_factory):
+    with labs.lab(tmp_path_factory.mktemp("handover"), "--nodes", "1") as lab:
+        (lab.folder / "shop").mkdir()
+        set_secret(lab, "one")
+        lab.edgectl("deploy", lab.manifest("shop/shop", MANIFEST), "--yes")
+        lab.edgectl("exec", "shop", "--", "sh", "-c", "echo kept >/data/file")
+        yield lab
+
+
+@pytest.fixture(scope="module")
+def folder(admin):
+    return str(admin.folder / "shop")
+
+
+@pytest.fixture(scope="module")
+def anna(admin):
+    return add_operator(admin, "anna", "--site", "lab", "--scope", "north")
+
+
+@pytest.fixture(scope="module")
+def bob(admin):
+    return add_operator(admin, "bob", "--scope", "south")
+
+
+def add_operator(admin: Lab, name: str, *limits: str) -> Lab:
+    machine = dataclasses.replace(admin, folder=admin.folder / name)
+    machine.folder.mkdir()
+    shown = admin.rows("fleet", "show")
+    hub = ("--hub", shown["hub"], "--root", shown["root"])
+    machine.edgectl("context", "add", admin.name, "--fleet", shown["fleet"], *hub)
+    shutil.copy(admin.folder / "home/contexts.json", machine.folder / "home")  # plain HTTP registry
+    command = machine.edgectl("key", "make", "--name", name, "--no-passphrase").stdout
+    admin.edgectl(*command.split()[1:], *limits)
+    return machine
+
+
+def set_secret(machine: Lab, value: str, code: int = 0) -> None:
+    machine.edgectl("secret", "set", "shop/pw", "--from-file", "-", "--yes", given=value, code=code)
+
+
+def wait_for_secret(lab: Lab, value: str) -> None:
+    wait(lambda: lab.fetch("n1", "/pw") == value, f"the secret to be {value!r}")
+
+
+def versions(lab: Lab) -> list[int]:
+    return [row["version"] for row in lab.rows("get", "deployments") + lab.rows("secret", "list")]
+
+
+def assert_up_to_date(machine: Lab, folder: str) -> None:
+    output = machine.edgectl("apply", folder, "--exit-code").stderr
+    assert "warning" not in output
+    assert "uploaded" not in output
+
+
+def test_bad_handovers_and_plans_sign_nothing(admin, anna, folder):
+    before, denied = versions(admin), ExitCode.NOT_ALLOWED
+    assert "--scope north" in anna.edgectl("apply", folder, code=denied).stderr
+    anna.edgectl("apply", folder, "--scope", "north", code=denied)
+    anna.edgectl("apply", folder, "--fleet-wide", code=denied)
+    admin.edgectl("apply", folder, "--scope", "nort", code=ExitCode.NOT_FOUND)
+    admin.edgectl("apply", folder, "--scope", "", code=2)
+    admin.edgectl("apply", folder, "--scope", "north", "--fleet-wide", code=2)
+    for old, new in (('sites = ["lab"]', ""), ("data:/data", "/usr:/data")):
+        file = admin.manifest("bad", MANIFEST.replace(old, new))
+        for command in ("plan", "deploy"):
+            assert "north" in admin.edgectl(command, file, "--scope", "north", code=denied).stderr
+    plan = admin.edgectl("plan", folder, "--scope", "north", "--exit-code", code=2).stdout
+    assert "anna" in plan
+    assert "shop/pw" in plan
+    assert versions(admin) == before
+
+
+def test_the_scope_applies_the_same_folder_and_nothing_restarts(admin, anna, folder):
+    containers = admin.containers("n1", "shop")
+    admin.edgectl("deploy", f"{folder}/shop.toml", "--scope", "north")
+    for machine in (anna, admin):
+        assert_up_to_date(machine, folder)
+    admin.edgectl("apply", folder, "--scope", "north", "--exit-code")
+    assert admin.containers("n1", "shop") == containers
+    read = anna.edgectl("exec", "shop", "--", "cat", "/run/secrets/pw", "/data/file")
+    assert read.stdout == "onekept\n"
+
+
+def test_the_scope_can_share_and_replace_the_secret_and_roll_back(admin, anna):
+    add_operator(admin, "carl", "--site", "lab", "--scope", "north")
+    assert "shop/pw" in anna.edgectl("secret", "sync", "shop").stderr
+    anna.edgectl("rollout", "undo", "shop", "--to", "1", "--yes")
+    set_secret(anna, "two")
+    wait_for_secret(admin, "two")
+
+
+def test_another_scope_takes_over_and_survives_a_power_cut(admin, anna, bob, folder):
+    containers = admin.containers("n1", "shop")
+    assert "secret set" in admin.edgectl("apply", folder, "--scope", "south").stderr
+    assert admin.containers("n1", "shop") == containers
+    for _ in range(2):  # the second run knows the owner before it reads the secrets
+        assert_up_to_date(bob, folder)
+    anna.edgectl("apply", folder, code=ExitCode.NOT_ALLOWED)
+    anna.edgectl("exec", "shop", "--", "true", code=ExitCode.NOT_ALLOWED)
+    set_secret(anna, "late", code=ExitCode.NOT_ALLOWED)
+    for verb in ("kill", "boot"):
+        admin.lab(verb, "n1")
+    wait_for_secret(admin, "two")
+
+
+def test_the_fleet_takes_it_back(admin, bob, folder):
+    admin.edgectl("apply", folder, "--fleet-wide")
+    admin.edgectl("rollout", "undo", "shop", "--to", "3", "--yes")
+    bob.edgectl("apply", folder, code=ExitCode.NOT_ALLOWED)
+    assert_up_to_date(admin, folder)
+    assert admin.fetch("n1", "/pw") == "two"
+
+
+def test_a_compose_project_with_a_secret_variable(admin, bob):
+    file = admin.folder / "till.yaml"
+    file.write_text(COMPOSE.replace("REGISTRY", admin.registry))
+    admin.edgectl("deploy", str(file), "--yes")
+    assert "restarting" in admin.edgectl("deploy", str(file), "--scope", "south").stderr
+    bob.edgectl("plan", str(file), "--exit-code")
+    assert "hunter2hunter2" in bob.edgectl("exec", "till", "--", "env").stdout
+    bob.edgectl("delete", "till")
+
+
+def test_a_device_and_an_operator_that_missed_the_handover_catch_up(admin, anna, folder):
+    absent = add_operator(admin, "dora")
+    absent.edgectl("plan", folder)
+    admin.lab("kill", "n1")
+    no_wait, first = ("--timeout", "1ms", "--allow-unplaced"), versions(admin)[0]
+    admin.edgectl("apply", folder, "--scope", "north", *no_wait, code=None)
+    for number in range(HISTORY_LIMIT + 1):
+        text = MANIFEST.partition("[rollout]")[0] + f'env = {{ RUN = "{number}" }}'
+        anna.edgectl("deploy", admin.manifest("shop/shop", text), *no_wait, code=None)
+    assert versions(admin)[0] == first + HISTORY_LIMIT + 2
+    set_secret(anna, "three")
+    admin.lab("kill", "hub")
+    for machine in ("hub", "n1"):
+        admin.lab("boot", machine)
+    wait_for_secret(admin, "three")
+    anna.edgectl("deploy", f"{folder}/shop.toml")
+    assert f"RUN={HISTORY_LIMIT}" in anna.edgectl("exec", "shop", "--", "env").stdout
+    assert_up_to_date(absent, folder)
