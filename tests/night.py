@@ -73,6 +73,7 @@ PARTS = {
     ),
     "pipelines": Part(8, "deploy keys and read-only operators", integration("pipelines")),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
+    "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
     "workloads": Part(
         18,
         "Compose, autoscaling, VMs, the examples and the demo",

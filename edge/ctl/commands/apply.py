@@ -20,6 +20,7 @@ from edge.ctl.options import (
     as_written_option,
     build_option,
     global_options,
+    scope_options,
 )
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import not_found
@@ -36,6 +37,7 @@ from edge.errors import ConfigError
     "--allow-unplaced", is_flag=True, help="Succeed even if some replicas cannot be scheduled."
 )
 @as_written_option
+@scope_options
 @build_option
 @EXIT_CODE_OPTION
 @global_options
@@ -43,6 +45,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     *,
     folder: Path,
+    scope: str | None,
     prune: bool,
     adopt: bool,
     timeout: float | None,
@@ -63,6 +66,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
     for warning in manifest_folder.warnings:
         terminal.print_message(warning)
     with errors_exit_as_failure(exit_code=exit_code), open_fleet(opts.context) as fleet:
+        fleet.requested_scope = scope
         fleet.prefetch_hub_responses(*paths.deploy_prefetch_paths(fleet.trusted_keys.version))
         change = changeset.compute_changes(
             fleet, manifest_folder, is_pruned=prune, is_yes=yes, is_as_written=as_written
