@@ -217,6 +217,7 @@ async def _serve(
         link.check = leader.heartbeat.confirm_leader_lock_held if leader else None
         async with asyncio.TaskGroup() as group:
             loops = (
+                api.audit.maintain(settings.audit_days, log),
                 _flush_loop(writer),
                 _decide_loop(writer),
                 _renewal_loop(writer, settings, context),

@@ -104,6 +104,11 @@ class Settings:
     A shorter lifetime limits the use of a stolen certificate. A device renews its certificate after
     two thirds of the certificate's lifetime, and can renew even a long-expired certificate.
     """
+    audit_days: float = 400.0
+    """How many days the hub keeps an entry of the audit log.
+
+    Only the time for which a hub runs is counted, so a wrong clock deletes nothing.
+    """
     blobs_max: int = DEFAULT_BLOBS_MAX
     """The most disk space for the images that the hub stores, such as ``"20GiB"``.
 
@@ -269,8 +274,8 @@ def _parse_value(key: str, value: object, source: str) -> object:  # noqa: PLR09
             return _parse_flag(value, source)
         case "blobs_max":
             return _parse_size(key, value, source)
-        case "certificate_days":
-            return _parse_days(value, source)
+        case "certificate_days" | "audit_days":
+            return _parse_days(key, value, source)
     if not isinstance(value, str) or not value.isprintable():
         raise invalid_setting_error(key, value, source, "expected a string")
     return _parse_text(key, value, source)
@@ -312,11 +317,11 @@ def _parse_flag(value: object, source: str) -> bool:
     return word in TRUE_WORDS
 
 
-def _parse_days(value: object, source: str) -> float:
+def _parse_days(key: str, value: object, source: str) -> float:
     days = parse_number(value)
     if days <= 0.0:
         advice = "expected a positive number of days"
-        raise invalid_setting_error("certificate_days", value, source, advice)
+        raise invalid_setting_error(key, value, source, advice)
     return days
 
 

@@ -149,7 +149,7 @@ PARTS = {
         10,
         "the dashboard, remote access, permissions and edgectl",
         integration(
-            "browser pictures host_access command_server secret_recipients read_access macos"
+            "browser pictures host_access command_server secret_recipients read_access macos audit"
         ),
     ),
     "registries": Part(

@@ -19,6 +19,9 @@ class Outbound(Struct, frozen=True, kw_only=True):
             min_length=1, max_length=FRAMES_MAX, description="encrypted frames of one remote call"
         ),
     ]
+    audit: Annotated[
+        str, Meta(max_length=4096, description="with the first frame: the signed audit record")
+    ] = ""
 
 
 class Inbound(Struct, frozen=True, kw_only=True):

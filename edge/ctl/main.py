@@ -65,6 +65,7 @@ COMMANDS = {
     "run": ("run:run", "Run a job now."),
     "runs": ("run:runs", "List job runs and their results."),
     "events": ("events:events", "List events from the hub and devices."),
+    "audit": ("audit:audit", "List who signed what, and when."),
     "alerts": ("alerts:alerts", "List active alerts."),
     "maintenance": ("maintenance:maintenance", "Silence a site's alerts."),
     "why": ("why:why", "Explain why a replica runs where it does."),

@@ -12,10 +12,12 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
+from edge import audit, envelope
+from edge.api.audit import AuditItem
 from edge.api.calls import Inbound, Outbound, Passed
 from edge.documents import schemas
 from edge.errors import RequestError, WireError
-from edge.remote import frames
+from edge.remote import frames, handshake
 from edge.remote.frames import RemoteCallFrame
 from hub.api import requests
 from hub.api.polling import LongPoller
@@ -23,10 +25,13 @@ from hub.api.requests import HTTP_CONFLICT
 from hub.calls.mailboxes import OutgoingRemoteCallFrame
 from hub.fleet.rate_limits import MAX_LONG_POLL_SECONDS, ResourceQuota
 from hub.intake.writer import StateWriter
+from hub.store.records import WriteBatch
 
 REQUEST_BODY_MAX_BYTES = 512 * 1024  # bytes: several of the largest frames, in base64
 REMOTE_CALL_MIN_SCHEMA = 5
 """The oldest protocol schema version in which devices support remote calls (exec, logs, cp)."""
+AUDIT_CHECK_MIN_SCHEMA = 11
+"""The oldest schema version in which devices compare a command with its audit record."""
 DEVICE_ONLINE_CHECK_INTERVAL = 1.0
 """Seconds between checks that the device is still connected, while a remote call waits."""
 
@@ -46,10 +51,13 @@ class RemoteCallRoutes:
         address = request.client.host if request.client else ""
         with self.bodies.reserve(address) as reservation:
             body = await requests.read_body(request, REQUEST_BODY_MAX_BYTES, reservation)
-            decoded = _decode_frames(body)
+            decoded, record = _decode_frames(body)
             for frame in decoded:
                 self._admit(frame, node, request.state.operator)
-                outgoing = OutgoingRemoteCallFrame(node, frames.encode(frame))
+                forwarded = frame
+                if frame.kind == frames.CLIENT_HELLO_FRAME:
+                    forwarded = await self._log_call(frame, node, request.state.operator, record)
+                outgoing = OutgoingRemoteCallFrame(node, frames.encode(forwarded))
                 await self.writer.calls.to_devices.put(outgoing)
         return requests.as_json(Passed(frames=len(decoded)))
 
@@ -99,11 +107,55 @@ class RemoteCallRoutes:
         else:
             calls.find(frame.call, node)
 
+    async def _log_call(
+        self, hello: RemoteCallFrame, node: str, operator_key: str, signed: str
+    ) -> RemoteCallFrame:
+        """Store a call's audit entry, and return the first frame for the device.
 
-def _decode_frames(body: bytes) -> tuple[RemoteCallFrame, ...]:
+        The hub cannot read the command. It passes a digest of the record to the device, which
+        refuses any other command. Older clients send no record, and get an unsigned entry.
+        """
+        state, record, digest = self.writer.state, None, b""
+        if signed:
+            if len(hello.content) != handshake.KEY_BYTES:
+                raise requests.malformed_request_error("the call's first frame must be one key")
+            record = _verify_record(signed, operator_key)
+            expected = (state.ledger.fleet, node, hello.call.hex())
+            if (record.fleet, record.node, record.call) != expected:
+                raise requests.malformed_request_error("the audit record is for another call")
+            latest = state.reports.get(state.ledger.names[node])
+            if latest and schemas.reported_schema(latest.report.schemas) >= AUDIT_CHECK_MIN_SCHEMA:
+                digest = audit.call_digest(operator_key, record.action, record.target)
+        if not (record and digest and record.action in audit.READ_ONLY_CALLS):
+            item = AuditItem(
+                at=self.writer.clock(),
+                stream=f"call/{node}",
+                deployment=record.deployment if record else "",
+                operator=operator_key,
+                envelope=signed,
+            )
+            await self.writer.database.commit(WriteBatch(calls=(item,)))
+        return msgspec.structs.replace(hello, content=hello.content + digest)
+
+
+def _verify_record(signed: str, operator_key: str) -> audit.AuditRecord:
+    try:
+        payload_type, body, signers = envelope.opened(signed.encode())
+        if signers != {operator_key}:
+            raise requests.malformed_request_error("the caller did not sign the audit record")
+        record = audit.parse_record(payload_type, body)
+    except WireError as error:
+        raise requests.malformed_request_error(str(error)) from error
+    if record.action == audit.SECRET_ACTION or (record.target and not record.deployment):
+        raise requests.malformed_request_error("the audit record does not describe a remote call")
+    return record
+
+
+def _decode_frames(body: bytes) -> tuple[tuple[RemoteCallFrame, ...], str]:
+    """Return a request's frames and its signed audit record."""
     try:
         outbound = msgspec.json.decode(body, type=Outbound)
-        return tuple(map(frames.decode, outbound.frames))
+        return tuple(map(frames.decode, outbound.frames)), outbound.audit
     except (msgspec.MsgspecError, UnicodeError, RecursionError, WireError) as error:
         raise requests.malformed_request_error(f"invalid call frames: {error}") from error
 

@@ -15,6 +15,7 @@ from edge import envelope
 from edge.api import schemas
 from edge.api.access import Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
+from edge.api.audit import AuditPage
 from edge.api.blobs import (
     DEVICE_AUTH_SCHEME,
     BlobQuery,
@@ -284,6 +285,12 @@ ROUTES: dict[tuple[str, str, str], JsonObject] = {
         _query("kind", str, "only events of this kind"),
         _query("since", Counter, "only events since this Unix time"),
         _query("wait", float, f"seconds to wait for a new event, {LONG_POLL_LIMIT_TEXT}"),
+    ),
+    ("get", "/v1/audit", "audit.list"): _private(
+        "One page of the audit log, oldest first; the client must verify the signatures",
+        AuditPage,
+        _query("after", Counter, "only entries after this ID"),
+        _query("deployment", str, "only entries of this deployment"),
     ),
     ("get", "/v1/upgrade", "get_upgrade"): _polled(
         "The progress of the newest upgrade", UpgradeProgress

@@ -41,6 +41,7 @@ from edge.runs.history import RUN_EVENT_KIND
 from edge.units import DAY
 from hub.api import openapi, packages, requests, rollout_rows, rows, telemetry_rows
 from hub.api.access_routes import CertificateRoutes, DashboardLinkRoutes
+from hub.api.audit_routes import AuditRoutes
 from hub.api.blob_routes import BlobRoutes
 from hub.api.bundle_routes import BundleRoutes
 from hub.api.call_routes import RemoteCallRoutes
@@ -116,6 +117,7 @@ class Api:
         self.links = DashboardLinkRoutes(writer, info.dashboard)
         self.bundles = BundleRoutes(writer, self._bodies)
         self.certificates = CertificateRoutes(writer)
+        self.audit = AuditRoutes(writer.database)
         self.blobs = BlobRoutes(writer)
         self.metrics = MetricsRoutes(writer, info.version, self._admit)
         self.app = Starlette(

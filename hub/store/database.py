@@ -10,6 +10,7 @@
 All calls block; the daemon makes them from one dedicated thread.
 """
 
+import math
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing
 from dataclasses import asdict
@@ -22,6 +23,7 @@ from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from edge import files
+from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import kinds
 from edge.errors import StoreError
@@ -33,7 +35,7 @@ from hub.placement.assignments import ReplicaOwner
 from hub.rollouts.health_reports import RolloutHealthReports
 from hub.rollouts.manager import RolloutRecord
 from hub.rollouts.models import RolloutProgress
-from hub.store import tables
+from hub.store import audit_log, tables
 from hub.store.engines.sqlite import SqliteEngine
 from hub.store.records import TEMPORARY_KIND, DeviceReportRow, DocumentRow, WriteBatch
 from hub.store.tables import CERTIFICATES, DEVICE_REPORTS, EVENTS, METADATA_TABLE, SIGNED_DOCUMENTS
@@ -77,9 +79,17 @@ class Database:
             if not self.is_migrated():
                 with self.engine.hold_leader_lock(), self.engine.transaction("open") as connection:
                     _migrate(connection)
+            self._create_audit_table()
         except StoreError:
             self.close()  # also removes SQLite's -wal and -shm files
             raise
+
+    def _create_audit_table(self) -> None:
+        """Add the table if it is missing. An older leader ignores it, so no lock is needed."""
+        with self.engine.transaction("open") as connection:
+            if not sa.inspect(connection).has_table(tables.AUDIT_LOG.name):
+                with connection.begin_nested():  # or SQLite would commit before the indexes
+                    tables.AUDIT_LOG.create(connection)
 
     def is_migrated(self) -> bool:
         """Return whether the schema is current; raise `StoreError` if it is newer."""
@@ -102,7 +112,7 @@ class Database:
             with closing(other.dump_rows()) as batches:
                 for table, rows in batches:
                     connection.execute(sa.insert(table), [*map(_without_nul, rows)])
-            for table in (SIGNED_DOCUMENTS, EVENTS):
+            for table in (SIGNED_DOCUMENTS, EVENTS, tables.AUDIT_LOG):
                 self.engine.reset_id_sequence(connection, table)
             _upsert(connection, METADATA_TABLE, _meta_rows(meta))
 
@@ -111,6 +121,12 @@ class Database:
         with self.engine.transaction("read") as connection:
             self.engine.begin_snapshot(connection)
             for table in tables.SQLALCHEMY_METADATA.sorted_tables:
+                if table is tables.AUDIT_LOG:  # it may be larger than the memory
+                    after = 0
+                    while page := audit_log.read_entries(connection, after):
+                        after = page[-1]["id"]
+                        yield table, page
+                    continue
                 result = connection.execute(sa.select(table)).mappings()
                 for rows in result.partitions(ROWS_PER_BATCH):
                     yield table, [dict(row) for row in rows]
@@ -121,6 +137,32 @@ class Database:
             _write_documents(connection, batch.documents)
             _write_records(connection, batch)
             _write_events(connection, batch.events)
+            audit_log.add_documents(connection, batch.documents)
+            audit_log.add_calls(connection, batch.calls)
+
+    def read_audit_log(self, after: int, deployment: str = "") -> tuple[AuditItem, ...]:
+        """Return one page of the audit entries after the ID ``after``, oldest first."""
+        with self.engine.transaction("read") as connection:
+            rows = audit_log.read_entries(connection, after, deployment)
+        return tuple(AuditItem(**{k: row[k] for k in AuditItem.__struct_fields__}) for row in rows)
+
+    def backfill_audit_log(self) -> None:
+        """Log the documents that an older release stored, before an upgrade or in between."""
+        after = 0
+        while True:
+            with self.engine.transaction("write") as connection:
+                rows = audit_log.read_unlogged_documents(connection, after)
+                audit_log.add_documents(connection, map(_document_row, rows))
+            if not rows:
+                return
+            after = rows[-1]["id"]
+
+    def age_audit_log(self, days: float) -> None:
+        """Count one hour of running time, and delete the entries that are older than ``days``."""
+        with self.engine.transaction("write") as connection:
+            hours = audit_log.read_hours(connection) + 1
+            audit_log.delete_entries(connection, math.floor(max(0, hours - days * 24)))
+            _upsert(connection, METADATA_TABLE, _meta_rows({audit_log.HOURS_META_KEY: str(hours)}))
 
     def documents(self) -> tuple[DocumentRow, ...]:
         """Return all stored documents, in the order they were accepted."""

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Self, TypeVar
 
+from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.errors import StoreError
 from edge.events.query import EventFilter
@@ -59,6 +60,15 @@ class DatabaseThread:
     ) -> tuple[Event, ...]:
         """Return the events after the ID ``after``, or the latest if it is None; oldest first."""
         return await self._run(lambda: self._store.events(after, limit, sought))
+
+    async def read_audit_log(self, after: int, deployment: str = "") -> tuple[AuditItem, ...]:
+        return await self._run(lambda: self._store.read_audit_log(after, deployment))
+
+    async def backfill_audit_log(self) -> None:
+        await self._run(self._store.backfill_audit_log)
+
+    async def age_audit_log(self, days: float) -> None:
+        await self._run(lambda: self._store.age_audit_log(days))
 
     async def delete_expired_certificates(self, before: float) -> None:
         """Delete the certificates that expired before a time."""

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from edge import documents
+from edge.api.audit import AuditItem
 from edge.api.hub import Event
 from edge.documents import Document
 from edge.names import Slot
@@ -55,6 +56,8 @@ class WriteBatch:
     reports: tuple[DeviceReportRow, ...] = ()
     events: tuple[Event, ...] = ()
     """New events for the event log. The database assigns their IDs."""
+    calls: tuple[AuditItem, ...] = ()
+    """Remote calls for the audit log. Documents are logged without being listed here."""
     meta: Mapping[str, str] = field(default_factory=dict)
     rollouts: Mapping[str, RolloutRecord] = field(default_factory=dict)
     """The progress of rollouts, by deployment name."""

@@ -83,6 +83,21 @@ EVENTS = sa.Table(
     sa.Column("code", sa.BigInteger),
     sa.Column("took", sa.Double),
 )
+AUDIT_LOG = sa.Table(
+    "audit",
+    SQLALCHEMY_METADATA,
+    sa.Column("id", ROW_ID_TYPE, primary_key=True),
+    sa.Column("key", sa.Text, nullable=False, index=True),
+    sa.Column("digest", sa.Text, nullable=False),
+    sa.Column("hour", sa.BigInteger, nullable=False, index=True),
+    sa.Column("at", sa.Double, nullable=False),
+    sa.Column("stream", sa.Text, nullable=False),
+    sa.Column("version", sa.BigInteger, nullable=False),
+    sa.Column("deployment", sa.Text, nullable=False),
+    sa.Column("operator", sa.Text, nullable=False),
+    sa.Column("envelope", sa.Text, nullable=False),
+)
+"""Added without a new schema revision, so that release 0.2.0 can still use the database."""
 METADATA_TABLE = sa.Table(
     "meta",
     SQLALCHEMY_METADATA,

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+from edge import audit
 from edge.errors import ConfigError, EdgeError, TrustError, WireError
 from edge.rate_limit import RateLimit, TokenBucket
 from edge.remote import bodies, frames, handshake, permission
@@ -53,6 +54,8 @@ class PendingCall:
     """This device's ephemeral public key, which the signed command must include as a nonce."""
     channel: RemoteCallChannel
     expires_at: float
+    audit_digest: bytes
+    """The digest of the call's entry in the hub's audit log; b"" if the client sent no record."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -99,7 +102,7 @@ class CallDispatcher:
             return
         if not self._rate.take(now):
             raise TrustError("too-many", "cannot accept the remote call: rate limit exceeded")
-        operator = handshake.decode_operator_hello(frame.content)
+        operator = handshake.decode_operator_hello(frame.content[: handshake.KEY_BYTES])
         ephemeral = EphemeralKey(os.urandom(handshake.KEY_BYTES))
         signer = self.context.agent.device.identity.sign
         content = handshake.encode_device_hello(frame.call, operator, ephemeral, signer)
@@ -110,6 +113,7 @@ class CallDispatcher:
             own_key=ephemeral.public,
             channel=RemoteCallChannel(key=ephemeral.shared_key(operator), is_device=True),
             expires_at=now + COMMAND_TIMEOUT,
+            audit_digest=frame.content[handshake.KEY_BYTES :][: audit.DIGEST_BYTES],
         )
         answer = RemoteCallFrame(call=frame.call, kind=frames.DEVICE_HELLO_FRAME, content=content)
         self.tasks.create_task(self._send(answer))
@@ -196,6 +200,7 @@ class CallDispatcher:
                 nonce=pending.own_key,
                 key=pending.operator,
             )
+            self._check_audit_record(allowed, pending.audit_digest)
             handler, call = self._authorise(allowed)
             async with run_in_background(self._enforce_access(call)):
                 await handler.serve(call, stream)
@@ -208,6 +213,18 @@ class CallDispatcher:
             )
             return RemoteCallResult(reason="defect", problem=problem)
         return RemoteCallResult()
+
+    def _check_audit_record(self, allowed: VerifiedCommand, digest: bytes) -> None:
+        """Refuse a command that its operator described to the hub as something else."""
+        if not digest:
+            return
+        agent, command = self.context.agent, allowed.command
+        summary = audit.summarise_call(command.call, command.body)
+        if all(digest != audit.call_digest(key, *summary) for key in allowed.context.signers):
+            problem = "it does not match its audit record"
+            text = f"refused {command.call[:32]} of {allowed.operators}: {problem}"
+            agent.emit_event("refused", agent.device.name, text)
+            raise TrustError("not-authorised", f"remote call rejected: {problem}")
 
     async def _enforce_access(self, call: RemoteCall) -> None:
         """Raise `TrustError` once a call's operator is removed, expires or loses the scope."""

@@ -3,10 +3,12 @@
 The tests share one lab and run in order.
 """
 
+import json
 import threading
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from itertools import groupby
 
 import pytest
 
@@ -146,6 +148,9 @@ def test_a_site_reboots_without_losing_a_request_or_data(site):
             updater.result()
     assert site.rebooted == list(NODES)
     assert client.result() == []
+    entries = [*map(json.loads, lab.edgectl("audit", "-o", "json").stdout.splitlines())]
+    reboots = [each["node"] for each in entries if each["action"] == "reboot"]
+    assert [node for node, _ in groupby(reboots)] == list(NODES)
     assert f"{home}: shop/db.1" in output
     assert f"{recorder}: shop/recorder.1 is busy" in output
     assert lab.fetch(home, "/log", DB_PORT).split() == ["start", "stop", "start"]

@@ -305,6 +305,36 @@ def test_the_way_back(mixed: Mixed):
 
 
 @pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
+def test_the_audit_log_survives_upgrades_and_a_downgrade(mixed: Mixed):
+    """The devices stay on the release, and the downgraded hub keeps the upgraded database."""
+    lab, command = mixed.lab, ("exec", "web/web.1", "--", "true")
+
+    def is_callable() -> bool:
+        return lab.edgectl(*command, code=None).returncode == 0
+
+    lab.edgectl("audit", code=1)
+    lab.edgectl("secret", "set", "sensor/token", "--from-file", "-", given="rotated")
+    mixed.upgrade(HUB_MACHINE_NAME)
+    wait(is_callable, "a call through the new hub")
+    mixed.before(*command)
+    mixed.downgrade(HUB_MACHINE_NAME)
+    wait(is_callable, "a call through the old hub")
+    mixed.before("deploy", lab.manifest("web", changed(2)), "--yes")
+    mixed.upgrade(HUB_MACHINE_NAME)
+    mixed.healthy()
+    assert mixed.secret("n1") == "rotated"
+    entries = map(json.loads, lab.edgectl("audit", "-o", "json").stdout.splitlines())
+    assert {(e["type"], e["subject"], e.get("revision")) for e in entries} >= {
+        ("verified", "deployment/web", 1),
+        ("verified", "deployment/web", 2),
+        ("verified", "secret/sensor/token", 2),
+        ("gap", "secret/sensor/token", None),
+        ("verified", "web/web.1", 0),
+        ("unverified", "", 0),
+    }
+
+
+@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
 def test_a_compose_file_is_downgraded_until_its_machines_are_upgraded(release, tmp_path):
     for name in ("conf/a", "seed/a", "run.sh"):
         (tmp_path / name).parent.mkdir(exist_ok=True)

@@ -13,7 +13,7 @@ from typing import Self
 
 from msgspec import Struct, field, structs
 
-from edge import documents, tls, trust
+from edge import audit, documents, tls, trust
 from edge.api.hub import Result
 from edge.ctl.fleet import approval, log_tails
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -259,7 +259,7 @@ class Fleet(Struct, kw_only=True):
 
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
-        return documents.sign(document, self.operator_key.signer)
+        return audit.sign_document(document, self.operator_key.signer)
 
     def submit(self, *drafts: Document) -> tuple[Result, ...]:
         """Sign documents as the operator and submit them; raise if one is invalid."""

@@ -18,6 +18,7 @@ from edge import documents, envelope, files
 from edge.api import hub as hub_api
 from edge.api.access import CertificateRow, Certificates, RevokedIntegrations
 from edge.api.alerts import Alerts
+from edge.api.audit import AuditItem, AuditPage
 from edge.api.blobs import ImageStore
 from edge.api.broker import BROKER_CHECKS_TIMEOUT, BrokerCheck, BrokerChecks
 from edge.api.bundles import ImportedReport, ReportFile, SiteExport
@@ -272,6 +273,19 @@ class HubClient:
         query = "&".join(f"{key}={quote(value, safe='')}" for key, value in params.items())
         return _decode(self._get(f"/v1/events?{query}", wait=wait), Events)
 
+    def read_audit_log(self, deployment: str = "") -> Iterator[AuditItem]:
+        """Yield the audit log of the fleet or of one deployment, oldest first."""
+        after = 0
+        for _ in range(PAGES_MAX):
+            reply = self._get_raw(f"/v1/audit?after={after}&deployment={quote(deployment)}")
+            if reply.status == HTTP_NOT_FOUND:
+                raise _too_old("the audit log")
+            if not (items := _decode(reply, AuditPage).items):
+                return
+            yield from items
+            after = items[-1].id
+        raise WireError("cannot read the audit log: the hub returns too many pages")
+
     def last_events(self) -> tuple[Event, ...]:
         """Return the most recent events, oldest first."""
         recent: tuple[Event, ...] = ()
@@ -403,9 +417,9 @@ class HubClient:
         """Close the connection; the next request reopens it."""
         self._connection.close()
 
-    def send_frames_to_device(self, node: str, frames: Iterable[bytes]) -> None:
+    def send_frames_to_device(self, node: str, frames: Iterable[bytes], audit: bytes = b"") -> None:
         """Send encrypted frames of a remote call (exec, logs…) to a device through the hub."""
-        body = msgspec.json.encode(Outbound(frames=tuple(frames)))
+        body = msgspec.json.encode(Outbound(frames=tuple(frames), audit=audit.decode()))
         path = f"/v1/nodes/{quote(node, safe='')}/calls"
         _require_ok(self._authenticated(lambda auth: self._connection.post(path, body, auth)))
 

@@ -9,6 +9,7 @@ import time
 
 import msgspec
 
+from edge import audit
 from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
@@ -32,7 +33,18 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
     member = verify_enrolment(fleet, node)
     call_id, ephemeral = (os.urandom(frames.CALL_ID_BYTES), EphemeralKey(os.urandom(KEY_BYTES)))
     transport = HubFrameTransport(node, call_id, fleet.new_hub_client(), fleet.new_hub_client())
-    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral))
+    arguments = msgspec.json.encode(body).decode()
+    action, target = audit.summarise_call(name, arguments)
+    record = audit.AuditRecord(
+        fleet=fleet.context.fleet,
+        action=action,
+        issued_at=fleet.now(),
+        target=target,
+        node=node,
+        call=call_id.hex(),
+    )
+    signed = audit.sign_record(record, fleet.operator_key.signer)
+    transport.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(ephemeral), signed)
     answer = _await_handshake(transport)
     device_key = handshake.verify_device_hello(call_id, ephemeral, answer, member.keys.sign)
     command = Command(
@@ -42,7 +54,7 @@ def open_call(fleet: Fleet, node: str, name: str, body: Value) -> DeviceStream:
         key=ephemeral.public,
         call=name,
         issued_at=fleet.now(),
-        body=msgspec.json.encode(body).decode(),
+        body=arguments,
     )
     channel = RemoteCallChannel(key=ephemeral.shared_key(device_key), is_device=False)
     transport.send(frames.ENCRYPTED_FRAME, channel.seal(fleet.sign(command)))

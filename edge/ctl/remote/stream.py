@@ -42,11 +42,11 @@ class HubFrameTransport:
         self._out, self._back = out, back
         self._after = 0
 
-    def send(self, kind: int, content: bytes) -> None:
+    def send(self, kind: int, content: bytes, audit_record: bytes = b"") -> None:
         """Send one frame."""
         frame = RemoteCallFrame(call=self.call, kind=kind, content=content)
         try:
-            self._out.send_frames_to_device(self.node, [frames.encode(frame)])
+            self._out.send_frames_to_device(self.node, [frames.encode(frame)], audit_record)
         except RequestError as error:
             raise _call_error(self.node, error) from error
 

@@ -3,10 +3,12 @@
 import asyncio
 import base64
 import json
+import sqlite3
+from contextlib import closing
 
 import pytest
 
-from edge import documents
+from edge import audit, documents
 from edge.documents import Session, schemas
 from edge.mqtt.events import MqttMessage
 from edge.remote import frames
@@ -41,9 +43,9 @@ async def ask(writer):
     signed = documents.sign(answer, OPERATOR)
     token = (await asgi.send_request(app, "POST", "/v1/sessions", signed)).json["token"]
 
-    async def send(verb, path, *sent, token=token):
+    async def send(verb, path, *sent, token=token, record=""):
         encoded = [base64.b64encode(each).decode() for each in sent]
-        body = json.dumps({"frames": encoded}).encode() if sent else b""
+        body = json.dumps({"frames": encoded, "audit": record}).encode() if sent else b""
         return await asgi.send_request(app, verb, path, body, Authorization=f"Bearer {token}")
 
     return send
@@ -115,3 +117,51 @@ async def test_rejects_invalid_requests_with_a_reason_code(ask, verb, path, sent
 
 async def test_a_call_requires_a_session(ask):
     assert reason(await ask("POST", CALLS_PATH, frame(), token="x")) == (401, "no-session")
+
+
+HELLO = CALL + bytes([frames.CLIENT_HELLO_FRAME]) + bytes(32)
+
+
+def record(signer=OPERATOR, **changes):
+    fields = {"fleet": FLEET, "action": "exec", "node": "n1", "call": CALL.hex(), **changes}
+    return audit.sign_record(audit.AuditRecord(issued_at=1.0, **fields), signer).decode()
+
+
+async def logged_calls(ask):
+    items = (await ask("GET", "/v1/audit")).json["items"]
+    return [(e["operator"], e["envelope"]) for e in items if e["stream"] == "call/n1"]
+
+
+@pytest.mark.parametrize(
+    ("action", "is_current", "is_logged"),
+    [("exec", True, True), ("log", True, False), ("log", False, True)],
+)
+async def test_logs_a_call_unless_the_device_checks_that_it_only_reads(
+    writer, ask, action, is_current, is_logged
+):
+    offline_hub.report(writer, N1, seq=2, schemas=CURRENT_SCHEMAS if is_current else ("10",))
+    await ask("POST", CALLS_PATH, HELLO, record=record(action=action))
+    digest = audit.call_digest(OPERATOR.public, action, "") if is_current else b""
+    assert writer.calls.to_devices.get_nowait().frame == HELLO + digest
+    assert await logged_calls(ask) == [(OPERATOR.public, record(action=action))] * is_logged
+
+
+async def test_a_call_without_a_record_gets_an_unsigned_entry(ask):
+    await ask("POST", CALLS_PATH, HELLO)
+    assert await logged_calls(ask) == [(OPERATOR.public, "")]
+
+
+async def test_rejects_a_record_that_is_not_the_callers_for_this_call(writer, ask):
+    changes = {"node": "n2", "call": "00", "fleet": "x", "action": "secret", "target": "\0"}
+    for bad in ("?", record(N1.sign), *(record(**{k: v}) for k, v in changes.items())):
+        assert reason(await ask("POST", CALLS_PATH, HELLO, record=bad)) == (400, "malformed")
+    assert (await ask("POST", CALLS_PATH, HELLO + bytes(32), record=record())).status == 400
+    assert writer.calls.to_devices.empty()
+    assert await logged_calls(ask) == []
+
+
+async def test_a_call_that_cannot_be_logged_is_not_forwarded(writer, ask, tmp_path):
+    with closing(sqlite3.connect(tmp_path / "hub.db")) as raw:
+        raw.execute("DROP TABLE audit")
+    assert reason(await ask("POST", CALLS_PATH, HELLO, record=record())) == (503, "not-stored")
+    assert writer.calls.to_devices.empty()

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
-from edge import documents
+from edge import audit, documents
 from edge.documents import Command
 from edge.remote import frames, handshake
 from edge.remote.bodies import RestartRequest
@@ -110,8 +110,9 @@ class Caller:
         assert frame.call == self.call
         return frame
 
-    async def shake_hands(self):
-        self.send(frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(self.ephemeral))
+    async def shake_hands(self, audit_digest=b""):
+        hello = handshake.encode_operator_hello(self.ephemeral)
+        self.send(frames.CLIENT_HELLO_FRAME, hello + audit_digest)
         content = (await self.receive()).content
         sign = self.target.keys.public.sign
         self.device_key = handshake.verify_device_hello(self.call, self.ephemeral, content, sign)
@@ -325,3 +326,25 @@ async def test_handshakes_are_rate_limited(target, dispatcher):
             frames.CLIENT_HELLO_FRAME, handshake.encode_operator_hello(EphemeralKey(os.urandom(32)))
         )
     assert target.agent.intake.refusals["call: too-many"] == 2 * MAX_PENDING_HANDSHAKES
+
+
+@pytest.mark.parametrize(
+    ("signer", "logged", "reason"),
+    [
+        (a.OPERATOR, ("restart", SLOT), ""),
+        (a.OPERATOR, ("log", SLOT), "not-authorised"),
+        (a.OPERATOR, ("restart", "db/db.1"), "not-authorised"),
+        (a.STRANGER, ("restart", SLOT), "not-authorised"),
+    ],
+)
+async def test_runs_only_the_command_that_the_hub_logged(
+    target, dispatcher, signer, logged, reason
+):
+    caller = Caller(target, dispatcher)
+    await caller.shake_hands(audit.call_digest(signer.public, *logged))
+    caller.send_command()
+    if not reason:
+        await until(lambda: target.stops)
+        mark_restarted(target)
+    assert (await caller.wait_for_end()).reason == reason
+    assert bool(target.stops) == (not reason)

@@ -1,0 +1,134 @@
+"""Audit records: signed summaries of what the hub must not read or keep.
+
+The audit log consists of signed documents, with two exceptions. A remote call's command is
+encrypted, and a sealed secret must disappear when it is rotated. For these the operator also signs
+a record, which has no arguments and no value. A record is not a document and authorises nothing.
+"""
+
+import hashlib
+
+import msgspec
+from msgspec.structs import replace
+
+from edge import documents, envelope
+from edge.documents import Document, Secret
+from edge.errors import WireError
+from edge.model import Value
+from edge.names import Counter, Name, Seconds, Short, is_name
+from edge.sealing import Signer
+
+RECORD_TYPE = f"{envelope.TYPE_PREFIX}audit-record.v1+json"
+DIGEST_BYTES = 32
+SECRET_ACTION = "secret"  # noqa: S105 - a name
+READ_ONLY_CALLS = frozenset(
+    {"describe", "journal", "log", "logs", "reach", "reboot-status", "volumes"}
+)
+"""Calls that read only logs or status. One command may send them to thousands of devices."""
+DEPLOYMENT_STREAMS = frozenset({"deployment", "control", "secret"})
+
+
+class AuditRecord(Value, frozen=True):
+    """An operator's statement that they made a remote call or sealed a secret."""
+
+    fleet: Name
+    action: Short
+    """The name of the call, or `SECRET_ACTION`."""
+    issued_at: Seconds
+    target: Short = ""
+    """A replica, volume or secret, as ``DEPLOYMENT/NAME``; "" for a whole device."""
+    node: Short = ""
+    call: Short = ""
+    """The call's ID in hex."""
+    version: Counter = 0
+    """The secret's version."""
+
+    @property
+    def deployment(self) -> str:
+        return _deployment_prefix(self.target)
+
+
+class _CallTarget(msgspec.Struct, frozen=True):
+    """The only fields of a call's body that a record reveals."""
+
+    slot: str = ""
+    deployment: str = ""
+    volume: str = ""
+    has_started: bool = False
+
+
+def sign_record(record: AuditRecord, signer: Signer) -> bytes:
+    return envelope.sign(RECORD_TYPE, msgspec.json.encode(record), [signer])
+
+
+def parse_record(payload_type: str, body: bytes) -> AuditRecord:
+    """Parse a payload whose signature was verified; raise `WireError` if it is no record."""
+    if payload_type != RECORD_TYPE:
+        raise WireError("cannot read an audit record: the payload has another type")
+    try:
+        return msgspec.json.decode(body, type=AuditRecord)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise WireError(f"cannot read an audit record: {envelope.excerpt(error)}") from error
+
+
+def summarise_call(name: str, body: str) -> tuple[str, str]:
+    """Return the action and the target for the record of a remote call."""
+    try:
+        target = msgspec.json.decode(body or "{}", type=_CallTarget)
+    except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
+        raise WireError(f"cannot read the remote call's request: {error}") from error
+    action = "reboot-status" if name == "reboot" and target.has_started else name
+    return action, f"{target.deployment}/{target.volume}" if target.volume else target.slot
+
+
+def call_digest(operator_key: str, action: str, target: str) -> bytes:
+    """Return the digest by which a device checks that a command is the one that the hub logged."""
+    return hashlib.sha256(msgspec.json.encode((operator_key, action, target))).digest()
+
+
+def summarise_secret(secret: Secret) -> AuditRecord:
+    """Return a secret's record, which is the same for all copies that were sealed together."""
+    return AuditRecord(
+        fleet=secret.fleet,
+        action=SECRET_ACTION,
+        issued_at=float(secret.issued_at),
+        target=secret.name,
+        version=secret.version,
+    )
+
+
+def sign_document(document: Document, signer: Signer) -> bytes:
+    """Sign a document. The envelope of a secret also gets the signature of its record.
+
+    Every release ignores a signature that does not match the payload. So the record needs no
+    request of its own, and a restored hub recovers it from devices together with the secret.
+    """
+    data = documents.sign(document, signer)
+    if not isinstance(document, Secret):
+        return data
+    sealed = envelope.decode(data)
+    record = envelope.decode(sign_record(summarise_secret(document), signer))
+    return envelope.encode(replace(sealed, signatures=sealed.signatures + record.signatures))
+
+
+def extract_secret_record(secret: Secret, sealed: envelope.Envelope) -> bytes:
+    """Return the record that a secret's signer added to its envelope, or b""."""
+    body, signers = msgspec.json.encode(summarise_secret(secret)), envelope.signers(sealed)
+    record = envelope.decode(envelope.sign(RECORD_TYPE, body, ()))
+    valid = tuple(
+        signature
+        for signature in sealed.signatures
+        if envelope.signers(replace(record, signatures=(signature,))) & signers
+    )
+    record = replace(record, signatures=valid)
+    return envelope.encode(record) if valid and envelope.signers(record) == signers else b""
+
+
+def stream_deployment(stream: str) -> str:
+    """Return the deployment that a document belongs to, given the document's name; "" for none."""
+    kind, _, name = stream.partition("/")
+    return _deployment_prefix(name) if kind in DEPLOYMENT_STREAMS else ""
+
+
+def _deployment_prefix(path: str) -> str:
+    name = path.partition("/")[0]
+    return name if is_name(name) else ""  # a registry login is a secret of no deployment

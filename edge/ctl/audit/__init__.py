@@ -1,0 +1,1 @@
+"""Verifies and filters the audit log that the hub serves."""

@@ -1,0 +1,55 @@
+"""Summarises a signed document in one line. A kind without a summary is listed all the same."""
+
+from collections.abc import Iterator, Sequence
+
+from edge import documents
+from edge.ctl.output import tables
+from edge.documents import Document, Trust, compatible
+from edge.text_utils import join_truncated, pluralise
+
+
+def describe_document(document: Document, chain: Sequence[Trust]) -> str:
+    parts = (
+        *(_key_changes(document, chain) if isinstance(document, Trust) else _summarise(document)),
+        "copy for Tutti 0.2.0" if compatible.is_copy(document) else "",
+        getattr(document, "note", ""),
+    )
+    return "; ".join(filter(None, parts))
+
+
+def _summarise(document: Document) -> Iterator[str]:
+    match document:
+        case documents.Deployment():
+            images = (each.image for each in document.workloads)
+            names = (f"{e.reference}:{e.tag}" if e.tag else e.reference for e in images)
+            yield join_truncated(dict.fromkeys(names))
+        case documents.Tombstone():
+            yield "deleted"
+        case documents.Control() | documents.Upgrade():
+            yield f"{document.action} revision {document.target}"
+        case documents.Node():
+            yield f"{document.scheduling} at site {document.site}"
+            yield tables.format_labels(document.labels)
+        case documents.Voucher():
+            yield f"join token for {pluralise(document.uses, 'device')} at site {document.site}"
+        case documents.Revocation():
+            yield f"revoked so far: {join_truncated((*document.devices, *document.vouchers))}"
+        case documents.Maintenance():
+            yield f"until {tables.format_time(document.until)}"
+        case documents.Integration():
+            yield "enabled" if document.is_on else "disabled"
+
+
+def _key_changes(trust: Trust, chain: Sequence[Trust]) -> Iterator[str]:
+    previous = next((each for each in reversed(chain) if each.version < trust.version), None)
+    before = {each.name: each for each in previous.operators} if previous else {}
+    after = {each.name: each for each in trust.operators}
+    for name in sorted(before | after):
+        if name not in after:
+            yield f"removed operator {name}"
+        elif before.get(name) != after[name]:
+            yield f"{'changed' if name in before else 'added'} operator {name}"
+    if previous and previous.hubs != trust.hubs:
+        yield f"hub {join_truncated(each.url for each in trust.hubs)}"
+    if previous and previous.root != trust.root:
+        yield "changed the root keys"

@@ -1,0 +1,45 @@
+"""The API route that serves the audit log, and the loop that maintains the log."""
+
+import asyncio
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from starlette.requests import Request
+from starlette.responses import Response
+
+from edge.api.audit import AuditPage
+from edge.errors import StoreError
+from edge.names import is_name
+from edge.units import HOUR
+from hub.api import requests
+from hub.store.database_thread import DatabaseThread
+
+
+@dataclass(frozen=True, slots=True)
+class AuditRoutes:
+    """Serves the audit log from the database."""
+
+    database: DatabaseThread
+
+    async def list(self, request: Request) -> Response:
+        """Return one page of the audit log."""
+        after = requests.get_int_query_param(request, "after", 0)
+        deployment = requests.get_query_param(request, "deployment")
+        if deployment and not is_name(deployment):
+            raise requests.malformed_request_error(f"{deployment[:63]!r} is not a deployment name")
+        items = await self.database.read_audit_log(after, deployment)
+        return requests.as_json(AuditPage(items=items))
+
+    async def maintain(self, days: float, log: Callable[[str], None]) -> None:
+        """Log the documents that an older release stored, then expire entries once an hour."""
+        is_complete = False
+        while True:
+            try:
+                if is_complete:
+                    await self.database.age_audit_log(days)
+                else:
+                    await self.database.backfill_audit_log()
+                    is_complete = True
+            except StoreError as error:
+                log(f"cannot maintain the audit log: {error}")
+            await asyncio.sleep(HOUR)
