@@ -1,4 +1,4 @@
-"""SQLAlchemy definitions of the hub's tables, which the migrations create."""
+"""SQLAlchemy definitions of the hub's tables, which the migrations create, except `AUDIT_LOG`."""
 
 import sqlalchemy as sa
 

@@ -101,4 +101,3 @@ def test_withheld_and_damaged_entries_are_shown(lab):
     entries = audit(lab, code=1)
     assert entries[0]["type"] == "invalid"
     assert len(lab.edgectl("audit", code=1).stdout.splitlines()) == 1 + len(entries)
-    print(lab.edgectl("audit", code=1).stdout)

@@ -307,10 +307,12 @@ def test_the_way_back(mixed: Mixed):
 @pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
 def test_the_audit_log_survives_upgrades_and_a_downgrade(mixed: Mixed):
     """The devices stay on the release, and the downgraded hub keeps the upgraded database."""
-    lab, command = mixed.lab, ("exec", "web/web.1", "--", "true")
+    lab, command = mixed.lab, ("exec", "web/web.1", "--", "sh", "-c", ":")
 
     def is_callable() -> bool:
-        return lab.edgectl(*command, code=None).returncode == 0
+        done = lab.edgectl(*command, code=None)
+        assert done.returncode not in {1, 4, 126, 127}, done.stderr
+        return done.returncode == 0
 
     lab.edgectl("audit", code=1)
     lab.edgectl("secret", "set", "sensor/token", "--from-file", "-", given="rotated")
