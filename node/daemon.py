@@ -38,6 +38,7 @@ from node.desired.report import build_report
 from node.desired.volume_inventory import VolumeInventory
 from node.desired.wakeup import Wakeup
 from node.device import devfs, facts, journal, nft, systemd
+from node.device.cdi_watcher import CdiWatcher
 from node.device.device import Device
 from node.device.wallclock import ClockJumpDetector
 from node.failover.loop import FailoverLoop
@@ -135,6 +136,7 @@ class _Daemon:
         private = private_folders.private_folders_from_settings(settings)
         self.agent.intake.local_check = private.check_deployment_mounts
         self.runtime = PodmanRuntime(settings.podman, self.host, private, device.decrypt_secrets)
+        self.cdi = CdiWatcher(self.runtime.info)
         self.volumes = VolumeInventory(settings.state, self._list_volumes, self._reset_init_jobs)
         self.network = NetworkManager(self.agent, self.runtime, self.wakeup.traffic)
         self.network.dns.on_lan_status = self.report_due.set
@@ -317,6 +319,7 @@ class _Daemon:
         loop.add_signal_handler(signal.SIGUSR2, self._handle_local_request)
         await self.runtime.preload_client_library()  # or the first deploy would wait for imports
         await self.network.create_nftables_table(self.settings.hooks)
+        await self._check_cdi()  # before the first report, which would withdraw the names
         await self._check_firewall()
         if "pids" in self.host.unlimited:
             text = "cannot enforce process limits: the kernel has no pids cgroup controller"
@@ -529,6 +532,7 @@ class _Daemon:
             current = facts.collect_facts(self.image_folder, self.reconciler.published_host_ports)
             before = self.agent.facts
             current = structs.replace(current, trouble=before.trouble, firewall=before.firewall)
+            current = self.cdi.add_to_facts(current)
             self.agent.facts = facts.ignore_small_free_disk_change(before, current)
 
     def _report_facts(self) -> None:
@@ -581,6 +585,7 @@ class _Daemon:
             elapsed = seconds_since_boot() % HOUSEKEEPING_INTERVAL
             await asyncio.sleep(HOUSEKEEPING_INTERVAL - elapsed)
             self._check_hotplug()
+            await self._check_cdi()
             self.runtime.logs.rotate()
             self.agent.handle_clock_jump()
             self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)
@@ -597,6 +602,16 @@ class _Daemon:
         if self.hotplug.has_changed():
             self.report_due.set()
             self.wakeup.request_container_refresh()
+
+    async def _check_cdi(self) -> None:
+        """Report changed CDI names, and emit an event for each newly unusable spec."""
+        known = self.cdi.problems
+        if await self.cdi.refresh(seconds_since_boot()):
+            self.agent.facts = self.cdi.add_to_facts(self.agent.facts)
+            self.report_due.set()
+            for problem in self.cdi.problems:
+                if problem not in known:
+                    self.agent.emit_event("weak", "cdi", problem)
 
     def _build_overlay(self) -> OverlayNetwork:
         """Return the component that handles traffic to and from other devices."""

@@ -105,6 +105,8 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
         tuple[DataStatusRow, ...] | None,
         doc("replicated and moving volumes; null if the device is too old to move any"),
     ] = None
+    cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
+    cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

@@ -249,6 +249,15 @@ def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("devices", text, f"on {row.name}: {command}")
 
 
+def _cdi_specs(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report the CDI spec files that Podman cannot use."""
+    members = (row for row in fleet.nodes if row.state != "revoked")
+    problems = ((row.name, each) for row in members for each in row.cdi_problems)
+    for name, text in islice(problems, MAX_LISTED):
+        problem, _, remedy = text.rpartition("; ")
+        yield warning_finding("devices", f"{name}: {problem}", f"on {name}: {remedy}")
+
+
 def _site_dns(fleet: DoctorInput) -> Iterator[Finding]:
     for site in sorted(fleet.dns_sites):
         yield from islice(dns_status.check_site_dns(fleet.nodes, site), MAX_LISTED)
@@ -587,6 +596,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _nodes,
     _not_ready,
     _firewalls,
+    _cdi_specs,
     _site_dns,
     _disks,
     _sites,

@@ -43,6 +43,7 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
     text: str = ""
     called: str = ""
     """The feature's name in messages, copied from its `Since` marker."""
+    old_prefix: str = ""
 
     @property
     def name(self) -> str:
@@ -57,6 +58,8 @@ class SchemaFeature(Struct, frozen=True, cache_hash=True):
         value = getattr(part, self.field)
         if self.length:
             return len(value) > self.length
+        if self.old_prefix:
+            return not all(each.startswith(self.old_prefix) for each in value)
         if self.text:
             value = value.values() if isinstance(value, dict) else value
             texts = (value,) if isinstance(value, str) else value

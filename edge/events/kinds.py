@@ -162,7 +162,7 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     "upgrading": EventKind("device", "A device is switching to another release."),
     "weak": EventKind(
         "device",
-        "A protection or network feature, such as process limits, is unavailable on the device.",
+        "A feature, such as process limits or a CDI spec, is unavailable on the device.",
     ),
     "went back": EventKind("device", "A replica rolled back to an older revision."),
     "yielded": EventKind(

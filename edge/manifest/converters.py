@@ -10,7 +10,7 @@ from edge import names
 from edge.manifest import scalars
 from edge.manifest.scalars import invalid_value_error, quote_value
 from edge.model import Port, Serve, Tmpfs, Volume
-from edge.placement import device_files, slot_kinds
+from edge.placement import cdi, device_files, slot_kinds
 
 PORT_MAX = 65535
 HOST_NAME_MAX = 64  # Linux's own limit
@@ -300,8 +300,13 @@ def parse_command_argument(value: object) -> str:
 
 
 def parse_device_file_path(value: object) -> str:
-    """Return a device mapping in the canonical form of `edge.placement.device_files`."""
+    """Return a CDI name, or a device mapping in the canonical form of `device_files`."""
     text = scalars.parse_text(value)
+    if cdi.is_name(text):
+        return text
+    if not text.startswith("/"):
+        advice = 'write a path such as "/dev/video0", or a CDI name such as "nvidia.com/gpu=all"'
+        raise invalid_value_error(text, advice)
     mapping = device_files.parse_mapping(text)
     for device_path in (mapping.source, mapping.inside):
         if not re.fullmatch(_DEVICE, parse_path(device_path)):

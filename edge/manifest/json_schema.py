@@ -187,7 +187,7 @@ def _storage_keys() -> dict[str, tuple[Schema, str]]:
         "replicate": (_replicate(), "Keep copies of the volumes on other devices of the site."),
         "tmpfs": (_list(TEXT), 'In-memory folders: "/run", "/cache:size=64MiB".'),
         "shm_size": (SIZE, 'The size of /dev/shm. Default: "64MB".'),
-        "devices": (_list(TEXT), 'Hardware to pass to the container, such as "/dev/video0".'),
+        "devices": (_list(TEXT), 'Hardware to pass in: "/dev/video0", "nvidia.com/gpu=all".'),
         "files": (_map(TEXT), "Configuration files, as path in the container = local file."),
         "seeds": (_map(TEXT), "What new volumes start with, as volume name = local folder."),
         "mounts": (_map(TEXT), "Read-only files and folders, as container path = local path."),

@@ -70,7 +70,7 @@ WORKLOAD_KEYS = {
     "expose": "write `serves`",
     "extra_hosts": "write `hosts`",
     "ingress": 'write publish = "site"',
-    "gpus": "list the device files in `devices`",
+    "gpus": 'list a CDI name such as "nvidia.com/gpu=all" in `devices`',
     "group_add": "write `groups`",
     "healthcheck": "write `health`",
     "links": "workloads of a deployment call each other by name; write `serves`",

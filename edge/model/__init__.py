@@ -348,8 +348,10 @@ class Workload(Value, frozen=True):
     network: Network = "bridge"
     ports: Annotated[tuple[Port, ...], Meta(max_length=128)] = ()
     volumes: Annotated[tuple[Volume, ...], Meta(max_length=64)] = ()
-    devices: Annotated[Words, Since(3, text=":/")] = ()
-    """Device files passed through to the container, such as ``/dev/video0``."""
+    devices: Annotated[
+        Words, Since(3, text=":/"), Since(11, old_prefix="/", called="CDI name")
+    ] = ()
+    """Device files and CDI names for the container: ``/dev/video0``, ``nvidia.com/gpu=all``."""
     secrets: Annotated[dict[Name, Text], Meta(max_length=64), Since(8, text="$")] = {}
     """Secret name → the file (``/run/secrets/token``) or environment variable
     (``$TOKEN``) that provides it in the container, or a file of a seed (``config:passwd``)."""
@@ -574,7 +576,7 @@ class Facts(Value, frozen=True):
     """The manufacturer's serial number; "" if there is no meaningful one."""
     cameras: Counter = 0
     devices: Words = ()
-    """The commonly used device files in /dev that exist on this machine, such as ``video0``."""
+    """The machine's commonly used device files in /dev, and its CDI names (`placement.cdi`)."""
     ports: Annotated[tuple[Port, ...], Meta(max_length=1024)] = ()
     """Host ports that something other than Tutti already listens on."""
     device_marks: Annotated[Text, Since(3)] = ""
@@ -585,6 +587,8 @@ class Facts(Value, frozen=True):
     """Why the device cannot run containers, with a remedy; "" if it can."""
     firewall: Annotated[Short, Since(6)] = ""
     """The firewall that blocks containers here (`edge.services.firewalls`), or ""."""
+    cdi_problems: Annotated[Words, Since(11)] = ()
+    """Why some CDI spec files are unusable, each with a remedy."""
 
 
 class Held(Value, frozen=True):

@@ -31,3 +31,5 @@ class Since(msgspec.Struct, frozen=True, gc=False):
     """A substring that identifies the field's new values; older values never contain it."""
     called: str = ""
     """The name to show in messages, if it differs from the field name."""
+    old_prefix: str = ""
+    """The prefix of all older items of a list; an item without it is new."""

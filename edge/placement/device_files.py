@@ -16,6 +16,8 @@ from collections.abc import Collection, Iterable
 
 import msgspec
 
+from edge.placement import cdi
+
 COMMON_DEVICE_PATTERN = re.compile(
     r"/dev/(video[0-9]+|tty(USB|ACM|AMA)[0-9]+|i2c-[0-9]+|spidev[0-9.]+"
     r"|gpiochip[0-9]+|(dri/)?renderD[0-9]+|(snd/)?pcm[0-9A-Za-z]+|kvm)"
@@ -74,6 +76,8 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
     ``listed`` holds the /dev names that the machine reports in full, and ``hashes`` the hashes of
     the rest.
     """
+    if cdi.is_name(entry):
+        return cdi.missing_reason(entry, listed, ())
     name = parse_mapping(entry).source
     if name in listed or ALWAYS_PRESENT_DEVICE_PATTERN.fullmatch(name) or hashes == TOO_MANY_HASHES:
         return None
@@ -86,7 +90,7 @@ def reason(entry: str, listed: Collection[str], hashes: str) -> str | None:
 def available_device_paths(
     entries: Iterable[str], listed: Collection[str], hashes: str
 ) -> tuple[str, ...]:
-    """Return the sorted host paths of the requested device files that a machine has."""
+    """Return the requested host paths and CDI names that a machine has, sorted."""
     names = {parse_mapping(each).source for each in entries if not reason(each, listed, hashes)}
     return tuple(sorted(names))
 

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from edge.documents import schemas
 from edge.model import Image, Resources, Workload
 from edge.names import Slot
-from edge.placement import device_files, platforms, ports, slot_kinds, substitution
+from edge.placement import cdi, device_files, platforms, ports, slot_kinds, substitution
 from edge.placement.views import Load, NodeView, free_memory
 from edge.units import GIB, MIB
 
@@ -193,6 +193,13 @@ def _has_limits(ask: Ask, node: NodeView, _load: Load) -> str | None:
     return next((UNSUPPORTED_LIMIT_MESSAGES[each] for each in lacking), None)
 
 
+def _has_cdi_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    for name in ask.workload.devices:
+        if cdi.is_name(name) and (why := cdi.missing_reason(name, node.devices, node.cdi_problems)):
+            return why if node.is_known else "has not reported its CDI devices yet"
+    return None
+
+
 def _has_devices(ask: Ask, node: NodeView, _load: Load) -> str | None:
     if not node.is_known:
         return None
@@ -258,6 +265,7 @@ _FILTERS: tuple[_Filter, ...] = (
     _runs_image,
     _has_cpus,
     _has_limits,
+    _has_cdi_devices,
     _has_devices,
     _holds_secrets,
     _has_ports,

@@ -49,8 +49,10 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Total memory in bytes."""
     cpus: int = 0
     devices: tuple[str, ...] = ()
+    """The device's commonly used files in /dev, and its CDI names."""
     device_marks: str = ""
     """Short hashes of the device's less common /dev file names (`edge.model.Facts`)."""
+    cdi_problems: tuple[str, ...] = ()
     unlimited: tuple[str, ...] = ()
     trouble: str = ""
     ports: tuple[Port, ...] = ()

@@ -32,7 +32,7 @@ from edge.documents import compatible, schemas
 from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
-from edge.placement import Placement, Unmatched, Unplaced
+from edge.placement import Placement, Unmatched, Unplaced, cdi
 from edge.text_utils import join_truncated
 from edge.upgrades.states import UpgradeState
 from hub.api import takeover_reasons
@@ -100,6 +100,8 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         last_seen=device.last_seen,
         facts=_facts(facts) if facts else None,
         device_marks=facts.device_marks if facts else "",
+        cdi_devices=cdi.select_names(facts.devices) if facts else (),
+        cdi_problems=facts.cdi_problems if facts else (),
         unlimited=facts.unlimited if facts else (),
         trouble=facts.trouble if facts else "",
         firewall=facts.firewall if facts else "",
@@ -157,7 +159,9 @@ def mesh_connectivity_rows(view: FleetView, site: str = "") -> tuple[NeighbourRo
 
 def _facts(facts: Facts) -> FactsRow:
     """Return a device's system information, with only the fields that any `edgectl` accepts."""
-    return FactsRow(**{name: getattr(facts, name) for name in LEGACY_DEVICE_INFO_FIELDS})
+    fields = {name: getattr(facts, name) for name in LEGACY_DEVICE_INFO_FIELDS}
+    fields["devices"] = tuple(each for each in facts.devices if not cdi.is_name(each))
+    return FactsRow(**fields)
 
 
 def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...]:

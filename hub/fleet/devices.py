@@ -280,6 +280,7 @@ def to_scheduler_node(
         cpus=facts.cpus,
         devices=facts.devices,
         device_marks=facts.device_marks,
+        cdi_problems=facts.cdi_problems,
         unlimited=facts.unlimited,
         trouble=facts.trouble,
         ports=facts.ports,

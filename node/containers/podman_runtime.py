@@ -227,6 +227,9 @@ class PodmanRuntime:
         except RuntimeFailure as error:
             if await run_in_thread(self._can_never_start, container, str(error)):
                 await self.remove(container)
+            if "CDI devices" in str(error):  # Podman does not report the cause
+                advice = "check the device's CDI specs with `edgectl describe node`"
+                raise RuntimeFailure(f"{error}; {advice}") from error
             raise
 
     async def stop(self, container: str, *, is_immediate: bool) -> None:

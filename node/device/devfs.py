@@ -11,7 +11,7 @@ from pathlib import Path
 
 from edge.errors import ConfigError
 from edge.model import Workload
-from edge.placement import device_files
+from edge.placement import cdi, device_files
 from edge.placement.device_files import ALWAYS_PRESENT_DEVICE_PATTERN
 from edge.virtual_machines import KVM_DEVICE
 from node.device import passthrough
@@ -74,12 +74,13 @@ def resolve_workload_devices(workload: Workload) -> dict[str, ResolvedDevice | N
 
 
 def resolve_devices(entries: Iterable[str]) -> dict[str, ResolvedDevice | None]:
-    """Resolve each entry of `edge.model.Workload.devices` to its device nodes.
+    """Resolve each path in `edge.model.Workload.devices` to its device nodes.
 
     Raises `ConfigError` for a path that cannot be passed to a container.
     """
     root = host_dev_folder()
-    return {e: resolve_device(device_files.parse_mapping(e).source, root) for e in entries}
+    paths = (each for each in entries if not cdi.is_name(each))
+    return {e: resolve_device(device_files.parse_mapping(e).source, root) for e in paths}
 
 
 def device_numbers_changed(label: str) -> bool:

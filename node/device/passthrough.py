@@ -11,7 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from edge.placement import device_files
+from edge.placement import cdi, device_files
 from edge.placement.device_files import DeviceMapping
 
 
@@ -47,6 +47,10 @@ def build_podman_device_fields(entries: Iterable[str], resolved: ResolvedDevices
     fields: dict[str, Any] = {"devices": [], "mounts": [], "device_cgroup_rule": []}
     groups: set[int] = set()
     for entry in entries:
+        if cdi.is_name(entry):  # Podman resolves it at every start
+            fields["devices"].append({"path": entry})
+            fields["selinux_opts"] = ["disable"]  # a spec mounts the host's driver libraries
+            continue
         requested, device = device_files.parse_mapping(entry), resolved.get(entry)
         groups |= {node.group for node in device.nodes} if device else set()
         if device and (device.is_folder or ":" in device.path + requested.inside):

@@ -44,7 +44,7 @@ cover() {  # a folder in memory lies over $1, with all that it has but the names
 }
 mkdir -p /run/tutti
 cover /dev "serial dri video0 ttyACM7"
-cover /run "udev netns"
+cover /run "udev netns cdi"
 cover /srv recordings
 mkdir /run/udev /srv/recordings
 echo ready

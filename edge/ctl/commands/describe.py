@@ -100,6 +100,8 @@ def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
         ("address", row.address),
         ("last seen", seen),
         ("hardware", tables.format_hardware(row)),
+        ("CDI devices", ", ".join(row.cdi_devices)),
+        *(("CDI problem", each) for each in row.cdi_problems),
         ("edge-node", row.version),
         ("system", row.upgrade.system if row.upgrade else ""),
         ("release", row.upgrade.release if row.upgrade else ""),

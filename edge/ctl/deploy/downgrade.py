@@ -16,7 +16,7 @@ from edge.ctl.deploy import mount_downgrade
 from edge.documents import schemas
 from edge.errors import ConfigError
 from edge.model import Workload
-from edge.placement import NodeView
+from edge.placement import NodeView, cdi
 from edge.text_utils import join_truncated
 
 COMPOSE_SCHEMA = 11
@@ -159,6 +159,8 @@ def outdated_devices(
 
 
 def _is_eligible(workload: Workload, node: NodeView) -> bool:
+    if any(name not in node.devices for name in cdi.select_names(workload.devices)):
+        return False
     return placement.eligible(workload, site=node.site, labels=node.labels) is None
 
 

@@ -84,7 +84,7 @@ DEPLOYMENT_FIELDS = _fields(
 NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
-    features former_slots""",
+    features former_slots cdi_devices""",
     volumes=_fields("deployment volume slot from_image replaced seed"),
     data=_fields(
         "slots role is_behind move target request hand_to term",
@@ -95,6 +95,7 @@ NODE_FIELDS = _fields(
     revisions=PLAIN_MAPPING,
     held=PLAIN_MAPPING,
     alarm=FREE_TEXT,
+    cdi_problems=FREE_TEXT,
     reason=FREE_TEXT,
     trouble=FREE_TEXT,
     facts=_fields(
@@ -102,6 +103,7 @@ NODE_FIELDS = _fields(
         device_marks unlimited firewall""",
         ports=PORT_FIELDS,
         trouble=FREE_TEXT,
+        cdi_problems=FREE_TEXT,
     ),
 )
 REPLICA_FIELDS = _fields(

@@ -166,6 +166,9 @@ def _facts(row: NodeRow, device: DeviceSummary, clock: TimeFormatter) -> Iterato
     """Yield the device's properties as label and value."""
     if row.facts:
         yield from _hardware(row.facts)
+    if row.cdi_devices:
+        yield "CDI devices", ", ".join(row.cdi_devices)
+    yield from (("CDI problem", each) for each in row.cdi_problems)
     if row.address:
         yield "Address", row.address
     labels = [f"{k}={v}" for k, v in row.labels.items() if not k.startswith("fact.")]

@@ -58,7 +58,7 @@ def unplaced(deployment: Deployment) -> dict[str, object]:
 def test_newer_facts_are_kept_outside_the_facts_object() -> None:
     """The first release's edgectl rejects unknown fields inside ``facts``."""
     new = {"device_marks": "x", "unlimited": ("memory",), "trouble": "no podman"}
-    new |= {"firewall": "ufw"}
+    new |= {"firewall": "ufw", "cdi_problems": ("too new",)}
     reports = {N1.id: received_report(N1, facts=builders.facts(**new))}
     by_name = devices.device_statuses(
         ledger_of(enrolled(N1, N2)), devices.LivenessData(reports=reports), NOW

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from edge import documents, model
+from edge import documents, model, placement
 from edge.documents import Assignment, Plan, SiteMember, schemas
 from edge.model import MIB
 from edge.names import NodeName
@@ -14,7 +14,8 @@ from hub.fleet.devices import DeviceStatus
 from hub.placement import site_plans
 from hub.placement.moves import DeploymentsToSchedule
 from hub.placement.site_plans import FailoverPlanInput, FailoverPlanUpdate
-from tests.support import builders
+from node.desired import site_config
+from tests.support import builders, cdi
 from tests.support.builders import Device, enrolled, ledger_of, place
 from tests.support.fleets import received_report, statuses_of
 
@@ -143,6 +144,19 @@ def test_plan_lists_the_devices_ports_and_secrets_that_slots_need() -> None:
     assert facts_of(plan, "n1").devices == ("/dev/video0",)
     assert facts_of(plan, "n1").ports == (builders.port(80, 80),)
     assert [each.sealed for each in plan.members] == [("web/token",), (), ()]
+
+
+def test_only_devices_with_the_cdi_name_can_take_over() -> None:
+    web = builders.workload(failover="available", devices=(cdi.ALL,))
+    report = received_report(N1, facts=builders.facts(devices=(cdi.ALL, f"{cdi.KIND}=0")))
+    deployments = {"web": builders.deployment(workloads=(web,))}
+    inputs = plan_input(ON_N1, statuses=with_n1(latest=report), deployments=deployments)
+    plan = only(site_plans.build_failover_plans(inputs))
+    assert facts_of(plan, "n1").devices == (cdi.ALL,)
+    views = site_config.devices_for_placement(ledger_of(enrolled(*DEVICES)), plan).values()
+    ask = placement.Ask(deployment="web", workload=web)
+    can_run = {view.name: not placement.reason(ask, view, placement.Load()) for view in views}
+    assert can_run == {"n1": True, "n2": False, "n3": False}
 
 
 def test_unenforced_memory_limit_is_listed_as_zero_memory() -> None:
