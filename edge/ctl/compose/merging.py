@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from edge.ctl.compose.document.nodes import ListNode, MapNode, ScalarNode, YamlCursor, YamlNode
 from edge.ctl.compose.service.environment import read_key_value_pairs
 from edge.errors import ManifestError
+from edge.placement import cdi
 
 SERVICE = "services.*"
 """The rule for a whole service. A rule is a key path, with ``*`` in place of the service."""
@@ -179,6 +180,8 @@ def _identity(node: YamlNode, key: str) -> object:
     fields = {name: each.text for name, each in entries.items() if isinstance(each, ScalarNode)}
     text = node.text if isinstance(node, ScalarNode) else ""
     match key:
+        case "devices" if cdi.is_name(text):  # its colon does not start a target
+            pass
         case "volumes" | "devices":
             target = fields.get("target") or text.split(":")[:2][-1]
             text = posixpath.normpath(target) if target else ""

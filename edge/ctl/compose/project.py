@@ -33,6 +33,7 @@ from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.service import (
     configs,
     environment,
+    gpus,
     health,
     keys,
     limits,
@@ -64,6 +65,7 @@ TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
     storage.translate_mounts,
     configs.translate_configs_and_secrets,
     limits.translate_limits_and_devices,
+    gpus.translate_gpus,
     keys.check_and_list_ignored_keys,
 )
 _HOST_PORT = re.compile(r"([A-Za-z0-9][A-Za-z0-9_.-]*):(\d{2,5})(?![\d.:])", re.ASCII)

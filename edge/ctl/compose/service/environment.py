@@ -26,17 +26,7 @@ _LITERAL_NAME = re.compile(r"[^$=]+=")
 
 def translate_environment(service: ComposeService) -> Iterator[Translation]:
     """Yield a Compose service's environment variables; ``environment`` overrides ``env_file``."""
-    own: dict[str, tuple[str, YamlCursor]] = {}
-    unset: dict[str, YamlCursor] = {}
-    table = service.fields.get("environment")
-    for name, entry in read_key_value_pairs(table).items() if table is not None else ():
-        value = entry_value(name, entry, service.project.sources.scopes[entry.node.file].values)
-        if value is None:
-            unset[name] = entry
-        else:
-            own[name] = (value, entry)
-    env = _read_env_files(service, {name: text for name, (text, _) in own.items()}, unset) | own
-    env = {name: entry for name, entry in env.items() if name not in unset}
+    env, unset = read_variables(service)
     if unset:  # one notice for all: hundreds of them would bury the other notices
         verb = "have no value and are" if len(unset) > 1 else "has no value and is"
         first = next(iter(unset.values()))
@@ -48,6 +38,23 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
             yield SecretSource(name=secret, text=text, at=at)
         else:
             yield ManifestField(("env", name), text.replace("@{", "@@{"), at)
+
+
+def read_variables(
+    service: ComposeService,
+) -> tuple[dict[str, tuple[str, YamlCursor]], dict[str, YamlCursor]]:
+    """Return a service's variables with their origins, and the entries that have no value."""
+    own: dict[str, tuple[str, YamlCursor]] = {}
+    unset: dict[str, YamlCursor] = {}
+    table = service.fields.get("environment")
+    for name, entry in read_key_value_pairs(table).items() if table is not None else ():
+        value = entry_value(name, entry, service.project.sources.scopes[entry.node.file].values)
+        if value is None:
+            unset[name] = entry
+        else:
+            own[name] = (value, entry)
+    env = _read_env_files(service, {name: text for name, (text, _) in own.items()}, unset) | own
+    return {name: entry for name, entry in env.items() if name not in unset}, unset
 
 
 def read_key_value_pairs(at: YamlCursor) -> dict[str, YamlCursor]:

@@ -9,7 +9,7 @@ from edge.text_utils import closest_match
 
 _TRANSLATED = """
 build cap_add cap_drop command configs container_name cpus depends_on deploy devices
-entrypoint env_file environment expose extra_hosts group_add healthcheck hostname
+entrypoint env_file environment expose extra_hosts gpus group_add healthcheck hostname
 image init links mem_limit network_mode networks pids_limit ports privileged read_only restart
 scale secrets security_opt shm_size stop_grace_period sysctls stop_signal tmpfs
 ulimits user volumes volumes_from working_dir x-edge
@@ -23,7 +23,6 @@ blkio_config cgroup_parent cpu_count cpu_percent cpu_rt_period cpu_rt_runtime cp
 mem_reservation mem_swappiness memswap_limit oom_kill_disable oom_score_adj
 """
 _HOOK = "the hook does not run"
-_GPU = "the service gets no GPU; list the GPU's files under `devices`"
 _INTERACTIVE = "a program that reads its input may exit; give it a `command` that keeps running"
 _DEVICE_DNS = "containers use the device's DNS; configure it there, or write `extra_hosts`"
 DIFFERENCES = {
@@ -37,7 +36,6 @@ DIFFERENCES = {
     "dns_search": _DEVICE_DNS,
     "domainname": "write the full name in `hostname`",
     "external_links": "these names do not resolve; write x-edge: { calls: [deployment/workload] }",
-    "gpus": _GPU,
     "ipc": "shared memory is private to the service; write `shm_size` if it needs more",
     "logging": "logs stay on the device; read them with `edgectl logs`",
     "mac_address": "the LAN sees the device's MAC address; use that one",
@@ -45,7 +43,7 @@ DIFFERENCES = {
     "post_start": f"{_HOOK}; run it in `command`",
     "pre_stop": f"{_HOOK}; let the program do it when it receives `stop_signal`",
     "pull_policy": "devices pull every image from its registry; push the image there",
-    "runtime": "the device's default runtime is used; for a GPU, list its files under `devices`",
+    "runtime": "the device's default runtime is used; for a GPU, write `gpus: all`",
     "stdin_open": _INTERACTIVE,
     "storage_opt": "write x-edge: { resources: { ephemeral_storage: 1GiB } } to limit disk use",
     "tty": _INTERACTIVE,
@@ -58,7 +56,7 @@ EQUIVALENT_VALUES = {
     "ipc": {"private", "shareable"},
     "logging": {"json-file", "local", "journald", "none"},
     "pull_policy": {"always", "missing", "if_not_present", "daily", "weekly", "refresh"},
-    "runtime": {"runc", "crun"},
+    "runtime": {"runc", "crun", "nvidia"},  # `gpus.translate_gpus` handles nvidia
     "stdin_open": {"false"},
     "tty": {"false"},
     "userns_mode": {"host"},
@@ -117,8 +115,12 @@ def _ignored_deploy_keys(service: ComposeService) -> Iterator[IgnoredKey]:
     for key, at in deploy.mapping_entries().items() if deploy is not None else ():
         if key not in TRANSLATED_DEPLOY_KEYS and not key.startswith("x-"):
             yield IgnoredKey(f"deploy.{key}", at)
-        elif key == "resources" and at.get("reservations") is not None:
-            yield IgnoredKey("deploy.resources.reservations", at)
+        elif key == "resources" and (reserved := at.get("reservations")) is not None:
+            if reserved.get("devices") is None:
+                yield IgnoredKey("deploy.resources.reservations", at)
+            else:
+                others = (each for each in reserved.mapping_entries() if each != "devices")
+                yield from (IgnoredKey(f"deploy.resources.reservations.{e}", at) for e in others)
 
 
 def _changes_behaviour(key: str, at: YamlCursor) -> bool:

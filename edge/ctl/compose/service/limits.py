@@ -13,13 +13,13 @@ from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, N
 from edge.ctl.compose.service import syntax
 from edge.ctl.compose.service.environment import read_key_value_pairs
 from edge.model import ROOT_CAPABILITIES
+from edge.placement import cdi
 
 ALL_CAPABILITIES = "ALL"
 PRIVILEGED_MODE_HINT = "list what the service needs under x-edge `devices` and `security`"
 SECCOMP_UNCONFINED_OPTIONS = ("seccomp:unconfined", "seccomp=unconfined")
 NO_NEW_PRIVILEGES = "no-new-privileges"
 SYSCTLS_MAX = 32  # `edge.model.Workload.sysctls`
-_CDI_DEVICE = re.compile(r"[\w.-]+/[\w.-]+=\S+")
 _RUNS_PING = re.compile(r"(?:^|[;&|(]|\b(?:while|until|do|if|exec) )\s*(?:/[\w/]+/)?ping(?: |$)")
 
 
@@ -31,11 +31,7 @@ def translate_limits_and_devices(service: ComposeService) -> Iterator[Translatio
     yield from _sysctls(service)
     fields = service.fields
     for entry in fields["devices"].items() if "devices" in fields else ():
-        if entry.is_scalar and _CDI_DEVICE.fullmatch(entry.text()):
-            problem = f"the CDI device {entry.text()} is ignored"
-            yield Notice(f"warning: {problem}; list its files in /dev instead", entry)
-        else:
-            yield ManifestField.list_item("devices", _device(entry), entry)
+        yield ManifestField.list_item("devices", _device(entry), entry)
     for entry in fields["group_add"].items() if "group_add" in fields else ():
         text = entry.text()
         yield ManifestField.list_item("groups", int(text) if text.isdecimal() else text, entry)
@@ -77,9 +73,6 @@ def _resources(service: ComposeService) -> Iterator[Translation]:
     max_pids = (pids.as_int() if pids is not None else 0) or privileges.DEFAULT_PIDS
     max_pids = privileges.UNLIMITED_PIDS if max_pids < 0 else max_pids
     yield ManifestField(("resources", "pids"), max_pids, pids or service.at)
-    reserved = service.get("deploy", "resources", "reservations")
-    if reserved is not None and reserved.get("devices") is not None:
-        yield Notice(f"GPU reservations are ignored: {PRIVILEGED_MODE_HINT}", reserved)
 
 
 def _replicas(service: ComposeService) -> Iterator[Translation]:
@@ -151,8 +144,14 @@ def _device(at: YamlCursor) -> str:
         parts = [fields.get(key, "") for key in ("source", "target", "permissions")]
     else:
         parts = at.text().split(":")
+    # `docker compose config` repeats a CDI name as the target.
+    name = parts[0] if at.is_map else re.sub(r"^([^/].*):\1(:rwm)?$", r"\1", at.text())
+    if cdi.is_name(name):
+        return name
     if not parts[0].startswith("/dev/"):
-        raise at.invalid_value_error('write a device such as "/dev/ttyUSB0"')
+        raise at.invalid_value_error(
+            'write a device such as "/dev/ttyUSB0" or "nvidia.com/gpu=all"'
+        )
     source, target, access = (*parts, "", "")[:3]
     if target and not target.startswith("/"):
         target, access = "", target

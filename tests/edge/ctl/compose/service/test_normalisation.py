@@ -41,7 +41,6 @@ def test_rewrites_a_value_without_changing_its_meaning(line, key, value):
         ("extra_hosts: ['localhost:192.0.2.1']", "hosts", None),
         ("extra_hosts: ['a:']", "hosts", None),
         ("extra_hosts: {a: [192.0.2.1, '::1']}", "hosts", {"a": "192.0.2.1"}),
-        ("devices: [nvidia.com/gpu=all]", "devices", None),
         ("stop_grace_period: 1d", "stop_after", 3600),
         ("tmpfs: [/dev/shm]", "tmpfs", None),
     ],
