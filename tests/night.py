@@ -85,6 +85,7 @@ PARTS = {
         "init programs in Compose services, and Swarm stack files",
         integration("compose_privileges swarm_stack"),
     ),
+    "cdi": Part(5, "GPUs, with made-up CDI specs", integration("cdi")),
     "builds": Part(5, "images built with Podman and Docker", integration("image_builder builds")),
     "blob-store": Part(
         5,
