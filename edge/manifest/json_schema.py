@@ -166,6 +166,8 @@ def _network_keys() -> dict[str, tuple[Schema, str]]:
         "internal": (BOOLEAN, "Allow connections only to other workloads. Default: false."),
         "calls": (_list(TEXT), 'Workloads of other deployments that this one calls: "shop/db".'),
         "accepts": (_list(TEXT), "Workloads of other deployments that can connect to this one."),
+        "logs_from": (_list(TEXT), 'Workloads whose logs this one collects: "shop/web".'),
+        "logs_to": (_list(TEXT), "Workloads of other deployments that can collect these logs."),
         "reach": (_choice(sections.REACH_CHOICES), 'Where clients can be. Default: "site".'),
         "load_balancing": (
             _choice(sections.LOAD_BALANCING_CHOICES),

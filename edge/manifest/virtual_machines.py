@@ -26,6 +26,7 @@ UNSUPPORTED_KEYS = {
     **dict.fromkeys(("sysctls", "timezone", "tmpfs", "ulimits"), _SET_BY_GUEST),
     "devices": "hardware cannot be passed through to a VM; remove this key",
     "env": f"{_NO_ENV}; write `files`",
+    "logs_from": "a VM cannot mount logs; run the collector in a container",
     "mounts": "a VM cannot mount local folders; write `files`",
     "permissions": _SET_BY_GUEST,
     "reload": "a VM reboots when its files change; remove this key",

@@ -17,6 +17,7 @@ from edge.manifest import (
     converters,
     kernel,
     local_mounts,
+    log_forwarding,
     mounts,
     references,
     replication,
@@ -143,13 +144,17 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         hostname=table.read("hostname", converters.parse_hostname, ""),
         hosts=sections.read_extra_hosts(table),
         log=sections.read_log_settings(table),
+        logs_from=log_forwarding.read_producers(table, deployment, name),
+        logs_to=log_forwarding.read_collectors(table, deployment),
         telemetry=table.read("telemetry", scalars.parse_bool, default=False),
     )
     template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
     _check_secret_selectors(table, template)
     _check_secret_variables(table, template)
     _check_broker_credentials(table, template)
-    return _make_draft(table, template, image, disk)
+    draft = _make_draft(table, template, image, disk)
+    log_forwarding.check_mount_point(table, draft)
+    return draft
 
 
 def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> Draft:

@@ -430,6 +430,10 @@ class Workload(Value, frozen=True):
     """Volume name → its initial contents, whichever workload of the deployment creates it."""
     busy: Annotated[Busy | None, Since(11)] = None
     replicate: Annotated[Replicate | None, Since(11)] = None
+    logs_from: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    """Workloads whose logs this one collects; see `edge.services.log_policy`."""
+    logs_to: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    """Workloads of other deployments that may collect this one's logs."""
 
     @property
     def images(self) -> tuple[Image, ...]:

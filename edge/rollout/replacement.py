@@ -64,6 +64,8 @@ def container_spec(workload: Workload) -> tuple[Workload, bool]:
         internal=False,
         calls=(),
         accepts=(),
+        logs_from=("*",) if workload.logs_from else (),  # the mount is the same for any list
+        logs_to=(),
         publish="node",
         reach="site",
         load_balancing="auto",

@@ -39,6 +39,21 @@ def explain_allowed_connection(caller: str, service: str) -> str:
     return f'{calls}, accepts = ["{caller}"] in {_section(service)}'
 
 
+def explain_denied_logs(
+    deployments: Mapping[str, Deployment], collector: str, producer: str
+) -> str:
+    """Return what is missing for a collector to read logs, if only one side allows it."""
+    problem = f"{collector} may not read the logs of {producer}"
+    reader = _find_workload(deployments, collector)
+    if isinstance(reader, str):
+        return f"{problem}: {reader}"
+    if isinstance(writer := _find_workload(deployments, producer), str):
+        return f"{problem}: {writer}"
+    if producer not in reader.logs_from:
+        return f'{problem}: add logs_from = ["{producer}"] to {_section(collector)}'
+    return f'{problem}: add logs_to = ["{collector}"] to {_section(producer)}'
+
+
 def _find_workload(deployments: Mapping[str, Deployment], name: str) -> Workload | str:
     """Return the named workload, or a message on what does not exist."""
     deployment, _, workload = name.partition("/")

@@ -124,11 +124,11 @@ def reachable_services(
 
     A service may also call itself.
     """
-    caller = _workload(deployments, f"{deployment}/{workload}")
+    caller = find_workload(deployments, f"{deployment}/{workload}")
     if caller is None:
         return ()
     own = deployments[deployment].workloads
-    others = {name: _workload(deployments, name) for name in caller.calls}
+    others = {name: find_workload(deployments, name) for name in caller.calls}
     candidates = others | {f"{deployment}/{target.name}": target for target in own}
     short = service_name_aliases(deployment, own, caller)
     records = [
@@ -145,7 +145,7 @@ def extra_hosts(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> Mapping[str, str]:
     """Return a workload's additional /etc/hosts entries."""
-    definition = _workload(deployments, f"{deployment}/{workload}")
+    definition = find_workload(deployments, f"{deployment}/{workload}")
     return definition.hosts if definition else {}
 
 
@@ -153,7 +153,7 @@ def is_internal(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> bool | None:
     """Return whether a workload may connect only to other workloads; None if it is unknown."""
-    definition = _workload(deployments, f"{deployment}/{workload}")
+    definition = find_workload(deployments, f"{deployment}/{workload}")
     return definition.internal if definition else None
 
 
@@ -161,7 +161,7 @@ def allowed_callers(
     deployments: Mapping[str, Deployment], deployment: str, workload: str
 ) -> tuple[tuple[str, str], ...]:
     """Return the sorted (deployment, workload) pairs that may connect to a service."""
-    service = _workload(deployments, f"{deployment}/{workload}")
+    service = find_workload(deployments, f"{deployment}/{workload}")
     if service is None:
         return ()
     return tuple(
@@ -237,7 +237,7 @@ def _is_spread(workload: Workload) -> bool:
     return workload.load_balancing == "spread"
 
 
-def _workload(deployments: Mapping[str, Deployment], full: str) -> Workload | None:
+def find_workload(deployments: Mapping[str, Deployment], full: str) -> Workload | None:
     """Return the workload with a full name such as ``shop/db``."""
     deployment, _, name = full.partition("/")
     known = deployments[deployment].workloads if deployment in deployments else ()

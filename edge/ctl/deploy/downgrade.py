@@ -76,6 +76,11 @@ def _without_device_host_name(workload: Workload) -> tuple[Workload, str]:
     return replace(workload, hostname=""), "the host name does not contain the device's name"
 
 
+def _without_log_forwarding(workload: Workload) -> tuple[Workload, str]:
+    loss = "logs are not forwarded" if workload.logs_from or workload.logs_to else ""
+    return replace(workload, logs_from=(), logs_to=()), loss
+
+
 STEPS: tuple[Step, ...] = (
     _without_device_host_name,
     _without_seeds,
@@ -84,6 +89,7 @@ STEPS: tuple[Step, ...] = (
     _without_internal,
     _without_new_health_settings,
     _without_busy_probe,
+    _without_log_forwarding,
     _without_start_conditions,
     mount_downgrade.without_mounts,
     mount_downgrade.without_permissions,

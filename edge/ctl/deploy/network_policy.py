@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from msgspec.structs import replace
 
 from edge import revision_diff
+from edge.ctl.deploy import log_access
 from edge.ctl.deploy.plan import DeployPlan, NetworkPolicyChange, ReplicaChangeKind
 from edge.documents import Deployment
 from edge.errors import EdgeError
@@ -31,7 +32,12 @@ def add_policy_changes(plan: DeployPlan, before: Deployments, deployment: Deploy
     """Return the deploy preview with the connections between workloads that it will allow."""
     after = {**before, deployment.name: deployment}
     name = deployment.name
-    notes = (*network_policy_messages(after, name), *_function_notes(before.get(name), deployment))
+    notes = (
+        *network_policy_messages(after, name),
+        *_function_notes(before.get(name), deployment),
+        *log_access.format_changes(before, after, name),
+        *log_access.format_denials(after, name),
+    )
     return replace(plan, calls=diff_connections(before, after, name), call_notes=notes)
 
 
@@ -76,11 +82,11 @@ def network_policy_messages(after: Deployments, name: str) -> tuple[str, ...]:
 
 
 def connections_lost_by_delete(before: Deployments, name: str) -> tuple[str, ...]:
-    """Return a line for each connection between workloads that deleting ``name`` breaks."""
+    """Return a line for each connection or log permission that deleting ``name`` breaks."""
     after = {each: before[each] for each in before if each != name}
     changes = diff_connections(before, after, name)
     lost = tuple(each for each in changes if deployment_of(each.caller) != name)
-    return format_connections(lost, "")
+    return (*format_connections(lost, ""), *log_access.format_changes(before, after, name))
 
 
 def check_address_conflicts(before: Deployments, deployment: Deployment) -> None:

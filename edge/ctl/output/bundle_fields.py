@@ -27,7 +27,7 @@ IMAGE_FIELDS = _fields(
 WORKLOAD_FIELDS = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry
-    aliases calls accepts reload values publish reach needs load_balancing""",
+    aliases calls accepts reload values publish reach needs load_balancing logs_from logs_to""",
     image=IMAGE_FIELDS,
     disk=IMAGE_FIELDS,
     require=PLAIN_MAPPING,

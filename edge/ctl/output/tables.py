@@ -16,6 +16,7 @@ from edge.api.nodes import NodeRow, ReplicaRow
 from edge.documents import Scope
 from edge.documents.compatible import RUNS_COPY_REASON
 from edge.events.query import happened_at
+from edge.services import log_policy
 from edge.text_utils import pluralise, replace_unprintable
 from node.device import disk_space
 
@@ -197,7 +198,7 @@ def _replica_note(row: ReplicaRow) -> str:
     note = units.format_reason_with_restarts(row.reason, row.restarts)
     if row.healthy and row.state not in IDLE_JOB_STATES:
         is_usual = row.rotation in {"", "current"} and not row.reason.endswith(RUNS_COPY_REASON)
-        note = row.scale if is_usual else row.reason
+        note = row.scale if is_usual and log_policy.PROBLEM_PREFIX not in row.reason else row.reason
     left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note
     return "; ".join(filter(None, (note, data, left)))

@@ -39,7 +39,7 @@ DIFFERENCES = {
     "external_links": "these names do not resolve; write x-edge: { calls: [deployment/workload] }",
     "gpus": _GPU,
     "ipc": "shared memory is private to the service; write `shm_size` if it needs more",
-    "logging": "logs stay on the device; read them with `edgectl logs`",
+    "logging": "logs stay on the device; use `edgectl logs`, or a collector with `logs_from`",
     "mac_address": "the LAN sees the device's MAC address; use that one",
     "pid": "other processes are hidden; mount /proc:/host/proc:ro to monitor the device",
     "post_start": f"{_HOOK}; run it in `command`",

@@ -125,6 +125,8 @@ NON_DEFAULTS = {
     "internal": True,
     "calls": ("shop/db",),
     "accepts": ("reports/daily",),
+    "logs_from": ("shop/db",),
+    "logs_to": ("logs/ship",),
     "publish": "site",
     "reach": "fleet",
     "load_balancing": "spread",
@@ -160,7 +162,7 @@ def test_slot_is_unchanged_exactly_if_the_device_keeps_its_container(field):
 
 NON_CONTAINER_FIELDS = [
     *("replicas", "prefer", "sites", "failover", "health"),
-    *("serves", "accepts", "publish", "reach", "load_balancing"),
+    *("serves", "accepts", "publish", "reach", "load_balancing", "logs_to"),
 ]
 
 
