@@ -210,6 +210,7 @@ def build_podman_spec(
             *_file_mounts(replica, host),
             *_local_mounts(replica, host),
             *_run_mounts(replica, host),
+            *_collector_mounts(replica, host),
         ],
         "volumes": _named_volumes(replica),
         "resource_limits": _limits(workload.resources, host),
@@ -441,6 +442,18 @@ def _run_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
     return [
         bind_mount(path, target, ("rbind", "rw" if is_written else "ro", *JOB_MOUNT_OPTIONS))
         for target, (path, is_written) in paths.items()
+    ]
+
+
+def _collector_mounts(replica: Replica, host: HostSettings) -> list[dict[str, Any]]:
+    if not replica.workload.logs_from:
+        return []
+    from edge.services.log_policy import MOUNT_PATH  # noqa: PLC0415 - saves memory
+
+    name = f"{replica.deployment}/{replica.workload.name}"
+    paths = {k: log_config.collector_folder(each, name) for k, each in host.logs._asdict().items()}
+    return [
+        bind_mount(path, f"{MOUNT_PATH}/{k}", SECRET_MOUNT_OPTIONS) for k, path in paths.items()
     ]
 
 

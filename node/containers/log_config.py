@@ -14,6 +14,7 @@ SUFFIX = ".log"
 LOG_FILES_PER_CONTAINER = 3
 """How many files share a container's log size limit: current, previous and a newly begun one."""
 DEFAULT_LOG_CONFIG = Log()
+COLLECTORS_FOLDER = "collectors"
 
 
 class LogLocations(NamedTuple):
@@ -30,6 +31,11 @@ def build_log_config(log: Log | None, container: str, folders: LogLocations) -> 
     size = log.size // LOG_FILES_PER_CONTAINER
     path = f"{folder}/{container}.{size}{SUFFIX}"
     return {"driver": DRIVER, "size": size, "path": path}
+
+
+def collector_folder(folder: str, collector: str) -> str:
+    """Return where a collector such as ``logs/ship`` gets its copies of the logs in a folder."""
+    return f"{folder}/{COLLECTORS_FOLDER}/{collector.replace('/', '_')}"
 
 
 def log_file_glob(container: str) -> str:

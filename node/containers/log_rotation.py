@@ -14,6 +14,7 @@ from node.containers import log_config
 from node.containers.log_config import SUFFIX, LogLocations
 
 FOLDER_MODE = 0o700
+COLLECTOR_FOLDER_MODE = 0o755  # a collector may run as any user
 PREVIOUS_SUFFIX, CURRENT_SUFFIX = ".1", ".0"
 """Suffixes of the previous log file and of the hard link to the current one."""
 
@@ -49,9 +50,22 @@ class LogRotator:
             with suppress(OSError):  # a full disk, or a log that is being recreated
                 _rotate(log)
 
+    def has_collector_folders(self) -> bool:
+        return any(any(e.glob(f"{log_config.COLLECTORS_FOLDER}/*")) for e in self._folders)
+
     def _logs(self) -> Iterator[Path]:
         for folder in self._folders:
             yield from folder.glob(f"*{SUFFIX}")
+
+
+def create_collector_folders(folders: LogLocations, collector: str) -> None:
+    """Create the folders that a collector's container mounts; write nothing if they exist."""
+    for folder in folders:
+        path = Path(log_config.collector_folder(folder, collector))
+        if not path.exists() or path.stat().st_mode & 0o777 != COLLECTOR_FOLDER_MODE:
+            for each in (Path(folder), path.parent, path):
+                each.mkdir(FOLDER_MODE, parents=True, exist_ok=True)
+            path.chmod(COLLECTOR_FOLDER_MODE)
 
 
 def _rotate(log: Path) -> None:

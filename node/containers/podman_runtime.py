@@ -25,6 +25,7 @@ from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
 from node.containers import (
     container_spec,
     image_store,
+    log_rotation,
     masked_paths,
     podman_api,
     processes,
@@ -188,6 +189,9 @@ class PodmanRuntime:
         if replica.workload.telemetry:
             folder = container_spec.telemetry_folder(replica, self._host)
             await asyncio.to_thread(Path(folder).mkdir, parents=True, exist_ok=True)
+        if replica.workload.logs_from:
+            collector = f"{replica.deployment}/{replica.workload.name}"
+            log_rotation.create_collector_folders(self._host.logs, collector)
         if any(each.create for each in replica.workload.volumes):
             await run_in_thread(self._create_host_folders, replica)
         if (texts := replica.workload.files) or replica.workload.mounts:

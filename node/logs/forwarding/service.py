@@ -1,0 +1,131 @@
+"""The daemon's log forwarding loop: derives the permissions, copies, and reports problems."""
+
+import select
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from edge.model import ReplicaStatus
+from edge.services import log_policy
+from edge.units import MINUTE
+from node.containers import log_config, log_rotation
+from node.containers.log_config import LogLocations
+from node.containers.podman_api import run_in_thread
+from node.desired.agent import Agent
+from node.logs.forwarding import mirror, rules
+from node.logs.forwarding.mirror import Grants, LogMirror, SyncResult
+
+SYNC_INTERVAL = 1.0
+"""Seconds between checks for new lines and new permissions. A new file is opened at once."""
+LOSS_REPORT_PERIOD = 10 * MINUTE
+"""How long a collector's status shows a loss. The event remains."""
+MAX_OTHER_REASON_CHARS = 3000  # a reason has at most 4096
+
+
+class LogForwarder:
+    """Forwards logs to the collectors that are assigned to this device."""
+
+    def __init__(
+        self,
+        agent: Agent,
+        folders: LogLocations,
+        clock: Callable[[], float],
+        on_status_change: Callable[[], None],
+    ) -> None:
+        self._agent, self._folders, self._clock = agent, folders, clock
+        self._on_status_change = on_status_change
+        self._mirrors = {place: LogMirror(path) for place, path in folders._asdict().items()}
+        self._grants: Mapping[str, Grants] = {}
+        """By place. The copying thread reads it, so it is replaced and never changed."""
+        self._losses: dict[str, tuple[str, float]] = {}
+        self._problems: dict[str, str] = {}
+
+    def refresh(self) -> bool:
+        """Read the permissions from the signed deployments; return whether there is a collector.
+
+        Call it before a container starts: a job's log may be short-lived, and a reboot has removed
+        the folder in memory that a collector mounts.
+        """
+        agent = self._agent
+        replicas = (*agent.replicas(), *agent.blue_replicas())
+        names = {f"{e.deployment}/{e.workload.name}" for e in replicas if e.workload.logs_from}
+        readable = {e: log_policy.readable_workloads(agent.ledger.deployments, e) for e in names}
+        for collector in names:
+            with suppress(OSError):  # the container's start or the next copy reports it
+                log_rotation.create_collector_folders(self._folders, collector)
+        self._grants = {
+            place: {
+                collector: {k: rules.backlog_limit(e.log, place) for k, e in producers.items()}
+                for collector, producers in readable.items()
+            }
+            for place in self._mirrors
+        }
+        return bool(names)
+
+    async def run(self) -> None:
+        """Forward logs until the last collector and its copies are gone."""
+        has_collectors = True
+        while has_collectors:
+            has_collectors = self.refresh()
+            self._report(await run_in_thread(self._sync_for_interval))
+        self._remove_unused_folders()
+
+    def annotate(self, statuses: Iterable[ReplicaStatus]) -> tuple[ReplicaStatus, ...]:
+        """Add each collector's current problem to the reasons of its replicas."""
+        return tuple(map(self._with_problem, statuses))
+
+    def _with_problem(self, status: ReplicaStatus) -> ReplicaStatus:
+        problem = self._problems.get(f"{status.deployment}/{status.workload}")
+        if not problem:
+            return status
+        parts = (status.reason[:MAX_OTHER_REASON_CHARS], problem)
+        return replace(status, reason="; ".join(filter(None, parts)))
+
+    def _sync_for_interval(self) -> SyncResult:
+        total, end = SyncResult(), self._clock() + SYNC_INTERVAL
+        while True:
+            results = [each.sync(self._grants[place]) for place, each in self._mirrors.items()]
+            for result in results:
+                total.errors |= result.errors
+                total.losses |= result.losses
+            if not any(each.has_more for each in results):
+                self._wait_for_new_file(end - self._clock())
+            if self._clock() >= end:
+                return total
+
+    def _wait_for_new_file(self, seconds: float) -> None:
+        poller = select.poll()
+        for each in self._mirrors.values():
+            if each.watcher:
+                poller.register(each.watcher.fd, select.POLLIN)
+        poller.poll(max(0.0, seconds) * 1000)
+
+    def _report(self, result: SyncResult) -> None:
+        now = self._clock()
+        self._losses = {k: loss for k, loss in self._losses.items() if now < loss[1]}
+        self._losses |= {k: (text, now + LOSS_REPORT_PERIOD) for k, text in result.losses.items()}
+        texts = {k: text for k, (text, _) in self._losses.items()} | result.errors
+        problems = {k: f"{log_policy.PROBLEM_PREFIX}{text}" for k, text in texts.items()}
+        for collector, text in sorted(problems.items() - self._problems.items()):
+            self._agent.emit_event("failed", collector, text)
+        if problems != self._problems:
+            self._problems = problems
+            self._on_status_change()
+
+    def _remove_unused_folders(self) -> None:
+        """Remove the empty folders of former collectors.
+
+        A container that still mounts one would not see a new folder of the same name.
+        """
+        observed = self._agent.observed
+        if not observed.is_complete:
+            return
+        used = {f"{each.deployment}/{each.workload}" for each in observed.containers}
+        replicas = (*self._agent.replicas(), *self._agent.standby_replicas())
+        used |= {f"{each.deployment}/{each.workload.name}" for each in replicas}
+        for folder in self._folders:
+            for collector in set(mirror.stored_collectors(folder)) - used:
+                with suppress(OSError):
+                    Path(log_config.collector_folder(folder, collector)).rmdir()
