@@ -56,6 +56,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "replica-unhealthy": ("replicas fail their health check", "edgectl ps"),
     "job-failed": ("jobs failed in their last run", "edgectl ps"),
     "job-missed": ("jobs missed a scheduled run", "edgectl doctor"),
+    "log-forwarding-failed": ("collectors do not receive all log lines", "edgectl ps"),
     "hub-write-failed": ("the hub cannot store changes", "edgectl doctor"),
     "hub-disk-filling": ("the hub is low on disk space", "edgectl doctor"),
     "image-missing": ("images are missing on the hub", "edgectl get images"),

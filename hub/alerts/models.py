@@ -23,6 +23,7 @@ AlertKind = Literal[
     "replica-unhealthy",
     "job-failed",
     "job-missed",
+    "log-forwarding-failed",
     "hub-write-failed",
     "hub-disk-filling",
     "image-missing",

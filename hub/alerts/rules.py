@@ -37,7 +37,13 @@ HUB_KINDS = frozenset(
         "dashboard-down",
     }
 )
-STARTUP_KINDS = HUB_KINDS | {"workload-down", "replica-unhealthy", "job-failed", "job-missed"}
+STARTUP_KINDS = HUB_KINDS | {
+    "workload-down",
+    "replica-unhealthy",
+    "job-failed",
+    "job-missed",
+    "log-forwarding-failed",
+}
 """The alert kinds that `STARTUP_RULES` can resolve. A missing report may hide a left volume."""
 RULES: tuple[Rule, ...] = (
     *STARTUP_RULES,

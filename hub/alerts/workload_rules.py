@@ -6,6 +6,7 @@ from msgspec import structs
 
 from edge import placement, workload_health
 from edge.api.nodes import ReplicaRow
+from edge.services import log_policy
 from edge.workload_health import WorkloadInput, WorkloadProblem
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
@@ -35,6 +36,7 @@ def check_workloads(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     problems = list(workload_health.find_problems(fleet))
     reported = {row.slot for problem in problems for row in problem.replicas}
     yield from _unhealthy_replicas((e for e in replicas if e.slot not in reported), snapshot)
+    yield from _log_forwarding(replicas, snapshot)
     for problem in problems:
         sites = {row.site for row in problem.replicas}
         yield DetectedProblem(
@@ -63,6 +65,23 @@ def _unhealthy_replicas(
             delay=OUTAGE_ALERT_DELAY,
             only_sustains=row.site in snapshot.maintenance_sites,
         )
+
+
+def _log_forwarding(
+    replicas: Iterable[ReplicaRow], snapshot: AlertInput
+) -> Iterator[DetectedProblem]:
+    """Yield the collectors whose device cannot copy logs, or has lost lines recently."""
+    for row in replicas:
+        if problem := row.reason.partition(log_policy.PROBLEM_PREFIX)[2]:
+            subject = f"{row.deployment}/{row.replica}"
+            yield DetectedProblem(
+                kind="log-forwarding-failed",
+                subject=subject,
+                site=row.site,
+                text=f"{subject} on {row.node}: {problem}",
+                advice=f"edgectl ps {row.deployment}",
+                only_sustains=row.site in snapshot.maintenance_sites,
+            )
 
 
 def check_unmatched(snapshot: AlertInput) -> Iterator[DetectedProblem]:

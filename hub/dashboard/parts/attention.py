@@ -38,6 +38,7 @@ DEPLOYMENT_ALERT_KINDS = frozenset(
         "replica-unhealthy",
         "job-failed",
         "job-missed",
+        "log-forwarding-failed",
         "data-left-behind",
         "replication-lag",
     }

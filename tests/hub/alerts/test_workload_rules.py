@@ -22,7 +22,7 @@ from tests.support.builders import NOW, signed
 from tests.support.fleets import received_report
 
 SLOT = "web/web.1"
-KINDS = {"workload-down", "replica-unhealthy", "job-failed", "job-missed"}
+KINDS = {"workload-down", "replica-unhealthy", "job-failed", "job-missed", "log-forwarding-failed"}
 NIGHTLY = Run(at="0 2 * * *")
 FIRST_RUN = NOW + 18 * HOUR  # NOW is 08:00 UTC
 
@@ -79,6 +79,10 @@ def test_unhealthy_replica_beside_a_healthy_one_is_reported() -> None:
     assert alerts(state) == ["replica-unhealthy"]
     assert "replicas" in doctor(state)
     assert tables.format_replica_state(rows.replica_rows(state.view(NOW))[0]) == "unhealthy"
+
+
+def test_healthy_collector_that_loses_lines_is_reported() -> None:
+    assert alerts(fleet({"reason": "log forwarding: lines were lost"})) == ["log-forwarding-failed"]
 
 
 def test_one_healthy_replica_is_enough() -> None:
