@@ -93,6 +93,9 @@ PARTS = {
     ),
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
     "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
+    "log-forwarding": Part(
+        6, "a log collector on a packaged device", integration("log_forwarding")
+    ),
     "replication": Part(
         20,
         "replicated volumes, and drains under load",
