@@ -71,9 +71,11 @@ def pick_fields(row: object, fields: Iterable[str]) -> dict[str, Any]:
 
 
 def replica_to_json(row: ReplicaRow) -> dict[str, Any]:
-    """Return a replica's row for `edgectl ps -o json`; jobs and rotations add fields."""
+    """Return a replica's row for `edgectl ps -o json`; some kinds of replica add fields."""
     if row.rotation not in {"", "current"}:
         return pick_fields(row, (*PS_FIELDS, "reason", "rotation"))
+    if row.job is None and log_policy.PROBLEM_PREFIX in row.reason:
+        return pick_fields(row, (*PS_FIELDS, "reason"))
     return pick_fields(row, PS_FIELDS if row.job is None else JOB_FIELDS)
 
 
