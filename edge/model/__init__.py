@@ -436,6 +436,10 @@ class Workload(Value, frozen=True):
     """The names of the deploy keys that may change `image` within its repository."""
     deploy_key_uploads: Annotated[bool, Since(11)] = False
     """Whether those keys may upload that image to the hub."""
+    logs_from: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    """Workloads whose logs this one collects; see `edge.services.log_policy`."""
+    logs_to: Annotated[tuple[ServiceName, ...], Meta(max_length=256), Since(11)] = ()
+    """Workloads of other deployments that may collect this one's logs."""
 
     @property
     def images(self) -> tuple[Image, ...]:

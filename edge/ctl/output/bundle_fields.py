@@ -28,7 +28,7 @@ WORKLOAD_FIELDS = _fields(
     """name replicas every failover rejoin lease sites user working_folder network
     devices init stop_signal stop_after takers shm_size groups hostname telemetry
     aliases calls accepts reload values publish reach needs load_balancing
-    deploy_keys deploy_key_uploads""",
+    deploy_keys deploy_key_uploads logs_from logs_to""",
     image=IMAGE_FIELDS,
     disk=IMAGE_FIELDS,
     require=PLAIN_MAPPING,
