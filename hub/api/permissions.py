@@ -22,6 +22,7 @@ UPLOAD_HANDLERS = frozenset({"blobs.query", "blobs.put_blob", "blobs.put_index",
 READ_ONLY_HANDLERS = DEPLOYMENT_HANDLERS | {
     DASHBOARD_HANDLER,
     DOCUMENTS_HANDLER,
+    "audit.list",
     "blobs.list_images",
     "certificates.list",
     "get_device_metrics",

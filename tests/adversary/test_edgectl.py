@@ -98,6 +98,12 @@ class MaliciousHub:
         """Return newer trust documents, some of the time."""
         return tuple(self.list_signed_documents("trust")) if self.enemy.rng.random() < 0.3 else ()
 
+    def get_restricted_keys(self) -> list[bytes]:
+        return self.list_signed_documents("restricted-keys")
+
+    def revisions(self, _: str) -> tuple[()]:
+        return ()
+
     def submit_signed_documents(self, sealed: list[bytes]) -> tuple[()]:
         """Accept everything."""
         self.posted += sealed

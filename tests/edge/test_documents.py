@@ -10,13 +10,18 @@ from hypothesis import strategies as st
 from edge import documents, envelope, sealing
 from edge.documents import Command, Document, KeySet, SecretValue, Session
 from edge.errors import WireError
+from edge.trust import grants
 from tests.support import builders as a
+from tests.support import deploy_keys
 from tests.support.strategies import values
 
 N1 = a.Device("n1")
 ONE_OF_EACH: tuple[Document, ...] = (
     a.trusted(),
     a.deployment(),
+    deploy_keys.key_list(),
+    grants.grant_of(deploy_keys.granted()),
+    grants.released_image(deploy_keys.granted(), "web", a.image()),
     a.tombstone(),
     a.voucher(),
     a.member(N1),

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from edge.ctl.output.exits import ExitCode
-from tests.support import image_builders, labs, manual, podman_box
+from tests.support import image_builders, labs, manual, manual_node, podman_box
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2")
@@ -70,7 +70,8 @@ def lab(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def ci(lab):
-    lab.lab("kill", "n3")
+    manual_node.end_daemon(lab, "n3")
+    lab.edgectl("node", "revoke", "n3", "--yes")
     for node in NODES:
         lab.edgectl("node", "label", node, "role=web", "--yes")
     lab.edgectl("deploy", shop(lab), "--yes", code=ExitCode.FAILURE)  # the key does not exist yet
@@ -113,15 +114,24 @@ def test_nothing_is_signed_without_a_new_permitted_image(lab, ci):
         "delete shop --yes",
         "token create --site lab",
         "get nodes",
+        "audit",
     ):
         ci(f"edgectl {command}", ExitCode.NOT_ALLOWED)
     assert newest(lab) == before
 
 
-def test_a_device_that_joins_later_runs_the_released_image(lab, ci):
-    assert not list(lab.machine("n3").glob("state/documents/deployment+shop*"))
-    lab.lab("boot", "n3")
-    lab.edgectl("node", "label", "n3", "role=web", "--yes")
+@pytest.fixture(scope="module")
+def late_device(lab):
+    join = lab.folder / "join.toml"
+    join.write_text(lab.edgectl("token", "create", "--site", "late").stdout)
+    with manual_node.manual_device(lab, "n3", "new", join) as device:
+        device.start()
+        labs.wait(device.is_ready, "the device to enrol")
+        yield device
+
+
+def test_a_device_that_joins_later_runs_the_released_image(lab, ci, late_device):
+    lab.edgectl("node", "label", late_device.name, "role=web", "--yes")
     lab.edgectl("secret", "sync", "--yes")
     wait_for_version(lab, "2", ["n3"])
     assert newest(lab)["signed_by"] == "deploy key ci"
@@ -227,7 +237,10 @@ def test_a_pipeline_applies_a_folder_with_an_operator_key(lab, ci):
 
 def test_a_read_only_operator_only_looks(lab, ci):
     viewer, folder = exported_operator(lab, "viewer", "--read-only", ""), lab.folder / "shops"
-    assert len(json.loads(viewer("edgectl get nodes -o json").stdout)) == 3
+    assert {e["name"] for e in json.loads(viewer("edgectl get nodes -o json").stdout)} > set(NODES)
+    releases = viewer("edgectl audit --operator ci -o json").stdout.splitlines()
+    signers = [each for line in releases for each in json.loads(line).get("signers", ())]
+    assert {(each["role"], each["removed"]) for each in signers} == {("deploy", True)}
     for command in ("ps", "status", "events", "alerts", "top", "show shop", f"plan {folder}"):
         viewer(f"edgectl {command}")
     for command in (

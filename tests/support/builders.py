@@ -428,7 +428,7 @@ def signed(document: Document, *keys: SigningKey) -> bytes:
 
 def _signers(document: Document) -> tuple[SigningKey, ...]:
     match document:
-        case Trust():
+        case Trust() | documents.RestrictedKeys():
             return (ROOT,)
         case Member():
             join = signing_key(f"join {document.voucher}")

@@ -23,6 +23,9 @@ def _summarise(document: Document) -> Iterator[str]:
             images = (each.image for each in document.workloads)
             names = (f"{e.reference}:{e.tag}" if e.tag else e.reference for e in images)
             yield join_truncated(dict.fromkeys(names))
+        case documents.RestrictedKeys():
+            titles = (each.title for each in reversed(document.keys) if not each.is_removed)
+            yield f"listed now: {join_truncated(titles) or 'no key'}"
         case documents.Tombstone():
             yield "deleted"
         case documents.Control() | documents.Upgrade():

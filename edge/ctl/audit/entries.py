@@ -16,7 +16,7 @@ from edge.ctl.audit import details, signers
 from edge.ctl.audit.signers import SignerInfo
 from edge.documents import Document, Node, Trust
 from edge.errors import WireError
-from edge.trust import Ledger
+from edge.trust import Ledger, grants
 
 
 class AuditEntry(Struct, frozen=True, kw_only=True):
@@ -65,12 +65,16 @@ class AuditVerifier(Struct, kw_only=True):
         payload_type, body, keys = envelope.opened(data)
         if not (owners := self._identify(keys)):
             raise WireError("no valid signature by a key of this fleet")
+        is_release = False
         if payload_type == audit.RECORD_TYPE:
             record = audit.parse_record(payload_type, body)
             fleet, entry = record.fleet, _record_entry(record)
         else:
             document = documents.parse(payload_type, body)
             fleet, entry = document.fleet, _document_entry(document, self.chain)
+            is_release = grants.is_release(document)
+        if not is_release and all(each.role == "deploy" for each in owners):
+            raise WireError("signed by a deploy key, but not a release")
         if fleet != self.ledger.fleet:
             raise WireError(f"signed for another fleet, {fleet}")
         return replace(entry, signers=owners, digest=envelope.digest(payload_type, body))

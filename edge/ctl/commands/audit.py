@@ -72,6 +72,7 @@ def audit(
         raise click.UsageError("--since must be earlier than --until")
     with open_fleet(opts.context) as fleet:
         fleet.sync_trust()
+        fleet.sync_restricted_keys()
         fleet.fetch(f"deployment/{wanted.deployment}")  # the log must reach these revisions
         log = map(_create_verifier(fleet).verify, fleet.hub.read_audit_log(wanted.deployment))
         _print_log(opts, selection.select_entries(log, fleet.ledger.heads, wanted))

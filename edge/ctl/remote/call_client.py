@@ -76,6 +76,7 @@ def candidate_replicas(fleet: Fleet, text: str) -> tuple[ReplicaRow, ...]:
 
 def verify_enrolment(fleet: Fleet, node: str) -> Member:
     """Return a device's verified enrolment record; raise if it is unknown or revoked."""
+    fleet.require_full_operator()
     if fleet.ledger.member_named(node) is None:
         known = fleet.ledger.names.get(node)
         if known is None:

@@ -5,6 +5,7 @@ import pytest
 from edge import trust
 from edge.documents import kinds
 from tests.support import builders as a
+from tests.support import deploy_keys
 
 N1 = a.Device("n1")
 ONE_OF_EACH = (
@@ -23,6 +24,7 @@ ONE_OF_EACH = (
     a.member(N1),
     a.voucher(),
     a.revocation(),
+    deploy_keys.key_list(),
     a.trusted(),
 )
 

@@ -130,7 +130,8 @@ def test_rejects_embedded_kinds_on_their_own(document):
 
 
 def test_every_standalone_kind_has_a_rule():
-    assert set(documents.SHAPES.values()) - set(RULES) == {Command, SecretValue, Session}
+    embedded = {Command, SecretValue, Session, documents.Grant, documents.ReleasedImage}
+    assert set(documents.SHAPES.values()) - set(RULES) == embedded
 
 
 @pytest.mark.parametrize("kind", documents.RESERVED)

@@ -12,6 +12,7 @@ PUBLIC = {
     ("/v1/hub", "get"),
     ("/v1/trust", "get"),
     ("/v1/revocation", "get"),
+    ("/v1/restricted-keys", "get"),
     ("/v1/crl", "get"),
     ("/v1/documents", "post"),
     ("/v1/challenge", "get"),

@@ -126,6 +126,8 @@ NON_DEFAULTS = {
     "calls": ("shop/db",),
     "accepts": ("reports/daily",),
     "logs_from": ("shop/db",),
+    "deploy_keys": ("ci",),
+    "deploy_key_uploads": True,
     "logs_to": ("logs/ship",),
     "publish": "site",
     "reach": "fleet",
@@ -163,6 +165,7 @@ def test_slot_is_unchanged_exactly_if_the_device_keeps_its_container(field):
 NON_CONTAINER_FIELDS = [
     *("replicas", "prefer", "sites", "failover", "health"),
     *("serves", "accepts", "publish", "reach", "load_balancing", "logs_to"),
+    *("deploy_keys", "deploy_key_uploads"),
 ]
 
 

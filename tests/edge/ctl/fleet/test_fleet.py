@@ -65,7 +65,10 @@ def test_removed_operators_join_token_causes_no_warning(monkeypatch, tmp_path):
     store.save()
     fleet, gone = open_fleet("shop"), a.signing_key("gone")
     served = {"voucher/": a.voucher(), "deployment/": a.deployment()}
-    hub = SimpleNamespace(list_signed_documents=lambda prefix: [a.signed(served[prefix], gone)])
+    hub = SimpleNamespace(
+        list_signed_documents=lambda prefix: [a.signed(served[prefix], gone)],
+        get_restricted_keys=tuple,
+    )
     monkeypatch.setattr(type(fleet), "hub", hub)
     fleet.fetch("voucher/")
     assert not fleet.problems

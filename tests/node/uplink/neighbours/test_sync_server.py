@@ -88,6 +88,7 @@ def test_wants_the_dependencies_of_the_site_plan():
     assert dict(sync_server.documents_to_sync(ledger, {"trust"})) == {
         "trust": (0,),
         "revocation": (),
+        "restricted-keys": (),
         "plan/home": (1, 1, 1),
         "voters/home": (),
         "deployment/moves": (),
