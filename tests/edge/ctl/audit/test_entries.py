@@ -9,6 +9,7 @@ from edge.ctl.audit.entries import AuditVerifier
 from edge.ctl.audit.selection import AuditFilter, RevisionGap, select_entries
 from edge.trust import Head
 from tests.support import builders as a
+from tests.support import deploy_keys
 
 ANNA, N1 = a.signing_key("anna"), a.Device("n1")
 CHAIN = (a.trusted(operators=(a.operator(), a.operator("anna"))), a.trusted(2))
@@ -17,7 +18,9 @@ EXEC = audit.AuditRecord(fleet=a.FLEET, action="exec", issued_at=a.NOW, target="
 
 def verify(*envelopes, at=a.NOW):
     """Verify envelopes whose unsigned fields all claim something else."""
-    verifier = AuditVerifier(ledger=a.ledger_of(map(a.signed, CHAIN)), chain=CHAIN)
+    verifier = AuditVerifier(
+        ledger=a.ledger_of(map(a.signed, (*CHAIN, deploy_keys.key_list()))), chain=CHAIN
+    )
     claim = AuditItem(at=at, stream="deployment/db", version=2, operator=a.OPERATOR.public)
     return [verifier.verify(replace(claim, envelope=each.decode())) for each in envelopes]
 
@@ -48,6 +51,18 @@ def test_lists_every_kind_that_people_sign():
     assert [(e.type, e.subject) for e in log] == [("verified", e.stream) for e in signed]
     assert log[-1].signers[0].role == "root"
     assert "anna" in log[-1].detail
+
+
+def test_a_deploy_key_signs_only_releases():
+    granted, key = deploy_keys.granted(), deploy_keys.CI
+    release, *others = verify(
+        a.signed(deploy_keys.release(granted), key),
+        a.signed(deploy_keys.release(granted), deploy_keys.VIEWER),
+        a.signed(granted, key),
+        audit.sign_record(EXEC, key),
+    )
+    assert [(each.name, each.role) for each in release.signers] == [("ci", "deploy")]
+    assert {each.type for each in others} == {"invalid"}
 
 
 def with_other_payload():
