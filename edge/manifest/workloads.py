@@ -99,7 +99,18 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
     """Parse the table of workload ``name``; raise `ManifestError` if it is invalid."""
     table.check_keys(WORKLOAD_KEYS)
     image, disk = _images(table, builds.image_name(deployment, name))
-    template = Workload(
+    template = _read_settings(name, table, deployment)
+    template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
+    _check_secret_selectors(table, template)
+    _check_secret_variables(table, template)
+    _check_broker_credentials(table, template)
+    draft = _make_draft(table, template, image, disk)
+    log_forwarding.check_mount_point(table, draft)
+    return draft
+
+
+def _read_settings(name: str, table: TomlTable, deployment: str) -> Workload:
+    return Workload(
         name=name,
         image=UNRESOLVED_IMAGE,
         replicas=_replicas(table),
@@ -151,13 +162,6 @@ def read_workload(name: str, table: TomlTable, deployment: str) -> Draft:
         logs_to=log_forwarding.read_collectors(table, deployment),
         telemetry=table.read("telemetry", scalars.parse_bool, default=False),
     )
-    template = _with_boot_disk(table, _with_service_fields(table, template, deployment))
-    _check_secret_selectors(table, template)
-    _check_secret_variables(table, template)
-    _check_broker_credentials(table, template)
-    draft = _make_draft(table, template, image, disk)
-    log_forwarding.check_mount_point(table, draft)
-    return draft
 
 
 def _make_draft(table: TomlTable, template: Workload, image: str, disk: str) -> Draft:

@@ -19,9 +19,6 @@ N1 = a.Device("n1")
 ONE_OF_EACH: tuple[Document, ...] = (
     a.trusted(),
     a.deployment(),
-    deploy_keys.key_list(),
-    grants.grant_of(deploy_keys.granted()),
-    grants.released_image(deploy_keys.granted(), "web", a.image()),
     a.tombstone(),
     a.voucher(),
     a.member(N1),
@@ -48,6 +45,9 @@ ONE_OF_EACH: tuple[Document, ...] = (
     a.site_settings(),
     a.integration(),
     a.control(),
+    deploy_keys.key_list(),
+    grants.grant_of(deploy_keys.granted()),
+    grants.released_image(deploy_keys.granted(), "web", a.image()),
     a.upgrade(),
 )
 SHAPES = tuple(documents.SHAPES.values())
