@@ -60,7 +60,8 @@ def _image_problem(
 ) -> str:
     """Return why an image is neither the workload's own nor the key's, or "".
 
-    The hub cannot ask a registry, so it only knows the images of other repositories in this fleet.
+    Two repositories of a registry may have the same image, as staging and production do. The hub
+    cannot ask a registry, so it leaves that case to the devices (`edge.image_keys`).
     """
     image, history = workload.image, state.cache.history
     if any((e.name, e.image) == (workload.name, image) for e in _kept_workloads(history, [name])):
@@ -70,7 +71,7 @@ def _image_problem(
         return f"{key.title} has not uploaded the image of {workload.name}"
     own, foreign = _digests(stored), set[str]()
     for other in _kept_workloads(history, history.by_deployment):
-        for each in other.images:
+        for each in (e for e in other.images if e.on_hub or image.on_hub):
             is_own = each.reference == image.reference
             is_own = is_own or (each is other.image and key.name in other.deploy_keys)
             (own if is_own else foreign).update(_digests(each.platforms))

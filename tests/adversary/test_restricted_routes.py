@@ -75,9 +75,18 @@ def test_a_release_does_not_override_an_operator(hub, action):
     assert hub.submit(release(second), CI) == "conflict"
 
 
-def test_a_release_cannot_name_the_image_of_another_repository(hub):
-    stolen = replace(WEB.image, platforms=DB.image.platforms)
-    assert hub.submit(release(GRANTED, images={"web": stolen}), CI) == "out-of-scope"
+def test_an_image_may_be_promoted_from_another_repository(hub):
+    """test_image_origin.py shows that devices run it only if its own repository has it."""
+    promoted = replace(WEB.image, platforms=DB.image.platforms)
+    assert not hub.submit(release(GRANTED, images={"web": promoted}), CI)
+
+
+def test_a_release_cannot_name_another_workloads_image_on_the_hub(hub):
+    private = image("db", "1", push(hub.operator(), layer(b"private")), on_hub=True)
+    second = granted(2, workloads=(WEB, replace(DB, image=private)))
+    assert not hub.submit(second)
+    stolen = replace(WEB.image, platforms=private.platforms)
+    assert hub.submit(release(second, images={"web": stolen}), CI) == "out-of-scope"
 
 
 def test_a_key_releases_only_its_own_uploads_within_its_quota(hub):
