@@ -32,7 +32,9 @@ def decrypt_text(sealed: SealedText, public: str, opener: sealing.Opener) -> str
     Raises `TrustError` if the text was not encrypted for this key, or is damaged.
     """
     if public not in sealed.keys:
-        raise TrustError("not-sealed-to-us", "cannot decrypt: the text is for other operators")
+        raise TrustError(
+            "not-sealed-to-us", "only other operators can read this log"
+        )
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))
         content = sealing.unlock(key, sealing.from_text(sealed.box))

@@ -96,6 +96,7 @@ def test_the_examples_release_an_image(lab, ci, service, tag):
     (command,) = re.findall(r"edgectl .*", example(service, "yaml"))
     ci(command, GITHUB_SHA=tag, CI_COMMIT_SHA=tag, GITHUB_RUN_ID="7", CI_PIPELINE_URL="run 7")
     assert f"web:{tag}@" in lab.edgectl("show", "shop").stdout
+    assert f"web {tag} (" in lab.edgectl("rollout", "history", "shop").stdout.splitlines()[1]
     assert (newest(lab)["signed_by"], newest(lab)["note"]) == ("deploy key ci", "run 7")
 
 

@@ -6,6 +6,7 @@ from edge import documents
 from edge.documents import Deployment, ImageOrigin
 from edge.manifest import Manifest
 from edge.model import Image, Workload
+from edge.text_utils import join_truncated
 
 
 def manifest_origins(parsed: Manifest, workloads: Iterable[Workload]) -> dict[str, ImageOrigin]:
@@ -54,3 +55,13 @@ def describe_image(image: Image) -> str:
     """Return an image's tag and the start of its digest: ``1.5 (91be03aa)``."""
     digest = image.digest.removeprefix("sha256:")[:8]
     return f"{image.tag} ({digest})" if image.tag else digest
+
+
+def describe_new_images(revisions: Iterable[Deployment]) -> dict[int, str]:
+    """Return, for each revision, the images that the one before it does not have."""
+    texts, before = {}, dict[str, Image]()
+    for revision in sorted(revisions, key=lambda each: each.version):
+        new = (each for each in revision.workloads if each.image != before.get(each.name))
+        texts[revision.version] = join_truncated(f"{e.name} {describe_image(e.image)}" for e in new)
+        before = {each.name: each.image for each in revision.workloads}
+    return texts

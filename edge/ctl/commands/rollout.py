@@ -9,6 +9,7 @@ import click
 import msgspec
 
 from edge import secret_rotation
+from edge.ctl.build import origins
 from edge.ctl.deploy import overrides, planner, rotation_watch, submission, undo, watch
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import Fleet, open_fleet
@@ -169,7 +170,8 @@ def history(opts: GlobalOptions, name: str) -> None:
         for row in rows
     ]
     texts = {each.version: each.note or overrides.summarise_overrides(each) for each in revisions}
-    opts.print_result(data, rollout_text.format_history(rows, texts, signers))
+    images = origins.describe_new_images(revisions)
+    opts.print_result(data, rollout_text.format_history(rows, texts, signers, images))
 
 
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:

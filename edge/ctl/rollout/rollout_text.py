@@ -184,22 +184,29 @@ def format_failures(rollout: RolloutView) -> tuple[str, ...]:
 
 
 def format_history(
-    rows: Iterable[Revision], notes: Mapping[int, str], signers: Mapping[int, str]
+    rows: Iterable[Revision],
+    notes: Mapping[int, str],
+    signers: Mapping[int, str],
+    images: Mapping[int, str],
 ) -> str:
     """Return a deployment's revisions as a table, newest first; the mappings are by revision."""
-    titles = ("REVISION", "SIGNED", "BY", "WORKLOADS", "NOTE")
+    titles = ("REVISION", "SIGNED", "BY", "WORKLOADS", "NEW IMAGES", "NOTE")
     shown = sorted(rows, key=lambda row: -row.version)
     return tables.format_table(
-        titles, (_revision(row, notes, signers.get(row.version, "unverified")) for row in shown)
+        titles,
+        (_revision(row, notes, signers.get(row.version, "unverified"), images) for row in shown),
     )
 
 
-def _revision(row: Revision, notes: Mapping[int, str], signer: str) -> tuple[str, ...]:
+def _revision(
+    row: Revision, notes: Mapping[int, str], signer: str, images: Mapping[int, str]
+) -> tuple[str, ...]:
     override = notes.get(row.version, "")
     flags = {override: bool(override), "deleted": row.deleted, "newest": row.is_newest}
     note = ", ".join(flag for flag, is_set in flags.items() if is_set)
     workloads = str(row.workloads) if not row.deleted else ""
-    return str(row.version), tables.format_time(row.issued_at), signer, workloads, note
+    signed_at = tables.format_time(row.issued_at)
+    return str(row.version), signed_at, signer, workloads, images.get(row.version, ""), note
 
 
 def _phase(rollout: RolloutView) -> str:

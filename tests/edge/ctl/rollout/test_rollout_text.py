@@ -189,18 +189,18 @@ def test_history_is_newest_first():
         Revision(version=2, issued_at=60.0, deleted=True),
         Revision(version=3, issued_at=120.0, workloads=1, is_newest=True),
     )
-    table = rollout_text.format_history(rows, {1: "first"}, {2: "ops", 3: "ci"})
+    table = rollout_text.format_history(rows, {1: "first"}, {2: "ops", 3: "ci"}, {3: "1.5"})
     assert [line.split() for line in table.splitlines()] == [
-        ["REVISION", "SIGNED", "BY", "WORKLOADS", "NOTE"],
-        ["3", "1970-01-01", "00:02:00", "ci", "1", "newest"],
-        ["2", "1970-01-01", "00:01:00", "ops", "-", "deleted"],
-        ["1", "1970-01-01", "00:00:00", "unverified", "2", "first"],
+        ["REVISION", "SIGNED", "BY", "WORKLOADS", "NEW", "IMAGES", "NOTE"],
+        ["3", "1970-01-01", "00:02:00", "ci", "1", "1.5", "newest"],
+        ["2", "1970-01-01", "00:01:00", "ops", "-", "-", "deleted"],
+        ["1", "1970-01-01", "00:00:00", "unverified", "2", "-", "first"],
     ]
 
 
 def test_history_marks_a_deleted_deployment():
     rows = (Revision(version=2, deleted=True, is_newest=True),)
-    assert rollout_text.format_history(rows, {}, {}).endswith("deleted, newest")
+    assert rollout_text.format_history(rows, {}, {}, {}).endswith("deleted, newest")
 
 
 def test_blue_green_shows_no_disruption_budget():
