@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
-from edge.documents import Deployment, ReleasedImage, RestrictedKey
+from edge.documents import Deployment, ReleasedImage, RestrictedKey, schemas
 from edge.model import PlatformImage, Workload
+from edge.names import deployment_of
 from edge.placement import platforms
+from edge.text_utils import join_truncated
 from edge.trust import Accepted, Refused, grants
 from edge.trust.verdict import RejectReason
 from hub.blobs import access
@@ -21,7 +23,7 @@ def check_release(
     head = state.ledger.head(release.stream)
     if newest is None or head is None or release.parent != head.digest:
         return _refusal("conflict", f"{release.name} was changed meanwhile; release it again")
-    if problem := _rollout_problem(state, newest, release):
+    if problem := _rollout_problem(state, newest, release) or _version_problem(state, release):
         return _refusal("conflict", problem)
     key = state.ledger.restricted_keys[min(accepted.signers)]
     for workload in release.workloads:
@@ -53,6 +55,17 @@ def _rollout_problem(state: HubState, newest: Deployment, release: Deployment) -
     if release.fallback != (target := grants.release_fallback(newest, is_done=phase == "done")):
         return f"the rollback target must now be revision {target}; release it again"
     return ""
+
+
+def _version_problem(state: HubState, release: Deployment) -> str:
+    """Return the devices that would lose a replica because they cannot read a release, or ""."""
+    places, needed = state.placement.places, schemas.required_schema(release)[0]
+    nodes = {node for slot, node in places.items() if deployment_of(slot) == release.name}
+    reports = (state.reports.get(state.ledger.names.get(node, "")) for node in sorted(nodes))
+    old = join_truncated(
+        e.report.node for e in reports if e and schemas.reported_schema(e.report.schemas) < needed
+    )
+    return old and f"Tutti on {old} is too old for releases; upgrade it first"
 
 
 def _image_problem(

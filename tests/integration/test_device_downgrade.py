@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 
 from edge import envelope
+from edge.ctl.output.exits import ExitCode
 from edge.documents.compatible import RUNS_COPY_REASON
 from edge.documents.upgrades import UpgradePermit
 from edge.lab.layout import HUB_MACHINE_NAME
 from tests.adversary import victim, world
 from tests.integration.test_builds import project
+from tests.integration.test_pipelines import Runner
 from tests.integration.test_upgrade import RELEASES, SECRET, Mixed, release  # noqa: F401 - fixture
 from tests.support import builders, image_builders, labs, podman_box
 from tests.support.labs import Lab, wait
@@ -184,6 +186,35 @@ def test_a_downgraded_device_keeps_running_a_built_image(mixed: Mixed, monkeypat
         (folder / "www/index.html").write_text("changed")
         lab.edgectl("deploy", str(folder / "tutti.toml"), "--yes")
         wait_for_page("changed")
+
+
+@pytest.mark.parametrize("is_prepared", [True, False])
+def test_a_downgraded_device_serves_a_release_only_if_an_operator_signed_it(
+    mixed: Mixed, is_prepared
+):
+    lab = mixed.lab
+    ci = Runner(lab, EDGE_DEPLOY_KEY=lab.edgectl("deploy-key", "add", "ci").stdout)
+    text = BUILT.replace('build = "."', 'image = "REGISTRY/web:1"\ndeploy_keys = ["ci"]')
+    assert "0.2.0" in lab.edgectl("deploy", lab.manifest("app", text), "--yes").stderr
+    ci("edgectl release app 2")
+    if is_prepared:
+        lab.edgectl("rollout", "undo", "app", "--to", "2", "--yes")
+    containers = set(lab.containers("n1", "app"))
+
+    mixed.downgrade("n1")
+    wait_until_serving(lab, 1, is_copy=True)
+    assert "n1" in ci("edgectl release app 1", ExitCode.OVERTAKEN).stderr
+    if not is_prepared:
+        assert set(lab.containers("n1", "app")) == containers
+        assert "app/web.1" in lab.edgectl("doctor", code=ExitCode.FAILURE).stdout
+    else:
+        wait(lambda: lab.fetch("n1", port=8081).startswith("web 2"), "the released image")
+
+    mixed.upgrade("n1")
+    wait_until_serving(lab, 1)
+    wait(lambda: lab.fetch("n1", port=8081).startswith("web 2"), "the released image")
+    ci("edgectl release app 1")
+    assert lab.fetch("n1", port=8081).startswith("web 1")
 
 
 def test_a_fleet_is_prepared_for_a_hub_downgrade(mixed: Mixed, monkeypatch):

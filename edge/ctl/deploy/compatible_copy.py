@@ -30,6 +30,9 @@ def add_copy(revision: Deployment, sign: Callable[[Deployment], bytes]) -> tuple
     # Signing may lengthen numbers (1 becomes 1.0), so leave some room.
     if len(documents.encode(complete)) > envelope.PAYLOAD_MAX * 0.98:
         return revision, _warning(revision, "its files are too large to be sent twice")
+    if revision.grant:
+        old = f"a device that is downgraded to Tutti {downgrade.OLD_RELEASE}"
+        return complete, f"note: {old} cannot run the releases of {revision.name}"
     return complete, ""
 
 
