@@ -32,9 +32,7 @@ def decrypt_text(sealed: SealedText, public: str, opener: sealing.Opener) -> str
     Raises `TrustError` if the text was not encrypted for this key, or is damaged.
     """
     if public not in sealed.keys:
-        raise TrustError(
-            "not-sealed-to-us", "only other operators can read this log"
-        )
+        raise TrustError("not-sealed-to-us", "only other operators can read this log")
     try:
         key = opener.open(sealing.from_text(sealed.keys[public]))
         content = sealing.unlock(key, sealing.from_text(sealed.box))

@@ -22,6 +22,7 @@ def check_quota(store: BlobStore, scope: str, quota: int | None, needed: int) ->
         with suppress(FileNotFoundError):  # the garbage collector has deleted it
             needed += path.stat().st_size + FILE_OVERHEAD_BYTES
     if needed > quota:
-        problem = f"the deploy key's uploads would exceed its quota of {format_size(quota)}"
+        total, limit = format_size(needed), format_size(quota)
+        problem = f"the deploy key's uploads would take {total}, and its quota is {limit}"
         advice = "raise it with `edgectl deploy-key renew NAME --quota SIZE`"
         raise hub_full_error(f"{problem}; {advice}")

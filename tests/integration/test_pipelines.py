@@ -8,6 +8,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -17,6 +19,14 @@ from tests.support import image_builders, labs, manual, manual_node, podman_box
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2")
+MANIFEST_TYPES = (
+    "application/vnd.oci.image.index.v1+json,application/vnd.oci.image.manifest.v1+json"
+)
+COMPOSE_FILE = """\
+name: timer
+services:
+  web: {image: "REGISTRY/web:main", ports: ["8083:80"], x-edge: {deploy_keys: [ci]}}
+"""
 DOCKERFILE = """\
 FROM scratch
 COPY busybox /bin/httpd
@@ -165,6 +175,37 @@ def test_operators_keep_the_released_image_and_renew_the_grant(lab, ci):
     ci("edgectl release shop 2")
     lab.edgectl("deploy", shop(lab, "user"), "--yes")
     wait_for_version(lab, "1")
+
+
+def test_a_scheduled_release_follows_its_tag_until_an_operator_undoes_it(lab, ci):
+    def move_tag(source):
+        with closing(HTTPConnection(lab.registry, timeout=30)) as registry:
+            registry.request("GET", f"/v2/web/manifests/{source}", None, {"Accept": MANIFEST_TYPES})
+            old = registry.getresponse()
+            headers = {"Content-Type": old.headers["Content-Type"]}
+            registry.request("PUT", "/v2/web/manifests/main", old.read(), headers)
+            assert registry.getresponse().status == 201
+
+    move_tag("1")
+    file = lab.folder / "compose.yaml"
+    file.write_text(COMPOSE_FILE.replace("REGISTRY", lab.registry))
+    lab.edgectl("deploy", str(file), "--on", "n1", "--yes")
+    for version in "212":
+        move_tag(version)
+        ci("edgectl release timer")
+        wait_for_version(lab, version, ["n1"], port=8083)
+    lab.edgectl("rollout", "undo", "timer", "--yes")
+    ci("edgectl release timer", ExitCode.ROLLOUT_FAILED)
+    wait_for_version(lab, "1", ["n1"], port=8083)
+    ci("edgectl release timer main")
+    wait_for_version(lab, "2", ["n1"], port=8083)
+    lab.edgectl("delete", "timer", "--yes")
+
+
+def test_a_new_quota_does_not_extend_a_key(lab, ci):
+    (before,) = lab.rows("deploy-key", "list")
+    lab.edgectl("deploy-key", "renew", "ci", "--quota", "1GiB")
+    assert lab.rows("deploy-key", "list") == [{**before, "quota": 1 << 30}]
 
 
 def test_a_pipeline_uploads_the_image_that_it_built(lab, ci):

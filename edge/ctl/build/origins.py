@@ -1,6 +1,7 @@
 """Decides when a deploy keeps a released image instead of the one in the manifest."""
 
 from collections.abc import Iterable, Mapping
+from itertools import pairwise
 
 from edge import documents
 from edge.documents import Deployment, ImageOrigin
@@ -65,3 +66,15 @@ def describe_new_images(revisions: Iterable[Deployment]) -> dict[int, str]:
         texts[revision.version] = join_truncated(f"{e.name} {describe_image(e.image)}" for e in new)
         before = {each.name: each.image for each in revision.workloads}
     return texts
+
+
+def was_undone(history: Iterable[Deployment], workload: str, image: Image) -> bool:
+    """Return whether the workload's last change of image was an operator's undo of this release.
+
+    ``history`` has the newest revision first, and is read only as far as that change.
+    """
+    uses = ((e, each) for e in history for each in e.workloads if each.name == workload)
+    for (later, new), (earlier, old) in pairwise(uses):
+        if new.image != old.image:
+            return old.image == image and is_released(earlier, old) and not later.released
+    return False

@@ -39,7 +39,6 @@ NAME_ARGUMENT = click.argument("name", type=NAME_PARAM)
 EXPIRES_OPTION = click.option(
     "--expires",
     type=LIFETIME_PARAM,
-    default=trust_chain.OPERATOR_KEY_LIFETIME,
     help="Lifetime of the key (default: 365d).",
 )
 QUOTA_OPTION = click.option(
@@ -68,7 +67,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
     opts: GlobalOptions,
     name: str,
     *,
-    expires: float,
+    expires: float | None,
     quota: int | None,
     keep_releases: bool,
     root_key: Path | None,
@@ -85,7 +84,7 @@ def add(  # noqa: PLR0913 - one parameter for each option
             name=name,
             role="deploy",
             key=sealing.SigningKey(seed).public,
-            expires_at=fleet.now() + expires,
+            expires_at=fleet.now() + (expires or trust_chain.OPERATOR_KEY_LIFETIME),
             quota=quota or (old.quota if old else DEFAULT_QUOTA),
         )
         restricted_keys.publish(fleet, entry, root_key)
@@ -106,12 +105,23 @@ def add(  # noqa: PLR0913 - one parameter for each option
 @root_key_option
 @global_options
 def renew(
-    opts: GlobalOptions, name: str, *, expires: float, quota: int | None, root_key: Path | None
+    opts: GlobalOptions,
+    name: str,
+    *,
+    expires: float | None,
+    quota: int | None,
+    root_key: Path | None,
 ) -> None:
-    """Extend deploy key NAME, or change its quota. The pipeline's secret stays the same."""
+    """Extend deploy key NAME, or change its quota. The pipeline's secret stays the same.
+
+    With --quota alone, the expiry does not change.
+    """
     with open_fleet(opts.context) as fleet:
         old = _require_key(fleet, name)
-        entry = replace(old, expires_at=fleet.now() + expires, quota=quota or old.quota)
+        entry = replace(old, quota=quota or old.quota)
+        if expires or not quota:
+            lifetime = expires or trust_chain.OPERATOR_KEY_LIFETIME
+            entry = replace(entry, expires_at=fleet.now() + lifetime)
         restricted_keys.publish(fleet, entry, root_key)
     _print_expiry(entry)
 
@@ -164,7 +174,8 @@ def _require_key(fleet: Fleet, name: str) -> RestrictedKey:
 
 
 def _print_expiry(key: RestrictedKey) -> None:
-    terminal.print_message(f"{key.name} may release until {tables.format_time(key.expires_at)}")
+    until, quota = tables.format_time(key.expires_at), format_size(key.quota)
+    terminal.print_message(f"{key.name} may release until {until}, with an upload quota of {quota}")
 
 
 def _find_releases(fleet: Fleet, key: RestrictedKey) -> list[CurrentRevision]:

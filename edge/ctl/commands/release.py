@@ -1,6 +1,6 @@
 """`edgectl release`: rolls out new images for a deployment, without its manifest."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 import click
 from msgspec.structs import replace
@@ -15,9 +15,10 @@ from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.release import image_lookup, signing
 from edge.ctl.release.image_lookup import ReleaseImages
+from edge.ctl.rollout import old_revisions
 from edge.ctl.rollout.current_revision import CurrentRevision, fetch_current
 from edge.documents import Deployment, RestrictedKey
-from edge.errors import ConfigError
+from edge.errors import ConfigError, RequestError
 from edge.model import Image, Workload
 from edge.text_utils import join_truncated, replace_unprintable
 from edge.trust import grants, release_rules
@@ -70,6 +71,8 @@ def release(  # noqa: PLR0913 - one parameter for each option
         workloads = _select_workloads(current.newest, name, fleet.restricted_key)
         lookup = ReleaseImages(fleet)
         images = _new_images(current, _find_images(lookup, current, workloads, tag, uploads), tag)
+        if tag is None:
+            _check_not_rolled_back(fleet, current.newest, images)
         lookup.check_volumes(current.effective, images)
         revision, replicas = current.newest, []
         if images and not check:
@@ -159,10 +162,6 @@ def _new_images(
         if new == old and (tag is None or new == workload.image):
             continue
         subject = f"{newest.name}/{workload.name}"
-        if tag is None and new == workload.image:  # or a timer would break the canary every time
-            problem = f"{subject}: {origins.describe_image(new)} was rolled back before"
-            advice = f"push a fixed image, or retry with `edgectl release {subject} {new.tag}`"
-            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
         changed = replace(workload, image=new)
         if problem := release_rules.image_problem(changed, granted[workload.name]):
             raise ConfigError(f"cannot release {subject}: {problem}")
@@ -171,6 +170,25 @@ def _new_images(
     if not images:
         terminal.print_message(f"{newest.name}: no new image")
     return images
+
+
+def _check_not_rolled_back(fleet: Fleet, newest: Deployment, images: Mapping[str, Image]) -> None:
+    """Raise if a scheduled release would repeat one that failed, or that an operator undid."""
+    for workload in (each for each in newest.workloads if each.name in images):
+        subject, new = f"{newest.name}/{workload.name}", images[workload.name]
+        history = _fetch_history(fleet, newest)
+        if new == workload.image or origins.was_undone(history, workload.name, new):
+            problem = f"{subject}: {origins.describe_image(new)} was rolled back before"
+            advice = f"push a fixed image, or retry with `edgectl release {subject} {new.tag}`"
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; {advice}")
+
+
+def _fetch_history(fleet: Fleet, newest: Deployment) -> Iterator[Deployment]:
+    rows = sorted(fleet.hub.revisions(newest.name), key=lambda row: -row.version)
+    for revision, _ in old_revisions.fetch_signed_revisions(fleet, newest.name, rows):
+        if not isinstance(revision, Deployment):
+            return
+        yield revision
 
 
 def _submit(
@@ -187,7 +205,13 @@ def _submit(
         return signing.submit_as_operator(fleet, current, images, note)
     revision = replace(signing.build_release(fleet, key, current, images), note=note)
     lookup.upload(current.effective, images)
-    fleet.submit(revision)
+    try:
+        fleet.submit(revision)
+    except RequestError as error:
+        if error.reason == "conflict" and fleet.require_deployment(revision.name) != current.newest:
+            problem = f"cannot release {revision.name}: another revision came first"
+            raise CommandExit(ExitCode.OVERTAKEN, f"{problem}; run the release again") from error
+        raise
     terminal.print_message(
         f"{revision.name}: revision {revision.version} accepted from {key.title}"
     )

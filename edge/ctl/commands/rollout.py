@@ -177,6 +177,7 @@ def history(opts: GlobalOptions, name: str) -> None:
 def _sign_action(opts: GlobalOptions, name: str, action: RolloutAction, *, is_yes: bool) -> None:
     """Sign and submit a pause, resume, promote or abort order; raise if it would do nothing."""
     with open_fleet(opts.context) as fleet:
+        fleet.require_full_operator()
         newest = fleet.require_deployment(name)
         fleet.fetch(f"control/{name}")
         fleet.print_warnings()

@@ -86,7 +86,10 @@ def get(name: str | None = None, home: Path | None = None) -> tuple[str, Context
     if not selected and stored.contexts:
         raise ConfigError("no context is current; choose one with `edgectl context use NAME`")
     if not selected:
-        raise ConfigError("there is no context yet; create one with `edgectl fleet init NAME`")
+        raise ConfigError(
+            "there is no context yet; create one with `edgectl fleet init NAME`, "
+            "or set EDGE_DEPLOY_KEY or EDGE_OPERATOR_KEY in a pipeline"
+        )
     return selected, _require(stored, selected, "" if name else CONTEXT_ENV_VARIABLE)
 
 

@@ -52,7 +52,10 @@ class ReleaseImages:
         wanted = {each.architecture for each in old.platforms if not platforms.lacks_image_id(each)}
         image = self._resolver.resolve_images({"": reference}, lambda: wanted).result()[""]
         if isinstance(image, RegistryAccessError):
-            advice = f"a release uses this machine's own login: `docker login {reference.registry}`"
+            advice = (
+                f"a release uses this machine's own login (`docker login {reference.registry}`) "
+                "and CA certificates (SSL_CERT_FILE)"
+            )
             raise ImageError(f"{image.problem.partition('; ')[0]}; {advice}")
         if isinstance(image, ManifestError):
             raise ImageError(image.problem)

@@ -1,0 +1,23 @@
+"""Alerts about deploy keys and their releases."""
+
+import pytest
+
+from hub.alerts.deploy_key_rules import check_restricted_keys
+from tests.hub.alerts.test_device_rules import findings, hub
+from tests.support.builders import DAY, NOW, signed
+from tests.support.deploy_keys import CI, granted, key_list, release
+
+
+@pytest.mark.parametrize(
+    ("change", "subjects"),
+    [
+        ({}, []),
+        ({"expires_at": NOW + 29 * DAY}, ["deploy key ci"]),
+        ({"expires_at": NOW - DAY}, ["deploy key ci", "release of shop"]),
+        ({"is_removed": True}, ["release of shop"]),
+    ],
+)
+def test_reports_expiring_keys_and_releases_that_new_devices_would_reject(change, subjects):
+    released = signed(key_list()), signed(granted()), signed(release(granted()), CI)
+    state = hub(*released, signed(key_list(2, **change)))
+    assert [each.subject for each in findings(check_restricted_keys, state)] == subjects
