@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from edge.model import Workload
 from edge.names import numbered_slot, site_slot
-from edge.placement import slot_kinds
+from edge.placement import slot_kinds, volumes
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.device.node import SimDevice, SimEnvironment
@@ -21,6 +21,7 @@ from edge.sim.monitor import InvariantMonitor
 from edge.sim.network import SimNetwork
 from edge.sim.operator import SimOperator
 from edge.sim.scenario.scenario import Scenario
+from node.replication import units
 
 BOOT_JITTER_SECONDS = 1.0
 INVARIANT_CHECK_INTERVAL = 10.0
@@ -89,7 +90,7 @@ class Simulation:
         """
         return self._slots(lambda e: bool(e.run and e.run.is_once and not e.needs))
 
-    def _slots(self, matches: Callable[[Workload], bool]) -> tuple[str, ...]:
+    def _slots(self, matches: Callable[[Workload], bool], only_site: str = "") -> tuple[str, ...]:
         slots: list[str] = []
         for name, workloads in sorted(self.scenario.deployments.items()):
             for workload in filter(matches, workloads):
@@ -97,6 +98,7 @@ class Simulation:
                 slots += [numbered_slot(name, workload.name, index) for index in numbers]
                 if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
                     sites = workload.sites or sorted(self.scenario.sites)
+                    sites = [each for each in sites if only_site in {"", each}]
                     slots += [site_slot(name, workload.name, site) for site in sites]
         return tuple(slots)
 
@@ -113,7 +115,7 @@ class Simulation:
             trace=self.trace,
             container_runs=self.container_runs,
             names={spec.id: spec.name for spec in specs},
-            data=DataMonitor(kernel=self.kernel),
+            data=self._data_monitors(),
             job_failure_rate=self.scenario.job_failure_rate,
         )
         for spec in specs:
@@ -122,6 +124,25 @@ class Simulation:
                 environment=self.environment,
                 on_start=self.monitor.check_device_invariants,
             )
+
+    def _data_monitors(self) -> dict[str, DataMonitor]:
+        """Return a monitor for each unit with named volumes, by unit ID.
+
+        Workloads with several replicas are left out: they cannot be replicated.
+        """
+        together = self.scenario.together
+        deployments = {
+            name: fleet.signed_deployment(name, workloads, together=name in together)[0]
+            for name, workloads in self.scenario.deployments.items()
+        }
+        monitors = {}
+        for site in self.scenario.sites:
+            slots = self._slots(lambda each: each.replicas <= 1, site)
+            for spec in units.local_units(deployments, slots):
+                unit, members = spec.unit, spec.workloads.items()
+                if writers := frozenset(slot for slot, e in members if volumes.named_volumes(e)):
+                    monitors[unit.id] = DataMonitor(kernel=self.kernel, unit=unit, writers=writers)
+        return monitors
 
     def _check_devices(self) -> None:
         """Check the invariants on every device, and schedule the next check."""

@@ -29,9 +29,9 @@ MODES = ("none", "available", "strict")
 
 def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, seed=1, **more):
     """Run a database that starts on n1."""
-    volumes = (Volume(source=replication.VOLUME, target="/data"),)
+    volumes = (Volume(source="data", target="/data"),)
     db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=replicate, **more)
-    deployments = {replication.DEPLOYMENT: (db,)}
+    deployments = {"db": (db,)}
     scenario = Scenario(
         seed=seed, sites={"a": 3}, deployments=deployments, duration=until, faults=injected
     )
@@ -46,19 +46,24 @@ def running(simulation):
     return [each.node for each in simulation.container_runs if each.is_running]
 
 
+def db_data(simulation):
+    (data,) = simulation.environment.data.values()
+    return data
+
+
 def missing_rows(simulation):
     """Return when each row was written that the running replica lacks."""
-    data, (node,) = simulation.environment.data, set(running(simulation))
+    data, (node,) = db_data(simulation), set(running(simulation))
     rows = set(data.devices[node].volume)
     return [at for row, at in enumerate(data.written_at) if row not in rows]
 
 
 def diverged(simulation):
-    return {name for name, each in simulation.environment.data.devices.items() if each.diverged}
+    return {name for name, each in db_data(simulation).devices.items() if each.diverged}
 
 
 def standby(simulation):
-    (name,) = (k for k, v in simulation.environment.data.devices.items() if v.snapshot)
+    (name,) = (k for k, v in db_data(simulation).devices.items() if v.snapshot)
     return name
 
 
@@ -112,13 +117,13 @@ def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
 
 def test_nothing_starts_from_a_copy_that_was_deleted_from_the_disk():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
-    disk = simulation.environment.data.devices[standby(simulation)]
+    disk = db_data(simulation).devices[standby(simulation)]
     disk.copy = disk.snapshot = None
     assert running(simulation.run(150.0)) == []
 
 
 def damage_copy(simulation, node):
-    disk = simulation.environment.data.devices[node]
+    disk = db_data(simulation).devices[node]
     disk.copy, disk.snapshot = disk.copy[:1], replace(disk.snapshot, is_damaged=True)
 
 
@@ -202,7 +207,7 @@ def test_standby_that_stays_away_is_replaced():
     copy = standby(simulate(until=40.0))
     simulation = simulate(fault("kill", f"{copy}@40s"), until=260.0)
     (third,) = set(NODES) - {"n1", copy}
-    assert simulation.environment.data.devices[third].snapshot is not None
+    assert db_data(simulation).devices[third].snapshot is not None
 
 
 def test_removed_copy_is_made_again_before_the_next_sync_is_due():
@@ -210,7 +215,7 @@ def test_removed_copy_is_made_again_before_the_next_sync_is_due():
     copy = standby(simulation)
     assert simulation.nodes[copy].daemon.driver.coordinator.delete_copy("db", "data")
     simulation.run(45.0)
-    assert simulation.environment.data.devices[copy].snapshot is None
+    assert db_data(simulation).devices[copy].snapshot is None
     assert standby(simulation.run(70.0)) == copy
 
 
@@ -242,15 +247,13 @@ def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
     failover, companion, monkeypatch
 ):
     monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
-    volumes = (Volume(source=replication.VOLUME, target="/data"),)
+    volumes = (Volume(source="data", target="/data"),)
     db = generators.fake_workload("db", failover, 1, volumes=volumes, replicate=SETTINGS)
     scenario = Scenario(
         seed=1,
         sites={"a": 3},
-        deployments={
-            replication.DEPLOYMENT: (db, generators.fake_workload(companion, failover, 1))
-        },
-        together=frozenset({replication.DEPLOYMENT}),
+        deployments={"db": (db, generators.fake_workload(companion, failover, 1))},
+        together=frozenset({"db"}),
         duration=45.0,
         faults=(fault("drain", "n1@30s"),),
     )
@@ -285,7 +288,7 @@ def test_drain_follows_takeovers_that_were_given_up(failover, replicate, takeove
     )
     for name in ("n2", "n3"):
         ownership = simulation.nodes[name].daemon.site.failover.ownership
-        ownership.raise_term(replication.SLOT, 1 + takeovers)
+        ownership.raise_term("db/db.1", 1 + takeovers)
     assert running(simulation.run(45.0)) in (["n2"], ["n3"])
     assert (missing_rows(simulation.run(80.0)), diverged(simulation)) == ([], set())
     assert len(simulation.container_runs) == 2
@@ -304,14 +307,18 @@ def test_drain_fails_and_the_workload_runs_if_the_device_cannot_save_its_state(r
 def test_source_without_room_for_a_copy_deletes_its_data_after_the_move(replicate, monkeypatch):
     maintain = replication.SimDriver._maintain  # noqa: SLF001 - only the volumes' disk is full
 
-    def fail_to_demote(driver, order):
+    def fail_to_demote(driver, unit, order):
         is_demotion = isinstance(order, DemoteOrder)
-        return OrderResult(problem="the disk is full") if is_demotion else maintain(driver, order)
+        return (
+            OrderResult(problem="the disk is full")
+            if is_demotion
+            else maintain(driver, unit, order)
+        )
 
     monkeypatch.setattr(replication.SimDriver, "_maintain", fail_to_demote)
     simulation = simulate(fault("drain", "n1@30s"), replicate=replicate, until=70.0)
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
-    assert simulation.environment.data.devices["n1"].volume is None
+    assert db_data(simulation).devices["n1"].volume is None
     assert not simulation.nodes["n1"].daemon.driver.coordinator.records
 
 

@@ -34,7 +34,7 @@ class DaemonContext:
     """Returns the name of the device with a given ID."""
     instance: str
     """Identifies this start of the daemon, and seeds its random numbers."""
-    data: DataMonitor
+    data: dict[str, DataMonitor]
     connect: Callable[[str], Any]
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
     loss: Callable[[], float]

@@ -13,9 +13,9 @@ from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import DiskContent, SimDisk
 from edge.sim.device.failover import SimTmpfs
-from edge.sim.device.replication import SLOT, SimDriver
+from edge.sim.device.replication import SimDriver
 from edge.sim.device.runtime import ContainerRun, SimRuntime
-from edge.sim.device.volumes import DataMonitor, SimVolumes
+from edge.sim.device.volumes import DataMonitor
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
@@ -49,7 +49,8 @@ class SimEnvironment:
     container_runs: list[ContainerRun]
     names: dict[str, str]
     """The name of each device, by device ID."""
-    data: DataMonitor
+    data: dict[str, DataMonitor]
+    """The data of each replication unit, by unit ID."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
@@ -99,7 +100,6 @@ class SimDevice:
             job_failure_rate=shared.job_failure_rate,
             on_start=self._write_rows,
         )
-        shared.data.devices[name] = SimVolumes()
         self.change_address(self.spec.address)
 
     @property
@@ -185,10 +185,11 @@ class SimDevice:
         self.environment.trace.add(line)
 
     def _write_rows(self, run: ContainerRun) -> None:
-        """Let a container of the deployment with data write rows for as long as it runs."""
-        if run.is_running and run.slot == SLOT:
+        """Let a container with a simulated volume write rows for as long as it runs."""
+        data = next((e for e in self.environment.data.values() if run.slot in e.writers), None)
+        if run.is_running and data is not None:
             if not self.is_asleep:
-                self.environment.data.write(self.name)
+                data.write(self.name)
             self.environment.kernel.after(WRITE_INTERVAL, lambda: self._write_rows(run))
 
     def _connect(self, device: str) -> SimDriver | None:

@@ -10,15 +10,13 @@ from msgspec.structs import replace
 from edge.errors import EdgeError, TemporaryError
 from edge.placement import data_moves
 from edge.sim.device.context import DaemonContext
-from edge.sim.device.volumes import SimVolumes
+from edge.sim.device.volumes import DataMonitor, SimVolumes
 from node.containers.stored_volumes import StoredVolume
 from node.replication import orders, standbys
 from node.replication.coordinator import DataCoordinator
 from node.replication.models import Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
 
-DEPLOYMENT, VOLUME, SLOT = "db", "data", "db/db.1"
-"""The only volume that a scenario may have, and the replica that writes to it."""
 STEP_SECONDS = (0.01, 0.6)
 """Range of seconds for each step of an order."""
 ADMISSION_ATTEMPTS = 6
@@ -46,30 +44,38 @@ class SimDriver:
     wake: Callable[[], None]
     is_alive: Callable[[], bool]
     coordinator: DataCoordinator = field(init=False)
-    _transfer: SimTransfer | None = None
+    _transfers: dict[str, SimTransfer] = field(default_factory=dict)
+    """The sync in progress for each unit ID."""
 
-    @property
-    def data(self) -> SimVolumes:
-        return self.context.data.devices[self.context.spec.name]
+    def _monitor(self, unit: Unit) -> DataMonitor:
+        empty = DataMonitor(kernel=self.context.kernel, unit=unit)
+        return self.context.data.setdefault(unit.id, empty)
+
+    def volumes(self, unit: Unit) -> SimVolumes:
+        return self._monitor(unit).devices[self.context.spec.name]
 
     def stored_volumes(self) -> list[StoredVolume]:
-        numbers = range(1, len(self.data.diverged) + 1)
-        names = [data_moves.diverged_volume_name(VOLUME, each) for each in numbers]
-        names += [] if self.data.volume is None else [VOLUME]
-        return [StoredVolume(DEPLOYMENT, each) for each in names]
+        stored = []
+        for monitor in self.context.data.values():
+            unit, data = monitor.unit, monitor.devices[self.context.spec.name]
+            numbers = range(1, len(data.diverged) + 1)
+            names = [data_moves.diverged_volume_name(e, n) for e in unit.volumes for n in numbers]
+            names += [] if data.volume is None else unit.volumes
+            stored += [StoredVolume(unit.deployment, each) for each in names]
+        return stored
 
     def start(self, unit: Unit, order: Order) -> None:
         if isinstance(order, SendOrder):
             self._after_step(partial(self._offer, unit, order, ADMISSION_ATTEMPTS))
         elif isinstance(order, orders.ReceiveOrder):
             assert isinstance(order.connection, SimTransfer)  # noqa: S101 - from `_offer`
-            self._transfer = order.connection
+            self._transfers[unit.id] = order.connection
         else:
-            self._after_step(lambda: self.finish(unit, self._maintain(order)))
+            self._after_step(lambda: self.finish(unit, self._maintain(unit, order)))
 
-    def cancel(self, unit: Unit) -> None:  # noqa: ARG002 - there is only one
-        if self._transfer is not None:
-            self._transfer.is_cancelled = True
+    def cancel(self, unit: Unit) -> None:
+        if transfer := self._transfers.get(unit.id):
+            transfer.is_cancelled = True
 
     def _after_step(self, action: Callable[[], None]) -> None:
         self.later(self.rng.uniform(*STEP_SECONDS), action)
@@ -78,15 +84,15 @@ class SimDriver:
         """Report a result later, so that the daemon can die between the effect and the report."""
 
         def report() -> None:
-            self._transfer = None
+            self._transfers.pop(unit.id, None)
             self.coordinator.finish(unit, result)
             self.wake()
 
         self._after_step(report)
 
-    def _maintain(self, order: Order) -> OrderResult:
-        data = self.data
-        is_running = any(each.slot == SLOT for each in self.context.containers.running.values())
+    def _maintain(self, unit: Unit, order: Order) -> OrderResult:
+        data, writers = self.volumes(unit), self._monitor(unit).writers
+        is_running = any(each.slot in writers for each in self.context.containers.running.values())
         if isinstance(order, orders.InspectOrder):
             is_damaged = data.snapshot is not None and data.snapshot.is_damaged
             taken_at = None if is_damaged else self.local_time(data.taken_at)
@@ -114,14 +120,15 @@ class SimDriver:
         return simulated - self.context.booted_at
 
     def _offer(self, unit: Unit, order: SendOrder, attempts: int) -> None:
-        if self.data.volume is None and order.offer.mode == "snapshot":
+        if self.volumes(unit).volume is None and order.offer.mode == "snapshot":
             self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
             return
         receiver = self.context.connect(order.peer)
         if receiver is None:
             self.finish(unit, BROKEN)
             return
-        snapshot = replace(order.offer.snapshot, volumes=(VolumeSpec(name=VOLUME),))
+        volumes = tuple(VolumeSpec(name=each) for each in unit.volumes)
+        snapshot = replace(order.offer.snapshot, volumes=volumes)
         order = replace(order, offer=replace(order.offer, snapshot=snapshot))
         transfer = SimTransfer(sender=self, receiver=receiver, order=order)
         try:
@@ -133,9 +140,9 @@ class SimDriver:
                 refused = replace(BROKEN, is_refused=not isinstance(error, TemporaryError))
                 self.finish(unit, replace(refused, problem=str(error)))
         else:
-            self._transfer = transfer
+            self._transfers[unit.id] = transfer
             kernel = self.context.kernel
-            rows, delay = self.data.volume or (), self.rng.uniform(*STEP_SECONDS)
+            rows, delay = self.volumes(unit).volume or (), self.rng.uniform(*STEP_SECONDS)
             kernel.after(delay, partial(self._complete, unit, transfer, rows, kernel.now))
         receiver.wake()
 
@@ -151,9 +158,9 @@ class SimDriver:
             return
         is_commit = offer.mode != "precopy"
         if is_commit:
-            self.context.data.commit(receiver.context.spec.name, offer.snapshot, rows, taken_at)
+            self._monitor(unit).commit(receiver.context.spec.name, offer.snapshot, rows, taken_at)
         copied = OrderResult(
-            snapshot=receiver.data.snapshot,
+            snapshot=receiver.volumes(unit).snapshot,
             taken_at=receiver.local_time(taken_at) if is_commit else None,
         )
         receiver.finish(unit, copied)

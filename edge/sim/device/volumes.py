@@ -1,12 +1,13 @@
 """The data of a simulated device, and the checks that no data is lost.
 
-A scenario has at most one unit with data. Its data is a list of rows, each a unique number.
+The data of a replication unit is one list of rows for all its volumes, each a unique number.
 """
 
+from collections import defaultdict
 from dataclasses import dataclass, field
 
 from edge.sim.event_loop import SimEventLoop
-from node.replication.models import Snapshot
+from node.replication.models import Snapshot, Unit
 
 Rows = tuple[int, ...]
 
@@ -30,10 +31,13 @@ class SimVolumes:
 
 @dataclass(slots=True, kw_only=True)
 class DataMonitor:
-    """Writes the rows, and collects violations of the invariants of `node.replication.machine`."""
+    """Writes one unit's rows, and checks the invariants of `node.replication.machine`."""
 
     kernel: SimEventLoop
-    devices: dict[str, SimVolumes] = field(default_factory=dict)
+    unit: Unit
+    writers: frozenset[str] = frozenset()
+    """The unit's replicas that mount one of its volumes."""
+    devices: dict[str, SimVolumes] = field(default_factory=lambda: defaultdict(SimVolumes))
     written_at: list[float] = field(default_factory=list)
     """When each row was written."""
     has_copy: bool = False

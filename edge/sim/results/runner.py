@@ -65,8 +65,9 @@ def check_invariants(simulation: Simulation) -> list[str]:
     problems += invariants.find_unauthorised_runs(runs, signed, sites)
     problems += invariants.find_repeated_jobs(runs, signed)
     problems += invariants.find_jobs_run_out_of_order(runs, signed)
-    data = simulation.environment.data
-    problems += [*simulation.monitor.violations, *data.violations, *data.find_lost_rows()]
+    problems += simulation.monitor.violations
+    for data in simulation.environment.data.values():
+        problems += [*data.violations, *data.find_lost_rows()]
     return problems + _unsettled(simulation)
 
 

@@ -7,7 +7,6 @@ from random import Random
 from edge.model import Rejoin, Run, Volume, Workload
 from edge.model.replication import Replicate
 from edge.sim import fleet
-from edge.sim.device import replication
 from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario import faults
 from edge.sim.scenario.faults import RandomFaultConfig
@@ -165,7 +164,7 @@ def data_scenario(seed: int) -> Scenario:
         "db",
         failover,
         1,
-        volumes=(Volume(source=replication.VOLUME, target="/data"),),
+        volumes=(Volume(source="data", target="/data"),),
         replicate=None if failover == "none" and rng.getrandbits(1) else settings,
         rejoin=rng.choice(["keep_original", "keep_taker", "keep_longest"]),
         lease=_lease(quality, rng),
@@ -183,10 +182,10 @@ def data_scenario(seed: int) -> Scenario:
         seed=seed,
         sites={"a": count},
         deployments={
-            replication.DEPLOYMENT: (*app, db),
+            "db": (*app, db),
             "web": (fake_workload("web", "available", 1),),
         },
-        together=frozenset({replication.DEPLOYMENT} if is_together else ()),
+        together=frozenset({"db"} if is_together else ()),
         duration=DATA_SCENARIO_SECONDS,
         link_quality=quality,
         faults=faults.random_faults(config, rng),

@@ -168,3 +168,24 @@ def test_docs_example_matches_the_output(tmp_path):
     arguments = [str(file), *command.split()[3:]]
     outcome = CliRunner().invoke(simulate, arguments, catch_exceptions=False)
     assert set(output.splitlines()) <= set(outcome.stdout.splitlines())
+
+
+@pytest.mark.parametrize(
+    ("top", "placement"), [("", 'every = "site"'), ("together = true", "replicas = 1")]
+)
+def test_replicated_workloads_fail_over_whatever_their_names(simulate_json, top, placement):
+    tables = (
+        f"""
+        [workload.{name}]
+        image = "10.90.0.1:5000/web:1"
+        {placement}
+        failover = "available"
+        volumes = ["{name}-rows:/rows", "{name}-log:/log"]
+        replicate = {{ every = "10s", failover_after = "5s" }}
+        """
+        for name in ("orders", "stock")
+    )
+    text = f'name = "shop"\n{top}\n{"".join(tables)}'
+    result = simulate_json(text, "--kill", "n1@5s", "--for", "25s")
+    assert any(each["takeovers"] for each in result["replicas"])
+    assert [each["nodes"] in (["n2"], ["n3"]) for each in result["replicas"]] == [True, True]
