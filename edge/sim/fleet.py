@@ -51,6 +51,8 @@ class DeviceSpec:
     labels: Mapping[str, str] = field(default_factory=dict)
     memory: int = 2 * GIB
     cpus: int = 4
+    hardware: tuple[str, ...] = ()
+    """The device files and CDI names that the device has."""
 
     @property
     def signing_key(self) -> SigningKey:
@@ -73,7 +75,13 @@ class DeviceSpec:
     @property
     def facts(self) -> model.Facts:
         """Return the hardware description that the device reports to the hub."""
-        return model.Facts(architecture="amd64", memory=self.memory, cpus=self.cpus, disk=16 * GIB)
+        return model.Facts(
+            architecture="amd64",
+            memory=self.memory,
+            cpus=self.cpus,
+            disk=16 * GIB,
+            devices=self.hardware,
+        )
 
 
 @functools.cache
@@ -99,7 +107,9 @@ def root_fingerprint() -> str:
 
 
 def device_specs(
-    sites: Mapping[str, int], labels: Mapping[str, Mapping[str, str]] | None = None
+    sites: Mapping[str, int],
+    labels: Mapping[str, Mapping[str, str]] | None = None,
+    hardware: tuple[str, ...] = (),
 ) -> tuple[DeviceSpec, ...]:
     """Return the devices of all sites, numbered n1, n2, … across the sites."""
     specs: list[DeviceSpec] = []
@@ -108,7 +118,11 @@ def device_specs(
             name = f"n{len(specs) + 1}"
             address = f"10.{row}.0.{index + 10}"
             own_labels = (labels or {}).get(name, {})
-            specs.append(DeviceSpec(name=name, site=site, address=address, labels=own_labels))
+            specs.append(
+                DeviceSpec(
+                    name=name, site=site, address=address, labels=own_labels, hardware=hardware
+                )
+            )
     return tuple(specs)
 
 

@@ -107,7 +107,9 @@ class Simulation:
         self.trace.add(TraceEntry(at=self.kernel.now, kind=kind, node=node, text=text))
 
     def _build(self) -> None:
-        specs = fleet.device_specs(self.scenario.sites, self.scenario.labels)
+        specs = fleet.device_specs(
+            self.scenario.sites, self.scenario.labels, self.scenario.hardware
+        )
         self.environment = SimEnvironment(
             kernel=self.kernel,
             network=self.network,

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from edge.model import Workload
+from edge.placement import device_files
 from edge.sim.network import GOOD_LAN, LinkQuality
 from edge.sim.scenario.faults import SimFault
 
@@ -29,3 +30,9 @@ class Scenario:
     """Devices whose CPU is overloaded by another process."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
+
+    @property
+    def hardware(self) -> tuple[str, ...]:
+        """Return the device files and CDI names that the workloads ask for."""
+        entries = (e for group in self.deployments.values() for w in group for e in w.devices)
+        return tuple(sorted({device_files.parse_mapping(each).source for each in entries}))

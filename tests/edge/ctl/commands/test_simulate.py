@@ -189,3 +189,11 @@ def test_replicated_workloads_fail_over_whatever_their_names(simulate_json, top,
     result = simulate_json(text, "--kill", "n1@5s", "--for", "25s")
     assert any(each["takeovers"] for each in result["replicas"])
     assert [each["nodes"] in (["n2"], ["n3"]) for each in result["replicas"]] == [True, True]
+
+
+def test_workload_with_device_files_and_cdi_names_runs_and_fails_over(simulate_json):
+    devices = 'devices = ["/dev/ttyUSB0", "/dev/apex_0:/dev/tpu:r", "nvidia.com/gpu=all"]'
+    text = RECORDER.replace("strict", "available") + devices
+    (outcome,) = simulate_json(text, "--kill", "n1@1s", "--for", "15s")["replicas"]
+    assert outcome["takeovers"] == 1
+    assert outcome["nodes"] in (["n2"], ["n3"])
