@@ -31,6 +31,8 @@ FILES_TABLE = "files"
 CREATE_FILES_TABLE = f"CREATE TABLE {FILES_TABLE} (name TEXT PRIMARY KEY, content BLOB NOT NULL)"
 BACKED_UP_FILES = (*identity.IDENTITY_FILES, "hub.toml", "alerts.toml", connect.PGPASS_FILE)
 """The files in the state folder that are backed up with the database."""
+FILE_MAX_BYTES = 1024 * 1024
+"""Well above the hub's own limits: it keeps running with an alerts.toml that is too large."""
 
 
 def write_backup(database: Path, target: Path, server: str = "") -> None:
@@ -167,8 +169,7 @@ def _public_key(contents: Mapping[str, bytes]) -> str:
 
 
 def _read_state_files(folder: Path) -> Mapping[str, bytes]:
-    limit = identity.IDENTITY_FILE_MAX_BYTES
-    pairs = ((name, files.read(folder / name, at_most=limit)) for name in BACKED_UP_FILES)
+    pairs = ((name, files.read(folder / name, at_most=FILE_MAX_BYTES)) for name in BACKED_UP_FILES)
     return {name: content for name, content in pairs if content is not None}
 
 

@@ -6,6 +6,8 @@ from pathlib import Path
 import pytest
 
 from edge.errors import ConfigError, StoreError
+from edge.settings import FILE_BYTES_MAX
+from hub.alerts.notifications.receivers import CONFIG_MAX_BYTES
 from hub.keys import identity
 from hub.store import backup
 from hub.store.database import Database
@@ -47,6 +49,16 @@ def test_restore_recreates_keys_certificate_and_database(database, target, tmp_p
     before, after = (identity.load(each.parent) for each in (database, restored))
     assert (after.key.public, after.server) == (before.key.public, before.server)
     assert stored_marker(restored) == "first"
+
+
+def test_largest_config_files_are_backed_up_and_restored(database, target, tmp_path):
+    sizes = {"alerts.toml": CONFIG_MAX_BYTES, "hub.toml": FILE_BYTES_MAX, "pgpass": 100_000}
+    for name, size in sizes.items():
+        (database.parent / name).write_bytes(b"#" * size)
+    backup.write_backup(database, target)
+    restored = tmp_path / "again" / "hub.db"
+    backup.restore_backup(target, restored, backup.read_files_from_backup(target))
+    assert {name: (restored.parent / name).stat().st_size for name in sizes} == sizes
 
 
 def test_backup_includes_commits_that_are_only_in_the_wal(database, target):
