@@ -1,6 +1,7 @@
 """`edgectl validate` and `edgectl schema`: check manifests without a fleet."""
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 from msgspec import Struct
@@ -10,7 +11,10 @@ from edge.ctl.deploy import default_file
 from edge.ctl.options import GlobalOptions, compose_options, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import ExitCode, exit_code_for
-from edge.errors import EdgeError
+from edge.errors import EdgeError, ManifestError
+
+if TYPE_CHECKING:
+    from edge.manifest import Manifest
 
 
 class ValidationResult(Struct, frozen=True, kw_only=True):
@@ -79,6 +83,7 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
         loaded = (manifests.load_manifest(path, compose),)
     for each in loaded:
         manifests.check_size(each)
+        _check_mounts(each)
     return [
         ValidationResult(
             file=each.file,
@@ -88,6 +93,18 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
         )
         for each in loaded
     ]
+
+
+def _check_mounts(parsed: "Manifest") -> None:
+    """Raise for a mount of a protected host folder, which `edgectl deploy` would refuse."""
+    from edge.trust.host_access import is_host_path, protected_folder_of
+
+    for draft in parsed.workloads:
+        for volume in draft.template.volumes:
+            if is_host_path(volume.source) and protected_folder_of(volume.source):
+                problem = f"cannot mount {volume.source}: it exposes Tutti's or Podman's own files"
+                path = f"workload.{draft.name}.volumes"
+                raise ManifestError(f"{problem}; remove this volume", path=path, file=parsed.file)
 
 
 @click.command()

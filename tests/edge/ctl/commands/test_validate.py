@@ -131,3 +131,14 @@ def test_a_file_skipped_for_the_case_of_its_extension_is_reported(edgectl, name)
     Path(name).write_text("name =")
     assert name in edgectl("validate", ".").err
     assert name in edgectl("apply", ".", "--context", "unknown", code=3).err
+
+
+@pytest.mark.parametrize("argument", ["web.toml", "."])
+@pytest.mark.parametrize(
+    ("source", "code"), [("/etc/tutti", 1), ("/var/run/podman/podman.sock", 1), ("/etc", 0)]
+)
+def test_a_mount_of_a_protected_folder_is_invalid(edgectl, argument, source, code):
+    workload = f'image = "registry.example/web:1"\nvolumes = ["{source}:/host:ro"]'
+    Path("web.toml").write_text(f'name = "web"\n[workload.web]\n{workload}\n')
+    error = edgectl("validate", argument, code=code).err
+    assert ("web.toml: workload.web.volumes" in error) == bool(code)
