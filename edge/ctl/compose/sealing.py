@@ -40,7 +40,7 @@ MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
 KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
 PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
-NO_ROLLOUT_RISK = "its edits apply at once on deploy and are not undone by `rollout undo`"
+NO_UNDO_RISK = "an edit is deployed as a secret rotation, which `rollout undo` does not revert"
 
 
 class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -234,7 +234,7 @@ def _seal_or_warn(
     obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
     if not obstacle:
         notice = f"{target} seems to hold a credential, so it becomes a secret"
-        return [*sealed, Notice(f"{notice}: {NO_ROLLOUT_RISK}", at)] if entry.is_file else sealed
+        return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
     if entry.archive:
         return _without_folder(outcomes, entry.archive, f"{entry.file} looks secret: {obstacle}")
     warning = f"warning: {entry.target} looks secret but stays {PLAINTEXT_RISK}: {obstacle}"

@@ -219,7 +219,7 @@ def test_new_secrets_never_take_the_name_of_another():
     ],
 )
 def test_source_code_that_refers_to_a_password_stays_signed(name, text):
-    """As a secret, it would bypass rollouts and `rollout undo`."""
+    """As a secret, its edits could not be reverted with `rollout undo`."""
     result = project({"volumes": ["./app:/app:ro"]}, {f"app/{name}": text})
     assert not sealed(result, {f"app/{name}": text})
     assert not result.notices
@@ -248,5 +248,6 @@ def test_a_file_with_a_literal_password_is_sealed_with_a_notice(name, text):
     assert sealed(result, files) == {f"/app/{name}": text}
     (notice,) = result.notices
     assert f"/app/{name}" in notice
+    assert "rotation" in notice
     assert "rollout undo" in notice
     assert MARKER not in notice
