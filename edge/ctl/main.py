@@ -52,7 +52,7 @@ COMMANDS = {
     "delete": ("deploy:delete", "Delete a deployment."),
     "secret": ("secret:secret", "Manage encrypted secrets."),
     "registry": ("registry:registry", "Manage registry logins and mirrors."),
-    "node": ("node:node", "Approve, label, cordon, drain or revoke devices."),
+    "node": ("node:node", "Approve, label, cordon, drain, reboot or revoke devices."),
     "upgrade": ("upgrade:upgrade", "Upgrade edge-node or the system of devices."),
     "site": ("site:site", "Manage a site's failover quorum and DNS."),
     "dashboard": ("dashboard:dashboard", "Open the web dashboard."),
