@@ -24,9 +24,9 @@ def never_beside(workload: Workload, order: Order = "auto") -> str:
     Port conflicts are not checked.
     """
     if workload.failover == "strict":
-        return "strict work never runs twice"
+        return "strict failover allows only one running copy"
     if order == "stop-first":
-        return "the manifest says so"
+        return "the manifest sets the order to stop-first"
     return "" if order == "start-first" else _shared_resource(workload)
 
 
@@ -38,7 +38,7 @@ def stops_first(workload: Workload, order: Order = "auto") -> str:
     """
     holds_ports = workload.network == "bridge" and workload.ports
     if holds_ports and workload.failover != "strict":
-        return f"host port {workload.ports[0].host} is held by the one that runs"
+        return f"host port {workload.ports[0].host} is in use by the old replica"
     return never_beside(workload, order)
 
 

@@ -22,7 +22,7 @@ WEAKER: dict[str, dict[str, Any]] = {
     "root in the container keeps": {"security": Security(root_capabilities=("KILL",))},
     "raise its own priority": {"ulimits": {"rtprio": Ulimit(soft=9, hard=9)}},
     "runs as root": {"user": "0:0"},
-    "9 stand-ins": {"takers": 9, "secrets": {"a": "/run/s/a"}},
+    "9 standby devices": {"takers": 9, "secrets": {"a": "/run/s/a"}},
 }
 
 

@@ -160,7 +160,7 @@ def test_blue_green_defaults_and_keep_for() -> None:
         ("max_unavailable = 1", "max_unavailable", "the old set serves until"),
         ('group_by = "site"', "group_by", "the old set serves until the promote"),
         ('keep_for = "-1s"', "keep_for", "cannot "),
-        ('order = "stop-first"', "order", "the manifest says so"),
+        ('order = "stop-first"', "order", "the manifest sets the order to stop-first"),
     ],
 )
 def test_blue_green_rejects_limits(field: str, key: str, problem: str) -> None:
@@ -172,7 +172,7 @@ def test_blue_green_rejects_limits(field: str, key: str, problem: str) -> None:
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('failover = "strict"\n', "strict work never runs twice"),
+        ('failover = "strict"\n', "strict failover allows only one running copy"),
         ('network = "host"\n', "both would listen on the host's network"),
         ('volumes = ["files:/data"]\n', "both would write to volume files"),
         ('devices = ["/dev/video0"]\n', "both would use /dev/video0"),
@@ -207,8 +207,8 @@ def test_rejects_stop_first_with_zero_max_unavailable() -> None:
 @pytest.mark.parametrize(
     ("workload", "problem"),
     [
-        ('ports = ["8080:80"]\n', "host port 8080 is held by the one that runs"),
-        ('failover = "strict"\n', "strict work never runs twice"),
+        ('ports = ["8080:80"]\n', "host port 8080 is in use by the old replica"),
+        ('failover = "strict"\n', "strict failover allows only one running copy"),
     ],
 )
 def test_rejects_explicit_start_first_with_exclusive_resources(workload: str, problem: str) -> None:
@@ -223,7 +223,7 @@ def test_rejects_zero_max_unavailable_if_a_replica_must_stop_first() -> None:
     error = refusal("max_unavailable = 0", workload=port)
     assert (error.path, error.line) == ("rollout.max_unavailable", LINE + 1)
     assert "cannot replace web when none may be unavailable" in error.problem
-    assert "host port 8080 is held by the one that runs" in error.problem
+    assert "host port 8080 is in use by the old replica" in error.problem
 
 
 def test_window_needs_only_opens_and_lasts() -> None:

@@ -18,8 +18,8 @@ def test_workload_without_exclusive_resources_starts_first():
 @pytest.mark.parametrize(
     ("workload", "why"),
     [
-        (a.workload(failover="strict"), "strict work never runs twice"),
-        (a.workload(ports=PORTS), "host port 8080 is held by the one that runs"),
+        (a.workload(failover="strict"), "strict failover allows only one running copy"),
+        (a.workload(ports=PORTS), "host port 8080 is in use by the old replica"),
         (a.workload(network="host"), "both would listen on the host's network"),
         (a.workload(volumes=WRITABLE), "both would write to volume files"),
         (a.workload(devices=("/dev/video0",)), "both would use /dev/video0"),
@@ -34,7 +34,7 @@ def test_ports_without_a_bridge_do_not_conflict():
 
 
 def test_explicit_stop_first_wins():
-    assert stops_first(a.workload(), "stop-first") == "the manifest says so"
+    assert stops_first(a.workload(), "stop-first") == "the manifest sets the order to stop-first"
 
 
 @pytest.mark.parametrize("workload", [a.workload(volumes=WRITABLE), a.workload(network="host")])

@@ -136,7 +136,7 @@ def test_stop_first_estimates_downtime_and_remaining_replicas():
     plan = plan_in_place(impact_input(OLD, after, *THREE), 3)
     (message,) = plan.losses
     assert message == (
-        "web: stop-first, because host port 80 is held by the one that runs: each replica is"
+        "web: stop-first, because host port 80 is in use by the old replica: each replica is"
         " down for about 13 s (an estimate: up to 10 s to stop, 3 s to start);"
         " 2 of 3 replicas keep serving"
     )
@@ -268,7 +268,7 @@ def test_update_order_matches_the_rule_on_devices(changes):
 
 
 def test_manifest_can_choose_the_order_unless_ports_conflict():
-    message = "the manifest says so"
+    message = "the manifest sets the order to stop-first"
     assert order({"order": "stop-first"}) == ("stop-first", message)
     written = (Volume(source="data", target="/x"),)
     assert order({"order": "start-first"}, volumes=written) == (
