@@ -40,7 +40,7 @@ from hub.intake.work_queue import ChangeNotifier, WorkQueue
 from hub.keys import identity
 from hub.keys.enrolment import IssuedCertificate
 from hub.keys.identity import HubIdentity
-from hub.rollouts import manager, secret_rotation
+from hub.rollouts import health_reports, manager, secret_rotation
 from hub.store import records, recovery
 from hub.store.database_thread import DatabaseThread
 from hub.store.records import WriteBatch
@@ -390,6 +390,8 @@ class StateWriter:
             self.changes.notify()
         if evidence != self.state.evidence:
             self.queue.publish(*manager.nodes_on_wrong_revision(decided.rollout_states.values()))
+            ledger, changed = self.state.ledger, decided.new_evidence
+            self.queue.publish(*health_reports.possible_standby_nodes(ledger, changed))
         return signed
 
     def _after_commit(

@@ -2,6 +2,8 @@
 
 - A device in a later wave gets reports from devices on which the revision passed its health checks,
   preceded by their join tokens and enrolment records.
+- So does a device that may take a replica over, in advance. Without them, a failover would start
+  the previous revision.
 - A device that must roll back gets reports from devices on which the revision failed.
 - It also gets the operator's latest rollout command, if that promotes or aborts. Other commands
   concern only the hub.
@@ -14,22 +16,28 @@ A device gets only reports that it can read, so enough are selected for each sch
 available. Newer devices can read the older reports too.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge.documents import Assignment, schemas
 from edge.model import ReplicaPlace, ReplicaStatus
+from edge.names import Slot, deployment_of
 from edge.rollout.waves import wave_of
 from edge.trust import Ledger, evidence
 from edge.trust.evidence import Seen
+from edge.units import KIB
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus, ReceivedReport
 from hub.fleet.document_cache import CachedDocument, DocumentCache
+from hub.placement import moves
 from hub.rollouts import progress
 from hub.rollouts.manager import RolloutState
 from hub.rollouts.models import RolloutScope
+
+STANDBY_REPORT_BYTES_MAX = 256 * KIB
+"""Leaves room in a device's message for the reports that its own updates need."""
 
 
 class SignedHealthReport(Struct, frozen=True, kw_only=True):
@@ -105,12 +113,15 @@ def health_reports_for_device(
 ) -> HealthReportsForDevice:
     """Return the signed health reports that a device needs to accept an update or rollback."""
     names = _relevant_rollouts(sources, status, assignment)
-    if assignment is None or not (names or upgrade_proof):
+    standby = _standby_rollouts(sources, status)
+    if not (standby or (assignment and (names or upgrade_proof))):
         return HealthReportsForDevice()
+    names = sorted({*names, *standby})
     commands = (each for name in names for each in _control_document(sources, name))
     controls = status.filter_readable(commands)
     proofs = (each for name in names for each in _needed_proofs(sources, name, status, assignment))
-    readable = status.filter_readable((*proofs, *filter(None, [upgrade_proof])))
+    advance = _standby_proofs(sources, standby, status)
+    readable = status.filter_readable((*proofs, *advance, *filter(None, [upgrade_proof])))
     needed = [each for each in readable if each.device != status.device]
     all_proofs = [each for name in names for each in sources.evidence[name].all_health_reports]
     return HealthReportsForDevice(
@@ -135,6 +146,48 @@ def _relevant_rollouts(
     running = status.latest.report.replicas if status.latest else ()
     names = {each.deployment for each in (assignment.replicas if assignment else ())}
     return sorted(names.union(e.deployment for e in running) & sources.rollouts.keys())
+
+
+def _standby_rollouts(sources: HealthReportSources, status: DeviceStatus) -> list[str]:
+    """Return the deployments whose new revision a device does not run, but may take over."""
+    plan = sources.ledger.plans.get(status.site)
+    if plan is None or status.latest is None or not sources.rollouts:
+        return []
+    report, names = status.latest.report, set[str]()
+    # A device drops the reports about a deployment that it has not received yet.
+    held = {each.stream for each in report.held}
+    running = {(each.deployment, each.version) for each in report.replicas}
+    for slot in (each.slot for each in plan.slots if each.device != status.device):
+        state = sources.rollouts.get(name := deployment_of(slot))
+        if state is None or name in names or state.step.memory.is_rollback:
+            continue
+        newest = state.spec.newest
+        if newest.stream in held and (name, newest.version) not in running:
+            spec = moves.find_replica_spec({name: newest}, Slot(slot))
+            if spec and moves.can_fail_over(spec[1], slot):
+                names |= {name} if moves.workload_matches_device(spec, status) else set()
+    return sorted(names)
+
+
+def _standby_proofs(
+    sources: HealthReportSources, names: Iterable[str], status: DeviceStatus
+) -> Iterator[SignedHealthReport]:
+    """Yield the reports that open a standby device's waves, up to `STANDBY_REPORT_BYTES_MAX`."""
+    room = STANDBY_REPORT_BYTES_MAX
+    for name in names:
+        wave = wave_of(name, sources.rollouts[name].spec.rollout, status.name)
+        proofs = sources.evidence[name].waves.get(wave, ())
+        room -= sum(len(each.envelope) for each in _documents(sources, proofs))
+        if room < 0:
+            return
+        yield from proofs
+
+
+def possible_standby_nodes(ledger: Ledger, deployments: Container[str]) -> Iterator[str]:
+    """Yield the devices of the sites whose failover plans list one of these deployments."""
+    for plan in ledger.plans.values():
+        if any(deployment_of(each.slot) in deployments for each in plan.slots):
+            yield from (each.name for each in plan.members)
 
 
 def _select(
@@ -295,9 +348,11 @@ def _control_document(sources: HealthReportSources, name: str) -> Iterator[Cache
 
 
 def _needed_proofs(
-    sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment
+    sources: HealthReportSources, name: str, status: DeviceStatus, assignment: Assignment | None
 ) -> Iterable[SignedHealthReport]:
     """Return the health reports that a device needs for a pending update or rollback."""
+    if assignment is None:
+        return ()
     scope, selected = sources.rollouts[name].scope, sources.evidence[name]
     report = status.latest.report if status.latest else None
     running = _slots_on_new_revision(report.replicas if report else (), scope)

@@ -132,6 +132,7 @@ class Agent:
         labels and approval is damaged and has not been resent.
         """
         self._load_revisions()
+        self.rollouts.save_peer_health()
         ledger, me = self.ledger, self.device.identity.device
         if ledger.is_hidden(f"node/{me}") and not ledger.is_revoked(me):
             return

@@ -3,10 +3,12 @@
 The broker and the hub may send anything, in any order, any number of times. Accepted documents are
 added at once to the `Ledger`, the in-memory set of verified documents. The caller must save them
 before acting, and reload the `Ledger` from disk if saving fails.
-|| Other devices' status reports show whether a rollout is healthy. Those reports, and their
+
+Other devices' status reports show whether a rollout is healthy. Those reports, and their
 signers' enrolment records and join tokens, are trusted for one message only, because storing them
 would fill the disk.
-|| An older deployment revision is refused, unless the newest revision names it as its rollback
+
+An older deployment revision is refused, unless the newest revision names it as its rollback
 target. It is then saved to disk, but does not replace the newest revision.
 """
 

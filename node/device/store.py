@@ -36,6 +36,7 @@ from node.device import checksum
 
 MAX_STATE_FILE_BYTES = 4 * MIB  # bytes of heads.json or share.json; about 10,000 entries
 ROLLOUT_HEALTH_STATE_FILE = "trials.json"
+PEER_HEALTH_FILE = "peer-health.json"
 OFFLINE_ROLLOUT_FILE = "offline-rollout.json"
 
 
@@ -201,14 +202,23 @@ class StateStore:
 
     def read_offline_rollout_state(self) -> bytes:
         """Return the saved state of a rollout without the hub, or b"" if missing or damaged."""
-        with suppress(StoreError):
-            path = self.folder / OFFLINE_ROLLOUT_FILE
-            return checksum.read_and_verify(path, at_most=MAX_STATE_FILE_BYTES) or b""
-        return b""
+        return self._read_optional(OFFLINE_ROLLOUT_FILE)
 
     def write_offline_rollout_state(self, content: bytes) -> None:
         """Save the state of a rollout without the hub."""
         checksum.write(self.folder / OFFLINE_ROLLOUT_FILE, content)
+
+    def read_peer_health(self) -> bytes:
+        """Return other devices' saved rollout results, or b"" if missing or damaged."""
+        return self._read_optional(PEER_HEALTH_FILE)
+
+    def write_peer_health(self, content: bytes) -> None:
+        checksum.write(self.folder / PEER_HEALTH_FILE, content)
+
+    def _read_optional(self, name: str) -> bytes:
+        with suppress(StoreError):
+            return checksum.read_and_verify(self.folder / name, at_most=MAX_STATE_FILE_BYTES) or b""
+        return b""
 
     def has_free_space(self) -> bool:
         """Return whether a document of the maximum size could be written now."""

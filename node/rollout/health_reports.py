@@ -1,12 +1,16 @@
-"""Other devices' signed health reports about a revision, kept in memory.
+"""Other devices' signed health reports about a revision.
 
 The hub forwards them with this device's replica list. They allow this device to update or to roll
-back. Only the newest revision of a deployment with a rollout is tracked. A reported failure is
+back. They are saved, because a failover without the hub may need them after a restart.
+
+Only the newest revision of a deployment with a rollout is tracked. A reported failure is
 final: replaying that device's older report does not undo it.
 """
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 
+import msgspec
 from msgspec import Struct, field
 
 from edge.documents import Deployment, Report
@@ -19,9 +23,20 @@ MAX_TRACKED_DEVICES = 4 * (PROOFS_MAX + BAD_MAX)
 
 
 class PeerHealthReports(Struct):
-    """Whether each device found a revision healthy or failed, by deployment; kept in memory."""
+    """Whether each device found a revision healthy or failed, by deployment."""
 
     results: dict[tuple[str, int], dict[str, Seen]] = field(default_factory=dict)
+
+    def encode(self) -> bytes:
+        """Return the results for `restore`; empty if there are none."""
+        rows = [(*key, tuple(each.values())) for key, each in sorted(self.results.items())]
+        return msgspec.json.encode(rows) if rows else b""
+
+    def restore(self, content: bytes) -> None:
+        """Load saved results. Unreadable ones are dropped; the hub sends those still needed."""
+        with suppress(msgspec.MsgspecError):
+            rows = msgspec.json.decode(content, type=list[tuple[str, int, list[Seen]]])
+            self.results = {(name, n): {e.node: e for e in seen} for name, n, seen in rows}
 
     def add_reports(
         self,

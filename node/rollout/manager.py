@@ -48,6 +48,7 @@ class RolloutManager(Struct, kw_only=True):
     """The replicas at the revisions that they will run once every wave is open."""
     _saved: bytes = b""
     _saved_offline: bytes = b""
+    _saved_peer_health: bytes = b""
     _removed: tuple[ReplicaPlace, ...] = ()
 
     def load(self) -> None:
@@ -60,6 +61,8 @@ class RolloutManager(Struct, kw_only=True):
             self.device.store.discard_rollout_health_state()
         for failure in self.bake.record_daemon_restart(self.device.clock()):
             self._emit_failed(failure)
+        self._saved_peer_health = self.device.store.read_peer_health()
+        self.proofs.restore(self._saved_peer_health)
         if self.is_ahead:
             self._load_offline_state()
 
@@ -82,8 +85,7 @@ class RolloutManager(Struct, kw_only=True):
         assignment = offline.with_takeovers(assignment, current, rules)
         self.targets = assignment.replicas
         self._removed = offline.removed_replicas((*self._removed, *current.values()), rules)
-        results = tuple((*key, tuple(e.values())) for key, e in sorted(self.proofs.results.items()))
-        content = msgspec.json.encode(offline.OfflineState(results=results, removed=self._removed))
+        content = msgspec.json.encode(offline.OfflineState(removed=self._removed))
         if content != self._saved_offline:
             with suppress(StoreError):  # a full disk must not prevent a rollback
                 self.device.store.write_offline_rollout_state(content)
@@ -94,10 +96,14 @@ class RolloutManager(Struct, kw_only=True):
         from node.rollout import offline
 
         self._saved_offline = self.device.store.read_offline_rollout_state()
-        state = offline.decode_state(self._saved_offline)
-        self._removed = state.removed
-        for name, version, results in state.results:
-            self.proofs.results[name, version] = {each.node: each for each in results}
+        self._removed = offline.decode_state(self._saved_offline).removed
+
+    def save_peer_health(self) -> None:
+        """Save the other devices' results if there are new ones."""
+        if (content := self.proofs.encode()) not in {b"", self._saved_peer_health}:
+            with suppress(StoreError):  # a full disk must not prevent a rollback
+                self.device.store.write_peer_health(content)
+                self._saved_peer_health = content
 
     def revision_change_conditions(self) -> RolloutGates:
         """Return the current state that allows or blocks a change of revision."""

@@ -22,7 +22,6 @@ from msgspec.structs import replace
 
 from edge.documents import Assignment, Deployment
 from edge.model import ReplicaPlace
-from edge.trust.evidence import Seen
 from node.rollout import limits, revision_rules
 from node.rollout.limits import AssignedReplicas, PlacementRules
 
@@ -30,14 +29,12 @@ from node.rollout.limits import AssignedReplicas, PlacementRules
 class OfflineState(Struct, frozen=True, kw_only=True):
     """What must survive a power cut, because no hub will send it again."""
 
-    results: tuple[tuple[str, int, tuple[Seen, ...]], ...] = ()
-    """The other devices' results, for each deployment and revision."""
     removed: tuple[ReplicaPlace, ...] = ()
     """Replicas that ran here and that the newest revision no longer has."""
 
 
 def decode_state(content: bytes) -> OfflineState:
-    """Decode the saved state; an unreadable one is empty, and neighbours report again."""
+    """Decode the saved state; an unreadable one is empty."""
     try:
         return msgspec.json.decode(content, type=OfflineState)
     except msgspec.MsgspecError:

@@ -1,7 +1,8 @@
 """Decides whether a replica may run the revision that the hub assigned.
 
 Rules (docs/adr/0011-rollouts.md):
-|| - The revision that the replica already runs is always allowed.
+
+- The revision that the replica already runs is always allowed.
 - The newest revision is allowed if it has no rollout settings or no rollback target. Otherwise this
   device's rollout wave must be open: it is the first wave, the revision passed in the previous
   wave, or an operator promoted it that far. A running replica also waits for the maintenance
@@ -22,6 +23,7 @@ from msgspec import Struct, field
 
 from edge.documents import Control, Deployment
 from edge.model import ReplicaPlace
+from edge.names import deployment_of
 from edge.rollout import windows
 from edge.rollout.shapes import Rollout, Window
 from edge.rollout.waves import wave_of
@@ -122,6 +124,9 @@ def revision_for_failover(
     has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
     if last_revision == newest.fallback or (gates.is_ahead and has_failed):
         return newest.fallback
+    admitted = {(deployment_of(slot), version) for slot, version in gates.admitted}
+    if (newest.name, newest.version) in admitted and not gates.has_revision_failed(newest):
+        return newest.version  # another replica runs it here, so this device's wave is open
     is_refused = check_update(newest, gates, node, is_running=False).problem
     return newest.fallback if is_refused else newest.version
 

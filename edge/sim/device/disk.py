@@ -18,7 +18,13 @@ from edge.documents import Deployment, Document, Tombstone, Trust, kinds
 from edge.errors import StoreError
 from edge.trust import Accepted, Head, Known, Ledger, judge
 from node.device.journal import MAX_EVENTS, Event, Journal
-from node.device.store import OFFLINE_ROLLOUT_FILE, StateStore, obsolete_secrets, revisions_to_keep
+from node.device.store import (
+    OFFLINE_ROLLOUT_FILE,
+    PEER_HEALTH_FILE,
+    StateStore,
+    obsolete_secrets,
+    revisions_to_keep,
+)
 
 FAKE_PATH = Path("/simulated")
 
@@ -179,6 +185,12 @@ class SimDisk(StateStore):
 
     def write_offline_rollout_state(self, content: bytes) -> None:
         self.write_synced(OFFLINE_ROLLOUT_FILE, content)
+
+    def read_peer_health(self) -> bytes:
+        return self.content.files.get(PEER_HEALTH_FILE, b"")
+
+    def write_peer_health(self, content: bytes) -> None:
+        self.write_synced(PEER_HEALTH_FILE, content)
 
     def has_free_space(self) -> bool:
         """Return whether the disk has free space."""
