@@ -6,9 +6,10 @@ rollout makes the move like any update: in its wave, and within the disruption b
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from edge.documents import schemas
+from edge.model import Neighbour
 from edge.names import NodeName, Slot, deployment_of
 from edge.placement import NodeView, colocation, filters, volumes
 from edge.placement.views import Load
@@ -27,7 +28,7 @@ def refill_waves(
     places: Mapping[Slot, NodeName],
 ) -> dict[Slot, NodeName]:
     """Return the moves that give each unfinished wave enough devices to pass."""
-    after = dict(places)
+    after, down = dict(places), _reported_down(fleet)
     for name in targets.previous:
         newest = targets.deployments[name]
         if (rollout := newest.rollout) is None:
@@ -39,7 +40,7 @@ def refill_waves(
             hosts = Counter(own.values())
             missing = _missing_devices(name, rollout, wave, [waves[each] for each in hosts])
             idle = (e for e in views if e not in hosts and find(e) == wave) if missing > 0 else ()
-            for node in sorted(idle):
+            for node in sorted(set(idle) - down):
                 later = [slot for slot in own if waves[own[slot]] > wave]
                 later.sort(key=lambda slot: (-waves[own[slot]], -hosts[own[slot]], slot))
                 groups = _movable(targets, fleet, views[node], later, after)
@@ -48,6 +49,20 @@ def refill_waves(
                     after |= group
                     waves[node], missing = wave, missing - 1
     return {slot: node for slot, node in after.items() if node != places[slot]}
+
+
+def _reported_down(fleet: FleetSnapshot) -> set[str]:
+    """Return the devices whose neighbours would take a replica over again at once.
+
+    Neighbours notice a power cut long before the broker does.
+    """
+    reports = (each.latest for each in fleet.statuses.values() if each.is_reporting and each.latest)
+    return {name for each in reports for name in neighbours_down(each.suspects)}
+
+
+def neighbours_down(neighbours: Iterable[Neighbour]) -> set[str]:
+    """Return the names of the neighbours that are dead or are shutting down."""
+    return {each.name for each in neighbours if each.state in {"dead", "leaving"}}
 
 
 def _missing_devices(name: str, rollout: Rollout, wave: int, waves: list[int]) -> int:

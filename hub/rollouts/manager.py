@@ -14,6 +14,7 @@ from edge.names import NodeName, Slot, deployment_of
 from hub.fleet.revisions import RevisionHistory
 from hub.placement.moves import DeploymentsToSchedule
 from hub.rollouts import state_machine, units
+from hub.rollouts.empty_waves import neighbours_down
 from hub.rollouts.models import RolloutProgress, RolloutScope, RolloutStep
 from hub.rollouts.units import FleetSnapshot, RolloutSpec
 
@@ -171,6 +172,8 @@ def report_affects_rollout(states: RolloutStates, before: Report | None, after: 
     active = {name for name, each in states.items() if each.is_in_progress}
     if not active:
         return False
+    if before and neighbours_down(before.neighbours) - neighbours_down(after.neighbours):
+        return True  # an empty wave may be waiting for that neighbour
     return _rollout_facts(active, after) != (_rollout_facts(active, before) if before else set())
 
 
