@@ -68,6 +68,9 @@ PARTS = {
         "canary and blue-green rollouts under faults",
         integration("staged_deploy rollouts bake_time blue_green blue_green_site ctl_rollout"),
     ),
+    "rollout-failover": Part(
+        5, "failovers during and after a rollout", integration("rollout_failover")
+    ),
     "bundles": Part(
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),

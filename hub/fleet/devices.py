@@ -34,6 +34,8 @@ RECONNECT_TIMEOUT = 60.0
 
 Devices retry within 5 s, but 10,000 TLS handshakes take a loaded broker a while.
 """
+QUEUED_MESSAGE_DELAY = 2.0
+"""Seconds for which a restarted broker may still deliver messages from before its restart."""
 FIRST_REPORT_TIMEOUT = 60.0
 """Seconds for a device that has come back online to send a new status report."""
 NEIGHBOUR_CACHE_SIZE = 16_384
@@ -97,6 +99,11 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
     """When the hub last received a message from the device, in Unix time; 0.0 for never."""
     is_report_outdated: bool = False
     """Whether the device is back online, but its latest report is from before the outage."""
+    reconnect_by: float = 0.0
+    """If the device was not seen since the broker restarted: when it should be back.
+
+    A broker that stops publishes every last will, so such a device may only appear to be offline.
+    """
 
     @property
     def state(self) -> NodeState:
@@ -299,6 +306,7 @@ def _build_status(
     last_seen = max(latest.received_at if latest else 0.0, online_at)
     returned_at = presence.returned_at if presence else 0.0
     is_outdated = latest is not None and latest.received_at < returned_at
+    is_expected = signals.broker_since and last_seen < signals.broker_since + QUEUED_MESSAGE_DELAY
     return DeviceStatus(
         name=NodeName(member.name),
         device=member.device,
@@ -312,6 +320,7 @@ def _build_status(
         latest=latest,
         last_seen=last_seen,
         is_report_outdated=is_outdated and now < returned_at + FIRST_REPORT_TIMEOUT,
+        reconnect_by=signals.broker_since + RECONNECT_TIMEOUT if is_expected else 0.0,
     )
 
 

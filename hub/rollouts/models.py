@@ -53,6 +53,8 @@ class RolloutReplica(Struct, frozen=True, kw_only=True):
     bad: bool = False
     """Whether this replica failed on the new revision."""
     online: bool = True
+    reconnect_by: float = 0.0
+    """When its device should be back after a restart of the broker; 0.0 if it already was."""
     can_roll_back: bool = True
     """Whether the previous revision has this replica and may run on this device."""
     reason: str = ""

@@ -32,7 +32,8 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
     proved = sum(unit.proved for unit in scope.units)
     has_moved = proved > memory.proved or wave > memory.wave
     is_last = wave >= len(inputs.rollout.waves) - 1
-    is_pending = is_halted or memory.doubted or any(_awaited(inputs, wave))
+    is_reconnecting = inputs.now < reconnect_deadline(inputs)
+    is_pending = is_halted or is_reconnecting or memory.doubted or any(_awaited(inputs, wave))
     is_done = is_last and not (is_pending or awaits_manual_promotion(inputs)) and _is_tested(inputs)
     return replace(
         memory,
@@ -41,6 +42,12 @@ def advance_waves(inputs: RolloutInput, *, is_halted: bool) -> RolloutProgress:
         progress_at=inputs.now if has_moved else memory.progress_at,
         verdict="done" if is_done else memory.verdict,
     )
+
+
+def reconnect_deadline(inputs: RolloutInput) -> float:
+    """Return until when a rollout waits for the devices that a broker restart disconnected."""
+    pending = (unit for unit in inputs.scope.units if not (unit.online or unit.proved))
+    return max((unit.reconnect_by for unit in pending), default=0.0)
 
 
 def _is_tested(inputs: RolloutInput) -> bool:

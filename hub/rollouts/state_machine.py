@@ -299,7 +299,8 @@ def _with_deadlines(
     reported = opens_at if result.memory.phase == "waiting" else deadline
     undecided = [at + PREEXISTING_FAILURE_MIN_SECONDS for at in inputs.memory.doubted.values()]
     undecided += [inputs.progress_deadline_from(at) for at in inputs.memory.doubted.values()]
-    result = _with_wake_time(result, inputs, opens_at, deadline, *undecided)
+    reconnect_by = progress.reconnect_deadline(inputs)
+    result = _with_wake_time(result, inputs, opens_at, deadline, reconnect_by, *undecided)
     return replace(result, deadline=reported)
 
 

@@ -165,6 +165,7 @@ def _unit(
         proved=is_proved and failure is None,
         bad=failure is not None,
         online=device.is_reporting,
+        reconnect_by=device.reconnect_by,
         can_roll_back=_can_roll_back(spec, slot, device),
         reason=failure.reason if failure else status.reason if status else "",
         log=failure.sealed_log if failure else None,

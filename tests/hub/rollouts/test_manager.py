@@ -234,3 +234,22 @@ def test_next_wake_time_is_the_earliest_of_all_rollouts() -> None:
     assert manager.next_wake_time(hub.state.rollout_states.values()) == result.wake_at
     assert hub.state.next_decision_at == result.wake_at
     assert manager.next_wake_time(()) is None
+
+
+@pytest.mark.parametrize("returns", [True, False])
+def test_rollout_waits_for_a_device_that_a_broker_restart_disconnected(returns) -> None:
+    hub = rollout_hub.past_canary()
+    hub.state.broker_since = hub.state.subscribed_since = hub.now
+    hub.away(N3)
+    hub.now += 5
+    for device in (N1, N2):
+        hub.here(device)
+        hub.prove(2, device)
+    hub.decide()
+    assert hub.phase == "rolling"
+    assert hub.course.step.wake_at == hub.state.broker_since + RECONNECT_TIMEOUT
+    if returns:
+        hub.here(N3)
+        hub.prove(2, N3)
+    hub.decide(after=1 if returns else RECONNECT_TIMEOUT)
+    assert hub.phase == "done"
