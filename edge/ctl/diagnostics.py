@@ -85,6 +85,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """The sites whose devices should answer DNS queries from the LAN."""
     documents: tuple[str, ...] = ()
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
+    lapsed_releases: Mapping[str, str] = field(default_factory=dict)
+    """Deployment name → why new devices would reject its release."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
     """Maps each deployment that could not be deployed again as it is to the reason."""
 
@@ -474,6 +476,10 @@ def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
+    if lapsed := fleet.lapsed_releases:
+        names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]
+        advice = "deploy again as an operator, or renew an expired key: edgectl deploy-key renew"
+        yield warning_finding("deployments", f"new devices cannot run {names}: {why}", advice)
     refused = sorted(fleet.would_be_refused.items())
     for name, why in refused[:MAX_LISTED]:
         text = f"{name} keeps running, but its next revision would be refused: {why}"

@@ -48,7 +48,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
-    "certificate-ending": ("certificates or keys expire soon", "edgectl doctor"),
+    "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),

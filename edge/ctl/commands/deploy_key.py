@@ -162,6 +162,7 @@ def list_keys(opts: GlobalOptions) -> None:
         fields = tables.pick_fields(key, ("name", "key", "expires_at", "quota"))
         data.append({**fields, "workloads": workloads})
         expiry = tables.format_time(key.expires_at)
+        expiry += " (expired)" if key.expires_at <= fleet.now() else ""
         rows.append((key.name, expiry, format_size(key.quota), ", ".join(workloads)))
     opts.print_table(data, ("NAME", "EXPIRES", "QUOTA", "WORKLOADS"), rows)
 

@@ -124,8 +124,8 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         documents=tuple(fleet.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
-        )
-        | {
+        ),
+        lapsed_releases={
             name: problem
             for name, each in fleet.ledger.deployments.items()
             if (problem := release_rules.lapsed_authority(fleet.ledger, each, fleet.now()))

@@ -9,6 +9,8 @@ from edge.ctl.deploy import downgrade
 from edge.documents import Deployment, compatible, schemas
 from edge.errors import ConfigError, WireError
 
+OLD_DEVICE = f"a device that is downgraded to Tutti {downgrade.OLD_RELEASE}"
+
 
 def add_copy(revision: Deployment, sign: Callable[[Deployment], bytes]) -> tuple[Deployment, str]:
     """Return the revision with its signed copy, or without one and the reason as a warning."""
@@ -30,12 +32,9 @@ def add_copy(revision: Deployment, sign: Callable[[Deployment], bytes]) -> tuple
     # Signing may lengthen numbers (1 becomes 1.0), so leave some room.
     if len(documents.encode(complete)) > envelope.PAYLOAD_MAX * 0.98:
         return revision, _warning(revision, "its files are too large to be sent twice")
-    if revision.grant:
-        old = f"a device that is downgraded to Tutti {downgrade.OLD_RELEASE}"
-        return complete, f"note: {old} cannot run the releases of {revision.name}"
-    return complete, ""
+    note = f"note: {OLD_DEVICE} cannot run the releases of {revision.name}"
+    return complete, note if revision.grant else ""
 
 
 def _warning(revision: Deployment, reason: str) -> str:
-    device = f"a device that is downgraded to Tutti {downgrade.OLD_RELEASE}"
-    return f"warning: {device} cannot run {revision.name}: {reason}"
+    return f"warning: {OLD_DEVICE} cannot run {revision.name}: {reason}"
