@@ -2,12 +2,13 @@
 
 import dataclasses
 import shutil
+import subprocess
 
 import pytest
 
 from edge.ctl.output.exits import ExitCode
 from hub.fleet.revisions import HISTORY_LIMIT
-from tests.support import labs
+from tests.support import labs, programs
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -180,3 +181,44 @@ def test_a_device_and_an_operator_that_missed_the_handover_catch_up(admin, anna,
     anna.edgectl("deploy", f"{folder}/shop.toml")
     assert f"RUN={HISTORY_LIMIT}" in anna.edgectl("exec", "shop", "--", "env").stdout
     assert_up_to_date(absent, folder)
+
+
+def as_pipeline(machine: Lab, home: str, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run edgectl with a machine's key in a variable, and none of its files."""
+    key = machine.edgectl("key", "export").stdout.strip()
+    variables = {"EDGE_HOME": str(machine.folder / home), "EDGE_OPERATOR_KEY": key}
+    environment = machine.environment | variables
+    return programs.run(programs.EDGECTL, words, environment=environment, folder=machine.folder)
+
+
+def test_no_handover_of_a_secret_that_a_restore_lost(admin, anna, bob, folder):
+    """Devices return only their own copies, so the operators' copies have the old value."""
+    backup, state = str(admin.folder / "backup"), admin.machine("hub") / "state"
+    admin.run("hub", f"edge-hub backup {backup}")
+    set_secret(anna, "four")
+    wait_for_secret(admin, "four")
+    revision, version = versions(admin)[:2]
+    admin.lab("kill", "hub")
+    shutil.rmtree(state)
+    admin.run("n1", f"edge-hub restore {backup} --state {state}")
+    admin.lab("boot", "hub")
+    entry = f'"subject":"secret/shop/pw","revision":{version},"deployment"'
+    wait(lambda: entry in admin.edgectl("audit", "-o", "json", code=None).stdout, "n1's copy")
+    for command in ("apply", "plan"):
+        words = (command, folder, "--scope", "south")
+        assert as_pipeline(admin, command, *words).returncode == ExitCode.FAILURE
+        assert "secret set shop/pw" in admin.edgectl(*words, code=ExitCode.FAILURE).stderr
+    assert versions(admin)[0] == revision
+    assert "every device" not in admin.edgectl("secret", "sync").stderr
+    set_secret(admin, "five")
+    admin.edgectl("apply", folder, "--scope", "south")
+    wait_for_secret(admin, "five")
+
+
+def test_no_handover_of_a_secret_that_a_removed_operator_set(admin, bob, folder):
+    set_secret(bob, "six")
+    admin.edgectl("operator", "remove", "bob")
+    admin.edgectl("apply", folder, "--fleet-wide", code=ExitCode.FAILURE)
+    set_secret(admin, "seven")
+    admin.edgectl("apply", folder, "--fleet-wide")
+    wait_for_secret(admin, "seven")

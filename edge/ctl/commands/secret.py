@@ -73,6 +73,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
         streams = (f"secret/{name}/{key}" for key in distributor.recipient_keys(devices, scope))
         version = max(fleet.store.next_document_version(stream) for stream in streams)
+        version = max(version, distribution.newest_version_on_devices(fleet, name) + 1)
         value = PlainSecret(
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )
@@ -133,7 +134,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
     _require_delivered(*parts)
-    if not count:
+    if not count and not any(part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
 
 

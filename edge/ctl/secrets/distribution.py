@@ -226,6 +226,19 @@ def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES, f"secret/{secrets}")
 
 
+def newest_version_on_devices(opened: Fleet, name: str) -> int:
+    """Return the newest version of a secret that was encrypted for any device, or 0.
+
+    This includes the copies that a removed operator signed, because devices keep using them.
+    """
+    verified, rejected = opened.ledger.secrets.get(name, {}), opened.store.used_versions
+    versions = (
+        max(verified.get(device, 0), rejected.get(f"secret/{name}/{device}", 0))
+        for device in opened.ledger.members
+    )
+    return max(versions, default=0)
+
+
 def devices_after_changes(
     views: Iterable[NodeView], changes: SecretChanges
 ) -> tuple[NodeView, ...]:

@@ -17,7 +17,7 @@ from edge.ctl.secrets import distribution, recipients, registry_logins, rotation
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.sealed import PlainSecret
 from edge.documents import Deployment, Document, Scope, Secret
-from edge.errors import TrustError
+from edge.errors import ConfigError, TrustError
 from edge.registry import access
 from edge.text_utils import join_truncated
 
@@ -68,6 +68,14 @@ def reseal_secrets(
 ) -> SecretChanges:
     """Return the secret changes of a handover; raise if a device would lose a secret it needs."""
     opened = distributor.holders.opened
+    for name in recipients.secret_names(deployment):
+        if name not in distributor.given and _is_value_lost(opened, deployment, name):
+            full = f"{deployment.name}/{name}"
+            raise ConfigError(
+                f"cannot hand {deployment.name} over: only devices have the newest value of {full},"
+                " as after a hub restore or the removal of the operator who set it;"
+                f" run `edgectl secret set {full} --from-file FILE` first"
+            )
     names = distributor.handed_over = _secrets_to_move(opened, deployment)
     prepare = distributor.preview_secret_recipients if is_dry else distributor.seal_for_deployment
     changes = prepare(deployment)
@@ -117,6 +125,16 @@ def _former_scope(opened: Fleet, deployment: Deployment) -> str:
     return opened.deployment_permission_scope(deployment.name)
 
 
+def _is_value_lost(opened: Fleet, deployment: Deployment, name: str) -> bool:
+    """Return whether devices have a newer version of a secret than any operator.
+
+    A handover would then restore an old value, or leave devices with a copy that no longer opens.
+    """
+    full = f"{deployment.name}/{name}"
+    readable = sealed.newest_secret_version(opened.ledger.secrets.get(full, {}))
+    return distribution.newest_version_on_devices(opened, full) > readable
+
+
 def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
     """Return the short names of the secrets whose newest value belongs to the former scope.
 
@@ -129,6 +147,7 @@ def _secrets_to_move(opened: Fleet, deployment: Deployment) -> tuple[str, ...]:
         return sealed.newest_secret_version(heads)
 
     names = {each.removeprefix(prefix) for each in opened.boxes if each.startswith(prefix)}
+    names = {each for each in names if not _is_value_lost(opened, deployment, each)}
     names.update(recipients.secret_names(deployment))
     return tuple(e for e in sorted(names) if newest(e, former) > newest(e, deployment.scope))
 
