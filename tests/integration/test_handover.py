@@ -222,3 +222,9 @@ def test_no_handover_of_a_secret_that_a_removed_operator_set(admin, bob, folder)
     set_secret(admin, "seven")
     admin.edgectl("apply", folder, "--fleet-wide")
     wait_for_secret(admin, "seven")
+
+
+def test_a_removed_operators_own_copy_causes_no_warning(admin, folder):
+    done = as_pipeline(admin, "later", "apply", folder)
+    assert done.returncode == 0
+    assert "warning" not in done.stderr

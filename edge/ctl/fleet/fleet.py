@@ -13,7 +13,7 @@ from typing import Self
 
 from msgspec import Struct, field, structs
 
-from edge import audit, documents, tls, trust
+from edge import audit, documents, envelope, tls, trust
 from edge.api.hub import Result
 from edge.ctl.fleet import approval, bootstrap, log_tails, missed_handovers
 from edge.ctl.fleet.approval import EnrolledDevice
@@ -367,9 +367,21 @@ class Fleet(Struct, kw_only=True):
 
     def _record_rejection(self, data: bytes, verdict: Refused) -> None:
         self.store.record_rejected_document(data)
-        if not _is_expected_rejection(verdict):
+        if not (_is_expected_rejection(verdict) or self._is_obsolete_secret(data, verdict)):
             message = f"rejected {verdict.kind or 'a document'} from the hub: {verdict.problem}"
             self.problems += [] if message in self.problems else [message]
+
+    def _is_obsolete_secret(self, data: bytes, verdict: Refused) -> bool:
+        """Return whether a secret was both signed by and encrypted for a removed operator.
+
+        The hub keeps that copy even after the secret is set again, so a warning would never end.
+        """
+        if (verdict.kind, verdict.problem) != ("secret", authority.OPERATOR_REMOVED):
+            return False
+        signed = envelope.decode(data)
+        box = documents.parse(signed.payload_type, signed.body)
+        removed = self.ledger.operators.keys() - {each.key for each in self.trusted_keys.operators}
+        return isinstance(box, Secret) and box.recipient.removeprefix("operator:") in removed
 
     @property
     def operator_public_key(self) -> str:
