@@ -228,3 +228,10 @@ def test_a_removed_operators_own_copy_causes_no_warning(admin, folder):
     done = as_pipeline(admin, "later", "apply", folder)
     assert done.returncode == 0
     assert "warning" not in done.stderr
+
+
+def test_a_pipeline_sets_a_mirror_without_a_stored_context(admin):
+    words = ("registry", "mirror", f"{admin.prefix}.1:5001", admin.registry)
+    done = as_pipeline(admin, "mirror", *words)
+    assert done.returncode == 0, done.stderr
+    assert admin.registry in [row["mirror"] for row in admin.rows("registry", "list")]

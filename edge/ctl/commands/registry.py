@@ -232,6 +232,8 @@ def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
 
 def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
     """Save a registry's mirror, without its password, in the context, so edgectl uses it too."""
+    if fleet.credential:  # a key from the environment has no stored context
+        return
     context = contexts.get(fleet.name)[1]
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:
