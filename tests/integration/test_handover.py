@@ -235,3 +235,10 @@ def test_a_pipeline_sets_a_mirror_without_a_stored_context(admin):
     done = as_pipeline(admin, "mirror", *words)
     assert done.returncode == 0, done.stderr
     assert admin.registry in [row["mirror"] for row in admin.rows("registry", "list")]
+
+
+def test_a_read_only_operator_gets_an_error_instead_of_an_empty_list(admin):
+    viewer = add_operator(admin, "viewer", "--read-only")
+    assert viewer.rows("ps")
+    for command in ("volumes", "volumes remove shop/data", "net links", "registry list"):
+        assert not viewer.edgectl(*command.split(), code=ExitCode.NOT_ALLOWED).stdout

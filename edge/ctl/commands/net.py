@@ -105,6 +105,7 @@ def ping_replicas(opts: GlobalOptions, caller: str, service: str) -> None:
 def show_links(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """Show the network tunnels between NODES and their peers (default: up to 20 devices)."""
     with open_fleet(opts.context) as fleet:
+        fleet.require_full_operator()
         result = fanout.fetch_device_status_reports(fleet, nodes)
     for name, why in result.errors.items():
         terminal.print_message(f"{name}: {why}")

@@ -155,6 +155,7 @@ def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
+        fleet.require_full_operator()  # even the names of the registries are encrypted
         rows: list[dict[str, Any]] = [
             {
                 "registry": name,

@@ -79,6 +79,7 @@ def parse_reference(text: str) -> tuple[VolumeRequest, str]:
 def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> FleetVolumes:
     """Return the volumes of these devices, or of all devices that the operator may access."""
     fleet.refresh_keys_and_documents("deployment/")
+    fleet.require_full_operator()
     rows = [each for each in fleet.hub.nodes() if each.state != "revoked"]
     if unknown := sorted({*nodes} - {each.name for each in rows}):
         raise not_found(f"cannot find a device {join_truncated(unknown)}; see `edgectl get nodes`")
