@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from edge import documents
 from edge.ctl.output import tables
-from edge.documents import Document, Trust, compatible
+from edge.documents import Document, Operator, Trust, compatible
 from edge.text_utils import join_truncated, pluralise
 
 
@@ -23,6 +23,7 @@ def _summarise(document: Document) -> Iterator[str]:
             images = (each.image for each in document.workloads)
             names = (f"{e.reference}:{e.tag}" if e.tag else e.reference for e in images)
             yield join_truncated(dict.fromkeys(names))
+            yield f"scope {document.scope}" if document.scope else ""
         case documents.RestrictedKeys():
             titles = (each.title for each in reversed(document.keys) if not each.is_removed)
             yield f"listed now: {join_truncated(titles) or 'no key'}"
@@ -51,8 +52,20 @@ def _key_changes(trust: Trust, chain: Sequence[Trust]) -> Iterator[str]:
         if name not in after:
             yield f"removed operator {name}"
         elif before.get(name) != after[name]:
-            yield f"{'changed' if name in before else 'added'} operator {name}"
+            yield _describe_operator_change(before.get(name), after[name])
     if previous and previous.hubs != trust.hubs:
         yield f"hub {join_truncated(each.url for each in trust.hubs)}"
     if previous and previous.root != trust.root:
         yield "changed the root keys"
+
+
+def _describe_operator_change(old: Operator | None, new: Operator) -> str:
+    scope = tables.format_permission_scope(new.scope) or "whole fleet"
+    if old is None:
+        return f"added operator {new.name} ({scope})"
+    changes = (
+        "new key" if (old.key, old.seal) != (new.key, new.seal) else "",
+        f"now {scope}" if old.scope != new.scope else "",
+        f"until {tables.format_time(new.expires_at)}",
+    )
+    return f"changed operator {new.name} ({', '.join(filter(None, changes))})"

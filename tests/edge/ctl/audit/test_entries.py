@@ -5,6 +5,7 @@ from msgspec.structs import replace
 
 from edge import audit, documents, envelope
 from edge.api.audit import AuditItem
+from edge.ctl.audit.details import describe_document
 from edge.ctl.audit.entries import AuditVerifier
 from edge.ctl.audit.selection import AuditFilter, RevisionGap, select_entries
 from edge.trust import Head
@@ -51,6 +52,25 @@ def test_lists_every_kind_that_people_sign():
     assert [(e.type, e.subject) for e in log] == [("verified", e.stream) for e in signed]
     assert log[-1].signers[0].role == "root"
     assert "anna" in log[-1].detail
+
+
+def test_a_revision_names_its_scope():
+    (entry,) = verify(a.signed(a.deployment(scope="north")))
+    assert "north" in entry.detail
+
+
+def test_a_renewal_a_new_key_and_wider_access_look_different():
+    anna = a.operator("anna", scope=documents.Scope(name="north"))
+    chain, renewed = [a.trusted(operators=(anna,))], replace(anna, expires_at=anna.expires_at + 1)
+    changed = (
+        renewed,
+        replace(renewed, key=a.OPERATOR.public),
+        replace(renewed, scope=documents.Scope()),
+        replace(renewed, scope=replace(anna.scope, host=True)),
+    )
+    details = {describe_document(a.trusted(2, operators=(each,)), chain) for each in changed}
+    assert len(details) == len(changed)
+    assert "north" in describe_document(chain[0], chain)
 
 
 def test_a_deploy_key_signs_only_releases():
