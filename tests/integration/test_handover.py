@@ -2,12 +2,13 @@
 
 import dataclasses
 import shutil
+import subprocess
 
 import pytest
 
 from edge.ctl.output.exits import ExitCode
 from hub.fleet.revisions import HISTORY_LIMIT
-from tests.support import labs
+from tests.support import labs, programs
 from tests.support.labs import Lab, wait
 
 pytestmark = pytest.mark.long
@@ -180,3 +181,66 @@ def test_a_device_and_an_operator_that_missed_the_handover_catch_up(admin, anna,
     anna.edgectl("deploy", f"{folder}/shop.toml")
     assert f"RUN={HISTORY_LIMIT}" in anna.edgectl("exec", "shop", "--", "env").stdout
     assert_up_to_date(absent, folder)
+
+
+def as_pipeline(machine: Lab, home: str, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run edgectl with a machine's key in a variable, and none of its files."""
+    key = machine.edgectl("key", "export").stdout.strip()
+    variables = {"EDGE_HOME": str(machine.folder / home), "EDGE_OPERATOR_KEY": key}
+    environment = machine.environment | variables
+    return programs.run(programs.EDGECTL, words, environment=environment, folder=machine.folder)
+
+
+def test_no_handover_of_a_secret_that_a_restore_lost(admin, anna, bob, folder):
+    """Devices return only their own copies, so the operators' copies have the old value."""
+    backup, state = str(admin.folder / "backup"), admin.machine("hub") / "state"
+    admin.run("hub", f"edge-hub backup {backup}")
+    set_secret(anna, "four")
+    wait_for_secret(admin, "four")
+    revision, version = versions(admin)[:2]
+    admin.lab("kill", "hub")
+    shutil.rmtree(state)
+    restore = ("restore", backup, "--state", str(state))
+    done = programs.run(programs.HUB, restore, environment=admin.environment, folder=admin.folder)
+    assert done.returncode == 0, done.stderr
+    admin.lab("boot", "hub")
+    entry = f'"subject":"secret/shop/pw","revision":{version},"deployment"'
+    wait(lambda: entry in admin.edgectl("audit", "-o", "json", code=None).stdout, "n1's copy")
+    for command in ("apply", "plan"):
+        words = (command, folder, "--scope", "south")
+        assert as_pipeline(admin, command, *words).returncode == ExitCode.FAILURE
+        assert "secret set shop/pw" in admin.edgectl(*words, code=ExitCode.FAILURE).stderr
+    assert versions(admin)[0] == revision
+    assert "every device" not in admin.edgectl("secret", "sync").stderr
+    set_secret(admin, "five")
+    admin.edgectl("apply", folder, "--scope", "south")
+    wait_for_secret(admin, "five")
+
+
+def test_no_handover_of_a_secret_that_a_removed_operator_set(admin, bob, folder):
+    set_secret(bob, "six")
+    admin.edgectl("operator", "remove", "bob")
+    admin.edgectl("apply", folder, "--fleet-wide", code=ExitCode.FAILURE)
+    set_secret(admin, "seven")
+    admin.edgectl("apply", folder, "--fleet-wide")
+    wait_for_secret(admin, "seven")
+
+
+def test_a_removed_operators_own_copy_causes_no_warning(admin, folder):
+    done = as_pipeline(admin, "later", "apply", folder)
+    assert done.returncode == 0
+    assert "secret" not in done.stderr  # the deletion that bob signed is still reported
+
+
+def test_a_pipeline_sets_a_mirror_without_a_stored_context(admin):
+    words = ("registry", "mirror", f"{admin.prefix}.1:5001", admin.registry)
+    done = as_pipeline(admin, "mirror", *words)
+    assert done.returncode == 0, done.stderr
+    assert admin.registry in [row["mirror"] for row in admin.rows("registry", "list")]
+
+
+def test_a_read_only_operator_gets_an_error_instead_of_an_empty_list(admin):
+    viewer = add_operator(admin, "viewer", "--read-only")
+    assert viewer.rows("ps")
+    for command in ("volumes", "volumes remove shop/data", "net links", "registry list"):
+        assert not viewer.edgectl(*command.split(), code=ExitCode.NOT_ALLOWED).stdout

@@ -155,6 +155,7 @@ def list_registries(opts: GlobalOptions) -> None:
     """List the fleet's registry logins and the devices that have them."""
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("voucher/", "revocation", "member/", LOGIN_DOCUMENT_PREFIX)
+        fleet.require_full_operator()  # even the names of the registries are encrypted
         rows: list[dict[str, Any]] = [
             {
                 "registry": name,
@@ -232,6 +233,8 @@ def _mirror_login(fleet: Fleet, mirror: str) -> RegistryAccess:
 
 def _save_mirror(fleet: Fleet, access: RegistryAccess) -> None:
     """Save a registry's mirror, without its password, in the context, so edgectl uses it too."""
+    if fleet.credential:  # a key from the environment has no stored context
+        return
     context = contexts.get(fleet.name)[1]
     known = {k: v for k, v in context.mirrors.items() if k != access.registry}
     if access.mirror is not None:
