@@ -352,12 +352,11 @@ class Fleet(Struct, kw_only=True):
         self.store.save()
 
     def _verify(self, data: bytes) -> None:
-        verdict = self.store.verify_and_store_document(data, self.now())
+        verify = missed_handovers.verify_after_catching_up
+        verdict = verify(self.store, self.hub, data, self.now())
         if isinstance(verdict, Refused) and verdict.kind == "deployment":
             self.sync_restricted_keys()  # only a release needs them, so most deploys save a request
-            verdict = missed_handovers.verify_after_catching_up(
-                self.store, self.hub, data, self.now()
-            )
+            verdict = verify(self.store, self.hub, data, self.now())
         if isinstance(verdict, Refused):
             self._record_rejection(data, verdict)
             return
