@@ -317,6 +317,7 @@ def explain_registry_error(reference: Reference, error: EdgeError) -> EdgeError:
             return RegistryAccessError(image, f"{error}; {advice}")
         case ServerLacksTlsError():
             advice = f"to allow plain HTTP, run `{login} --plain-http`"
+            advice += f", or for this machine only `edgectl context insecure-registry {registry}`"
             return RegistryAccessError(image, f"{error}; {advice}")
         case Unreachable():
             detail = re.sub(r"^cannot reach https?://" + re.escape(f"{registry}: "), "", str(error))
