@@ -83,6 +83,21 @@ def lapsed_authority(ledger: Ledger, newest: Deployment, now: float) -> str:
     return problem.partition(";")[0]
 
 
+def images_of_removed_keys(ledger: Ledger, revision: Deployment) -> list[str]:
+    """Return the workloads in which an unsigned revision keeps a removed key's released image."""
+    newest = ledger.deployments.get(revision.name)
+    if newest is None:
+        return []
+    listed = {key for key, each in ledger.restricted_keys.items() if not each.is_removed}
+    images = {each.name: each.image for each in revision.workloads}
+    return [
+        each.name
+        for each in newest.workloads
+        if each.name in newest.released and images.get(each.name) == each.image
+        if listed.isdisjoint(grants.open_embedded(newest.released[each.name], ReleasedImage)[1])
+    ]
+
+
 def _check_template(release: Deployment, grant: Grant) -> Refused | None:
     original = grants.with_images(release, grant.images)
     if release.compatible or grants.template_digest(original) != grant.template:

@@ -254,6 +254,19 @@ def test_a_replaced_or_removed_key_is_refused(lab, ci):
     wait_for_version(lab, "1")
 
 
+def test_an_operator_drops_the_image_of_a_stolen_key(lab, ci):
+    def new_key():
+        return Runner(lab, EDGE_DEPLOY_KEY=lab.edgectl("deploy-key", "add", "ci").stdout)
+
+    new_key()("edgectl release shop 2")
+    new_key()("edgectl release shop 1", ExitCode.NOT_ALLOWED)
+    lab.edgectl("deploy-key", "remove", "ci")
+    assert "--as-written" in lab.edgectl("stop", "shop", "--yes").stderr
+    lab.edgectl("deploy", shop(lab), "--yes", "--as-written")
+    lab.edgectl("start", "shop", "--yes")
+    wait_for_version(lab, "1")
+
+
 def exported_operator(lab, name, make, add):
     context, machine = lab.rows("context", "show"), Runner(lab, EDGE_HOME=str(lab.folder / name))
     machine("edgectl context add ci --fleet {fleet} --hub {hub} --root {root}".format(**context))

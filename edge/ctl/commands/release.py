@@ -91,8 +91,16 @@ def release(  # noqa: PLR0913 - one parameter for each option
 
 def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
     fleet.sync_trust()
-    fleet.hub.revisions(name)  # the hub explains why this key may not read it
-    return fetch_current(fleet, fleet.require_deployment(name))
+    rows = fleet.hub.revisions(name)  # the hub explains why this key may not read it
+    try:
+        newest = fleet.require_deployment(name)
+    except CommandExit as error:
+        if name in fleet.ledger.deployments or not any(e.is_newest and not e.deleted for e in rows):
+            raise
+        problem = f"cannot release {name}: its newest revision is no longer valid"
+        advice = release_rules.RENEWAL_ADVICE
+        raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem}; {advice}") from error
+    return fetch_current(fleet, newest)
 
 
 def _select_workloads(newest: Deployment, target: str, key: RestrictedKey | None) -> list[Workload]:

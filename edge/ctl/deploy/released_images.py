@@ -33,9 +33,13 @@ def with_released_images(fleet: Fleet, request: DeployRequest) -> DeployRequest:
 
 def _check_deploy_keys(fleet: Fleet, request: DeployRequest) -> None:
     known = restricted_keys.fetch_keys(fleet, "deploy")
+    removed = {each.name for each in fleet.ledger.restricted_keys.values() if each.role == "deploy"}
     for workload in request.workloads:
         place = f"cannot deploy {request.name}: workload.{workload.name}.deploy_keys"
         for name in sorted(set(workload.deploy_keys) - known.keys()):
+            if name in removed:  # the deploy may be the one that drops a stolen key's image
+                terminal.print_message(f"warning: {workload.name}: deploy key {name} was removed")
+                continue
             advice = f"run `edgectl deploy-key add {name}`, or remove the name"
             raise ConfigError(f"{place} names {name}, which is not a deploy key; {advice}")
         if workload.deploy_keys and workload.image.on_hub and not workload.deploy_key_uploads:

@@ -15,7 +15,7 @@ from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.secrets import approval_prompt
 from edge.documents import Deployment, Document
 from edge.text_utils import join_truncated
-from edge.trust import grants
+from edge.trust import grants, release_rules
 
 
 def check_schedulable(draft: PreparedDeploy, *, allow_unplaced: bool) -> None:
@@ -133,6 +133,11 @@ def submit_without_duplicates(opened: Fleet, documents: Iterable[Document]) -> N
 def _with_embedded_documents(opened: Fleet, document: Document) -> Document:
     if not isinstance(document, Deployment):
         return document
+    for name in release_rules.images_of_removed_keys(opened.ledger, document):
+        terminal.print_message(
+            f"warning: this signs the image that a removed deploy key gave {document.name}/{name}; "
+            "if that key was stolen, run `edgectl deploy --as-written`"
+        )
     granted = grants.with_grant(document, opened.operator_key.signer)
     revision, warning = compatible_copy.add_copy(granted, opened.sign)
     if warning:
