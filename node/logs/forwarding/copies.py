@@ -25,7 +25,9 @@ class CopyFolder:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._names = {name for e in path.glob("*") if (name := rules.parse_copy_name(e.name))}
+        stored = (name for e in path.glob("*") if (name := rules.parse_copy_name(e.name)))
+        self._names = dict.fromkeys(sorted(stored))
+        """All copies, as an ordered set. The backlog is deleted from the front."""
         self._active: dict[SourceFile, tuple[CopyName, int]] = {}
         """The name and size of the copy of each open source."""
 
@@ -48,8 +50,10 @@ class CopyFolder:
         return offset >= size
 
     def finish(self, source: SourceFile) -> None:
-        """Add a file's copy to the backlog, from which `prune` deletes the oldest."""
-        self._active.pop(source, None)
+        """Add a file's copy to the end of the backlog: even an old file may have new lines."""
+        if source in self._active:
+            name, _ = self._active.pop(source)
+            self._names[name] = self._names.pop(name, None)
 
     def revoke(self, limits: Mapping[str, int]) -> None:
         """Delete the copies of all producers but these."""
@@ -59,7 +63,8 @@ class CopyFolder:
 
     def prune(self, limits: Mapping[str, int]) -> None:
         """Reduce the finished copies of each producer to its limit in bytes."""
-        finished = self._names - {name for name, _ in self._active.values()}
+        active = {name for name, _ in self._active.values()}
+        finished = [each for each in self._names if each not in active]
         for producer, limit in limits.items():
             sizes = {each: self._size(each) for each in finished if each.producer == producer}
             for name in rules.expired_copies(sizes, limit):
@@ -72,7 +77,7 @@ class CopyFolder:
         if last and self._is_prefix(last, source):
             return last, self._size(last)
         name = CopyName(producer, max(own).sequence + 1 if own else 1, origin)
-        self._names.add(name)
+        self._names[name] = None
         return name, 0
 
     def _is_prefix(self, name: CopyName, source: SourceFile) -> bool:
@@ -113,7 +118,7 @@ class CopyFolder:
             with path.open("r+b") as copy:
                 path.unlink()
                 copy.truncate()
-        self._names.discard(name)
+        self._names.pop(name, None)
 
 
 def _origin(source: SourceFile) -> str:

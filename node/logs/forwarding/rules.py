@@ -64,8 +64,8 @@ def backlog_limit(log: Log | None, place: str) -> int:
 
 
 def expired_copies(finished: Mapping[CopyName, int], limit: int) -> list[CopyName]:
-    """Return the oldest of a producer's finished copies, with these sizes, that do not fit."""
-    newest_first, total = sorted(finished, reverse=True), 0
+    """Return a producer's copies that do not fit, given their sizes in order of finishing."""
+    newest_first, total = list(finished)[::-1], 0
     for index, name in enumerate(newest_first):
         total += finished[name]
         if total > limit or index >= MAX_BACKLOG_FILES:

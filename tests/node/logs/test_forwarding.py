@@ -188,3 +188,16 @@ def test_full_disk_is_reported_and_copying_resumes(logs, monkeypatch):
         assert logs.sync().losses.keys() == {SHIP}
     assert logs.sync() == SyncResult()
     assert logs.text() == records(1, 3)
+
+
+def test_quiet_replica_keeps_its_last_lines_when_a_busy_one_has_filled_the_backlog(logs):
+    grants = {SHIP: {WEB: len(records(1, 2, 3))}}
+    quiet, logs.path = logs.path, logs.path.with_name("tutti-shop_web.2_r1.999.log")
+    for number in range(10, 15):
+        logs.rotate(number)
+        logs.sync(grants)
+    logs.path = quiet
+    logs.append(2)
+    quiet.unlink()
+    logs.sync(grants)
+    assert logs.text() == records(1, 2, 13, 14)
