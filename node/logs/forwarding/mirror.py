@@ -17,12 +17,14 @@ MAX_DELETED_FILES = 2
 
 
 class SyncResult(Struct):
-    """The outcome of one pass. Both mappings are collector → message."""
+    """The outcome of one pass."""
 
     has_more: bool = False
     """Whether the next pass should follow at once."""
     errors: dict[str, str] = {}
-    losses: dict[str, str] = {}
+    """Collector → message."""
+    losses: set[tuple[str, str]] = set()
+    """Pairs of collector and message."""
 
 
 class LogMirror:
@@ -70,14 +72,14 @@ class LogMirror:
         watcher = self.watcher = self.watcher or LogWatcher(Path(self._root))
         count = len(watcher.files)
         for producer in watcher.scan({each for limits in grants.values() for each in limits}):
-            result.losses |= dict.fromkeys(_readers(grants, producer), _format_loss(producer))
+            result.losses |= {(e, _format_loss(producer)) for e in _readers(grants, producer)}
         result.has_more = len(watcher.files) > count  # their events may still be unread
         newest = {file.log: file for file in watcher.files.values()} if is_first else {}
         for log, file in newest.items():
             for collector in _readers(grants, log.producer):
                 if self._folders[collector].has_rotated_unseen(file):
                     why = "its log rotated while edge-node was stopped"
-                    result.losses[collector] = f"lines of {log.producer} may be lost: {why}"
+                    result.losses.add((collector, f"lines of {log.producer} may be lost: {why}"))
         return watcher
 
     def _copy_files(self, watcher: LogWatcher, grants: Grants, result: SyncResult) -> bool:
@@ -92,7 +94,7 @@ class LogMirror:
             result.has_more |= can_continue
             is_needed = can_continue and queued[file.log] <= MAX_DELETED_FILES
             if not readers or (file in deleted and not is_needed):
-                result.losses |= dict.fromkeys(behind, _format_loss(file.log.producer))
+                result.losses |= {(each, _format_loss(file.log.producer)) for each in behind}
                 for collector in readers:
                     self._folders[collector].finish(file)
                 watcher.release(file)

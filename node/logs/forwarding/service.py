@@ -39,8 +39,9 @@ class LogForwarder:
         self._mirrors = {place: LogMirror(path) for place, path in folders._asdict().items()}
         self._grants: Mapping[str, Grants] = {}
         """By place. The copying thread reads it, so it is replaced and never changed."""
-        self._losses: dict[str, tuple[str, float]] = {}
-        self._problems: dict[str, str] = {}
+        self._losses: dict[tuple[str, str], float] = {}
+        """Collector and message → when the status stops showing the loss."""
+        self._problems: set[tuple[str, str]] = set()
 
     def refresh(self) -> bool:
         """Read the permissions from the signed deployments; return whether there is a collector.
@@ -77,9 +78,12 @@ class LogForwarder:
         return tuple(map(self._with_problem, statuses))
 
     def _with_problem(self, status: ReplicaStatus) -> ReplicaStatus:
-        problem = self._problems.get(f"{status.deployment}/{status.workload}")
-        if not problem:
+        name = f"{status.deployment}/{status.workload}"
+        texts = sorted(text for collector, text in self._problems if collector == name)
+        if not texts:
             return status
+        more = f" (and {len(texts) - 1} more; see `edgectl events`)" if texts[1:] else ""
+        problem = f"{log_policy.PROBLEM_PREFIX}{texts[0]}{more}"
         parts = (status.reason[:MAX_OTHER_REASON_CHARS], problem)
         return replace(status, reason="; ".join(filter(None, parts)))
 
@@ -104,12 +108,11 @@ class LogForwarder:
 
     def _report(self, result: SyncResult) -> None:
         now = self._clock()
-        self._losses = {k: loss for k, loss in self._losses.items() if now < loss[1]}
-        self._losses |= {k: (text, now + LOSS_REPORT_PERIOD) for k, text in result.losses.items()}
-        texts = {k: text for k, (text, _) in self._losses.items()} | result.errors
-        problems = {k: f"{log_policy.PROBLEM_PREFIX}{text}" for k, text in texts.items()}
-        for collector, text in sorted(problems.items() - self._problems.items()):
-            self._agent.emit_event("failed", collector, text)
+        self._losses = {loss: end for loss, end in self._losses.items() if now < end}
+        self._losses |= dict.fromkeys(result.losses, now + LOSS_REPORT_PERIOD)
+        problems = {*result.errors.items(), *self._losses}
+        for collector, text in sorted(problems - self._problems):
+            self._agent.emit_event("failed", collector, f"{log_policy.PROBLEM_PREFIX}{text}")
         if problems != self._problems:
             self._problems = problems
             self._on_status_change()

@@ -2,12 +2,13 @@
 
 import os
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from node.containers import container_spec, log_config, log_rotation
 from node.containers.log_config import LogLocations
-from node.logs.forwarding import copies, rules
+from node.logs.forwarding import copies, rules, service
 from node.logs.forwarding.mirror import LogMirror, SyncResult
 from tests.support.replicas import HOST, a_replica
 
@@ -111,7 +112,7 @@ def test_last_lines_outlive_their_container(logs, monkeypatch):
 def test_missed_file_is_reported(logs):
     logs.rotate(2)
     logs.rotate(3)
-    assert logs.sync().losses.keys() == {SHIP}
+    assert dict(logs.sync().losses).keys() == {SHIP}
     assert logs.text() == records(1, 3)
 
 
@@ -120,7 +121,7 @@ def test_flood_is_reported_and_keeps_few_files_open(logs, monkeypatch):
     for number in range(2, 12):
         logs.rotate(number)
         result = logs.mirror.sync(GRANTS)
-    assert result.losses.keys() == {SHIP}
+    assert dict(result.losses).keys() == {SHIP}
     assert len(logs.mirror.watcher.files) == 3
 
 
@@ -148,7 +149,7 @@ def test_source_that_lost_its_end_in_a_power_cut_gets_a_new_copy(logs):
 def test_rotation_while_stopped_is_reported_but_a_silent_run_is_not(logs, lines, expected):
     logs.restart()
     logs.rotate(*lines)
-    assert logs.sync().losses.keys() == expected
+    assert dict(logs.sync().losses).keys() == expected
 
 
 @pytest.mark.parametrize("grants", [{}, {SHIP: {}}, {OTHER: {WEB: 1}}])
@@ -183,9 +184,9 @@ def test_full_disk_is_reported_and_copying_resumes(logs, monkeypatch):
         patch.setattr(os, "statvfs", lambda _path: full)
         logs.append(2)
         result = logs.sync()
-        assert (result.errors.keys(), result.losses) == ({SHIP}, {})
+        assert (result.errors.keys(), result.losses) == ({SHIP}, set())
         logs.rotate(3)
-        assert logs.sync().losses.keys() == {SHIP}
+        assert dict(logs.sync().losses).keys() == {SHIP}
     assert logs.sync() == SyncResult()
     assert logs.text() == records(1, 3)
 
@@ -201,3 +202,18 @@ def test_quiet_replica_keeps_its_last_lines_when_a_busy_one_has_filled_the_backl
     quiet.unlink()
     logs.sync(grants)
     assert logs.text() == records(1, 2, 13, 14)
+
+
+def test_each_loss_has_one_event_even_while_copying_fails(logs):
+    grants = {SHIP: {WEB: 1, "shop/db": 1}}
+    for name in ("web", "db"):
+        logs.path = logs.path.with_name(f"tutti-shop_{name}.1_r1.999.log")
+        logs.rotate(2)
+        logs.rotate(3)
+    result = SyncResult(errors={SHIP: "disk full"}, losses=logs.sync(grants).losses)
+    events = []
+    agent = SimpleNamespace(emit_event=lambda _kind, _subject, text: events.append(text))
+    forwarder = service.LogForwarder(agent, logs.locations, lambda: 0, lambda: None)
+    for _ in range(2):
+        forwarder._report(result)  # noqa: SLF001 - `run` would wait for seconds
+    assert [" ".join(events).count(each) for each in (WEB, "shop/db", "disk full")] == [1, 1, 1]
