@@ -85,7 +85,7 @@ def _read_specs(paths: Iterable[str], version: str) -> tuple[tuple[str, ...], tu
             if Path(path).stat().st_size > SPEC_BYTES_MAX:
                 problems.append(f"cannot read {path}: it is larger than 1 MiB; split it")
             else:
-                texts[path] = Path(path).read_text(encoding="utf-8", errors="replace")
+                texts[path] = Path(path).read_text(encoding="utf-8-sig", errors="replace")
         except OSError as error:
             problems.append(f"cannot read {path}: {error.strerror}; generate it again")
     names, spec_problems = cdi_specs.resolve_names(texts, version)

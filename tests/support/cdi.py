@@ -40,6 +40,7 @@ CASES = {
     "yaml": ({RUN: GOOD}, True, 0),
     "json": ({"etc/cdi/gpu.json": json.dumps(spec("all"))}, True, 0),
     "hand-written": ({ETC: HAND_WRITTEN.replace("\n", "\r\n")}, True, 0),
+    "byte order mark": ({ETC: GOOD.replace("---\n", "\ufeff")}, True, 0),
     "both folders": ({ETC: GOOD, RUN: GOOD}, True, 0),
     "yml": ({"etc/cdi/gpu.yml": GOOD}, False, 0),
     "conflict": ({ETC: GOOD, "etc/cdi/copy.yaml": GOOD}, False, 1),
