@@ -25,7 +25,7 @@ FIRST_PODMAN_BY_CDI_VERSION: Mapping[Version, Version] = {
 }
 """From the CDI library in each Podman release's go.mod. Later CDI versions count as the last."""
 NVIDIA_OLD_FORMAT_OPTION = "--feature-flag no-additional-gids-for-device-nodes"
-_FIELD_OF_0_7 = re.compile(r'(?:^[ -]*|")(?:additionalGids|intelRdt)"? *:', re.MULTILINE)
+_FIELD_OF_0_7 = re.compile(r'(?:^[ -]*|")(additionalGids|intelRdt)"? *:', re.MULTILINE)
 _YAML_ENTRY = re.compile(r"""( *)(-(?: +|$))?(?:["']?(\w+)["']? *:(?:\s+|$))?(.*)""")
 
 
@@ -113,7 +113,8 @@ def _scan_yaml(text: str) -> dict[str, object]:
 def _version_problem(spec: CdiSpec, text: str, podman_version: str) -> str:
     """Return why Podman rejects a spec's version, with a remedy, or ""."""
     version = declared = _parse_version(spec.cdi_version)
-    if _FIELD_OF_0_7.search(text):  # Podman rejects unknown fields, even if cdiVersion was lowered
+    # Podman rejects unknown fields, even if cdiVersion was lowered.
+    if field := _FIELD_OF_0_7.search(text):
         version = max(version, (0, 7))
     table = FIRST_PODMAN_BY_CDI_VERSION
     needed = next((table[each] for each in table if each >= version), max(table.values()))
@@ -125,7 +126,10 @@ def _version_problem(spec: CdiSpec, text: str, podman_version: str) -> str:
         remedy += f", or generate the spec for CDI {_format_version(max(supported))}"
         if spec.kind.startswith("nvidia.com/"):
             remedy += f" with `nvidia-ctk cdi generate {NVIDIA_OLD_FORMAT_OPTION}`"
-    return f"uses CDI {_format_version(version)}, too new for Podman {podman_version}; {remedy}"
+    used = f"CDI {_format_version(version)}"
+    if field and version != declared:
+        used = f"the field {field[1]} of {used}"
+    return f"uses {used}, too new for Podman {podman_version}; {remedy}"
 
 
 def _parse_version(text: str) -> Version:

@@ -37,3 +37,9 @@ def test_lowered_version_is_reported_after_an_upgrade_of_podman():
     texts = {"/a.yaml": cdi.spec_yaml("all", additionalGids=[44])}
     names, problems = cdi_specs.resolve_names(texts, "5.8.2")
     assert (names, len(problems)) == ([], 1)
+
+
+def test_lowered_version_names_the_field_that_is_too_new():
+    texts = {"/a.yaml": cdi.spec_yaml("all", additionalGids=[44])}
+    _, (problem,) = cdi_specs.resolve_names(texts, "4.3.1")
+    assert "additionalGids" in problem
