@@ -17,7 +17,7 @@ from edge.units import MIB
 from node.device.facts import MAX_REPORTED_DEVICES
 
 SPEC_FOLDERS = ("/etc/cdi", "/var/run/cdi")
-SPEC_SUFFIXES = (".json", ".yaml")  # Podman ignores .yml
+SPEC_SUFFIXES = (".json", ".yaml", ".yml")  # .yml only to report it
 SPEC_BYTES_MAX = MIB
 NAMES_MAX = MAX_REPORTED_DEVICES // 2  # the rest is for device files
 PROBLEMS_MAX, PROBLEM_LENGTH_MAX = 8, 512  # they are part of every status report
@@ -69,11 +69,27 @@ def _list_specs(folders: Iterable[str]) -> dict[str, tuple[int, ...]]:
     for folder in folders:
         with suppress(OSError), os.scandir(folder) as entries:
             for entry in entries:
-                with suppress(OSError):  # just removed, or a dangling link
-                    status = entry.stat()
-                    if entry.name.endswith(SPEC_SUFFIXES) and stat.S_ISREG(status.st_mode):
+                with suppress(OSError):  # just removed
+                    is_broken_link = not os.access(entry, os.F_OK)
+                    status = entry.stat(follow_symlinks=not is_broken_link)
+                    is_file = is_broken_link or stat.S_ISREG(status.st_mode)
+                    if entry.name.endswith(SPEC_SUFFIXES) and is_file:
                         files[entry.path] = (status.st_ino, status.st_size, status.st_ctime_ns)
     return files
+
+
+def _file_problem(path: Path) -> str:
+    """Return why a file is unusable whatever it contains, with a remedy, or ""."""
+    if path.parent.is_symlink():
+        return f"Podman ignores {path}, as its folder is a symbolic link; use a real folder"
+    if path.suffix == ".yml":
+        return f"Podman ignores {path}; rename it to {path.stem}.yaml"
+    if path.is_symlink() and not path.exists():
+        why = "it links to a missing file, or into /tmp or a home folder, which are hidden"
+        return f"edge-node cannot read {path}: {why}; replace the link with the file"
+    if path.stat().st_size > SPEC_BYTES_MAX:
+        return f"cannot read {path}: it is larger than 1 MiB; split it"
+    return ""
 
 
 def _read_specs(paths: Iterable[str], version: str) -> tuple[tuple[str, ...], tuple[str, ...]]:
@@ -82,8 +98,8 @@ def _read_specs(paths: Iterable[str], version: str) -> tuple[tuple[str, ...], tu
     texts, problems = {}, []
     for path in sorted(paths):
         try:
-            if Path(path).stat().st_size > SPEC_BYTES_MAX:
-                problems.append(f"cannot read {path}: it is larger than 1 MiB; split it")
+            if problem := _file_problem(Path(path)):
+                problems.append(problem)
             else:
                 texts[path] = Path(path).read_text(encoding="utf-8-sig", errors="replace")
         except OSError as error:

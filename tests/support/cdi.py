@@ -42,7 +42,7 @@ CASES = {
     "hand-written": ({ETC: HAND_WRITTEN.replace("\n", "\r\n")}, True, 0),
     "byte order mark": ({ETC: GOOD.replace("---\n", "\ufeff")}, True, 0),
     "both folders": ({ETC: GOOD, RUN: GOOD}, True, 0),
-    "yml": ({"etc/cdi/gpu.yml": GOOD}, False, 0),
+    "yml": ({"etc/cdi/gpu.yml": GOOD}, False, 1),
     "conflict": ({ETC: GOOD, "etc/cdi/copy.yaml": GOOD}, False, 1),
     "name twice": ({ETC: spec_yaml("all", "all")}, False, 1),
     "invalid name": ({ETC: spec_yaml("all", "a b")}, False, 1),

@@ -74,3 +74,19 @@ async def test_unusual_files_leave_the_report_valid(machine):
     assert msgspec.json.decode(msgspec.json.encode(facts), type=Facts) == facts
     assert cdi.ALL in facts.devices
     assert len(facts.cdi_problems) == 3
+
+
+async def test_linked_folder_is_reported_because_podman_skips_it(machine):
+    (machine.root / "etc").mkdir()
+    (machine.root / "etc/cdi").symlink_to("../data")
+    await machine.write({"data/gpu.yaml": cdi.GOOD})
+    assert (machine.watcher.names, len(machine.watcher.problems)) == ((), 1)
+
+
+async def test_broken_link_is_reported_until_its_target_appears(machine):
+    (machine.root / "etc/cdi").mkdir(parents=True)
+    (machine.root / cdi.ETC).symlink_to("../gpu.yaml")
+    await machine.watcher.refresh(0)
+    assert (machine.watcher.names, len(machine.watcher.problems)) == ((), 1)
+    await machine.write({"etc/gpu.yaml": cdi.GOOD})
+    assert (machine.watcher.names, machine.watcher.problems) == ((cdi.ALL,), ())
