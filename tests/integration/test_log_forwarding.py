@@ -1,6 +1,6 @@
 """The manual's collector, Debian's syslog-ng, on a packaged device under the real systemd unit.
 
-The tests share the device and run in order.
+The tests share the device and run in order. The last one reuses it to check CDI in that sandbox.
 """
 
 import re
@@ -18,7 +18,7 @@ from edge.lab.registry import images
 from node.logs.forwarding import rules
 from tests.soak.images import find_program
 from tests.stock.device import Device
-from tests.support import debian, packaged_fleet
+from tests.support import cdi, debian, packaged_fleet
 from tests.support.labs import ROOT, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -240,3 +240,17 @@ def test_deleting_the_collectors_removes_their_copies(device: Device) -> None:
     device.delete("logs")
     device.delete("side")
     wait(lambda: not device.run(f"find {Path(COPIES).parent} -type f"), "no copies")
+
+
+def test_cdi_specs_are_found_from_inside_the_sandbox(device: Device) -> None:
+    def reported(field: str) -> list[str]:
+        return device.lab.rows("describe", "node", device.name)["node"][field]
+
+    device.run("mkdir -m 700 /run/cdi /etc/cdi")  # after the daemon has started
+    device.write("/run/cdi/gpu.yaml", cdi.GOOD)
+    device.write("/root/home.yaml", cdi.spec_yaml("0"))
+    device.run("chown -R 1000 /run/cdi && ln -s /root/home.yaml /etc/cdi")
+    wait(lambda: "home.yaml" in "".join(reported("cdi_problems")), "the hidden spec")
+    assert reported("cdi_devices") == [cdi.ALL]
+    device.deploy(SHOP.format(7, f'devices = ["{cdi.ALL}"]'))
+    device.shell(device.container("shop", "web"), "test -c /dev/gpu0")
