@@ -9,6 +9,7 @@ from tests.support.labs import wait
 
 pytestmark = pytest.mark.long
 NODES = ("n1", "n2", "n3")
+BLOCK_BROKER = "OUTPUT -p tcp --dport 8883 -j REJECT"
 WEB = """
 name = "web"
 
@@ -20,6 +21,7 @@ health = { http = "http://:80/healthz", every = "500ms" }
 
 [rollout]
 strategy = "canary"
+waves = [1, "100%"]
 healthy_for = "5s"
 """
 
@@ -71,6 +73,11 @@ def test_a_deploy_waits_for_devices_to_reconnect_to_a_restarted_hub(lab):
         (other,) = {each["node"] for each in lab.rows("ps")} - {canary}
         manual_node.end_daemon(lab, "hub", "edge-hub", within=30)
         wait(lambda: "passed its health" in lab.run(canary, "edge-node events"), "the bake time")
+        lab.run(other, f"iptables -I {BLOCK_BROKER}")
         lab.lab("start", "hub")
+        wait(lambda: "wave 2 of 2 started" in lab.edgectl("events", code=None).stdout, "wave 2")
+        phase = rollouts.rollout_status(lab, "web")["phase"]
+        lab.run(other, f"iptables -D {BLOCK_BROKER}")
         deploying.result()
+    assert phase == "rolling"
     assert lab.fetch(other).startswith("web 2")
