@@ -136,8 +136,8 @@ def _move_without_data(
     submission.sign_and_submit_deploy(fleet, draft)
     status = watch.wait_until_deployed(fleet, draft.deployment, timeout, allow_unplaced=True)
     if device_rows.devices_by_replica(status.replicas, status.name).get(slot) != target:
-        advice = f"see `edgectl why {slot}`"
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: the hub did not move it; {advice}")
+        advice = f"try again, or see `edgectl why {slot}`"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}: it stayed on its device; {advice}")
 
 
 def _request_data_move(
