@@ -9,6 +9,7 @@ def main() -> None:
     """Run `edge-node`, or explain how to install its missing dependencies."""
     if sys.argv[1:2] not in (["install"], ["uninstall"]):  # these manage what apt or pip installed
         launcher.exec_active_release("edge-node", release_paths.ACTIVE_NODE_LINKS)
+    extras.import_without("shutil", "bz2", "lzma")  # 0.4 MiB, only for `shutil.make_archive`
     with extras.MissingPipExtraHandler("edge-node", "node"):
         from node import cli  # noqa: PLC0415 - this import is what may fail
 

@@ -71,8 +71,15 @@ def import_msgspec() -> None:
     Python 3.11 does not need that module. Importing it takes 8 ms, a tenth of the run time of a
     short command.
     """
-    name = "typing_extensions"
-    if name not in sys.modules:
-        sys.modules[name] = None  # type: ignore[assignment]  # makes the import fail
-        import_module("msgspec")
-        del sys.modules[name]
+    import_without("msgspec", "typing_extensions")
+
+
+def import_without(name: str, *optional: str) -> None:
+    """Import a module as if its optional dependencies were missing; they stay importable later."""
+    hidden = [each for each in optional if each not in sys.modules]
+    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None fails the import
+    try:
+        import_module(name)
+    finally:
+        for each in hidden:
+            del sys.modules[each]

@@ -16,8 +16,8 @@ import re
 import shutil
 import sys
 import warnings
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from threading import Thread
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple, ParamSpec, TypeVar
@@ -26,6 +26,7 @@ import msgspec
 
 from edge.debug_log import debug
 from edge.errors import RuntimeFailure, Unreachable
+from edge.install import extras
 from edge.model import MIB
 
 if TYPE_CHECKING:
@@ -44,7 +45,14 @@ MAX_ERROR_LENGTH = 500
 DISK_FULL = "no space left on device"
 MISSING_PATH_PATTERN = re.compile(r"statfs (/.{0,400}): no such file or directory")
 """Podman's error for a host path in `volumes` that does not exist."""
-UNUSED_HTTP_MODULES = ("chardet", "charset_normalizer", "backports.zstd", "compression.zstd")
+UNUSED_HTTP_MODULES = (
+    "chardet",
+    "charset_normalizer",
+    "backports.zstd",
+    "compression.zstd",
+    "bz2",
+    "lzma",
+)
 """Optional dependencies of `requests` and `urllib3`. Not importing them saves over 3 MiB."""
 HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
@@ -253,24 +261,12 @@ def _client_class() -> "type[APIClient]":
             package.__path__ = list((spec and spec.submodule_search_locations) or [])
             package.__spec__ = spec  # keeps find_spec working
             sys.modules[name] = package
-    with _hidden(*UNUSED_HTTP_MODULES):
-        from podman.api.client import APIClient
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # requests warns that they are missing
+        extras.import_without("podman.api.client", *UNUSED_HTTP_MODULES)
+    from podman.api.client import APIClient
 
     return APIClient
-
-
-@contextmanager
-def _hidden(*modules: str) -> Iterator[None]:
-    """Make optional modules temporarily unimportable."""
-    hidden = [each for each in modules if each not in sys.modules]
-    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]
-    try:
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # requests warns that they are missing
-            yield
-    finally:
-        for each in hidden:
-            del sys.modules[each]
 
 
 P = ParamSpec("P")
