@@ -120,7 +120,7 @@ def on_small_disk(lab, folder):
     try:
         subprocess.run(("cp", "-a", f"{saved}/.", disk), check=True)
         lab.lab("boot", "hub")
-        wait(lambda: lab.rows_or_none("get", "nodes"), "the hub")
+        wait(lambda: "ready" in {e["state"] for e in lab.rows_or_none("get", "nodes")}, "n1")
         yield
     finally:
         subprocess.run(("umount", "--lazy", disk), check=True)
