@@ -169,7 +169,8 @@ async def test_script_without_dac_override_fails_on_second_start(device, box):
     """Root can no longer enter the folder that now belongs to the user."""
     security = Security(capabilities=BECOMES)
     image = lookalike_images.small(box, "mariadb", secret="")
-    replica = wanted("mariadb", image, user="", security=security, failover="strict")
+    workload = wanted("mariadb", image, user="", security=security, failover="strict").workload
+    replica = a_replica("empty-volume/mariadb.1", workload=workload, secrets="p")
     await start(device, replica)
     await until_works(device, replica)
     await start_again(device, replica)
