@@ -41,6 +41,7 @@ def wait_for_refusal(lab: Lab) -> None:
 
 
 def test_adding_deploy_keys_restarts_nothing_and_one_device_checks_the_image(lab):
+    lab.edgectl("deploy-key", "add", "ci")
     deploy(lab, "staging", "web:1")
     deploy(lab, "shop", "web:1", PORTS)
     before = containers(lab)
