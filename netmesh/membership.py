@@ -389,7 +389,8 @@ class Membership:
 
     def _handle_leaving(self, entry: GossipEntry, now: float) -> None:
         member = self.transport.by_id_hash.get(entry.about)
-        if member is not None and entry.body == member.session.id:
+        # A withdrawn entry is empty, and so is the session ID of a member that was not yet seen.
+        if member is not None and member.has_session and entry.body == member.session.id:
             member.set_state("leaving", "it is leaving", now)
             member.failure_check = None
 

@@ -453,3 +453,15 @@ def recorder(name: str, collected: list[bytes]) -> Callable[[str, SendDatagram],
             collected.append(sent.datagram)
 
     return keep
+
+
+def test_an_earlier_leave_does_not_apply_to_a_member_that_was_not_yet_seen():
+    net = settled()
+    net.say("n2", lambda m: m.leave(net.now))
+    net.run(1)
+    net.start("n2")
+    net.run(20)
+    net.cut(("n2", "n1"), ("n1", "n2"))
+    net.start("n1")
+    net.run_until(lambda: net.sees("n1", "n2") != "unknown" or net.now > 60, 120)
+    assert net.sees("n1", "n2") != "leaving"
