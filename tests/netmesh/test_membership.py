@@ -8,7 +8,7 @@ import pytest
 
 from netmesh import wire
 from netmesh.failure_detector import DEAD_TIMEOUT_MAX
-from netmesh.gossip import verify_heartbeat
+from netmesh.gossip import LEAVING_KEY, verify_heartbeat
 from netmesh.membership import Membership
 from netmesh.probing import PEER_RESTART_GRACE_PERIOD
 from netmesh.transport import SendDatagram
@@ -455,13 +455,11 @@ def recorder(name: str, collected: list[bytes]) -> Callable[[str, SendDatagram],
     return keep
 
 
-def test_an_earlier_leave_does_not_apply_to_a_member_that_was_not_yet_seen():
+def test_a_withdrawn_leave_does_not_apply_to_a_member_that_was_not_yet_seen():
     net = settled()
-    net.say("n2", lambda m: m.leave(net.now))
+    net.say("n2", lambda m: m.announce(LEAVING_KEY, b"", net.now))
     net.run(1)
-    net.start("n2")
-    net.run(20)
-    net.cut(("n2", "n1"), ("n1", "n2"))
+    net.isolate("n2")
     net.start("n1")
-    net.run_until(lambda: net.sees("n1", "n2") != "unknown" or net.now > 60, 120)
-    assert net.sees("n1", "n2") != "leaving"
+    net.run(5)
+    assert net.sees("n1", "n2") == "unknown"
