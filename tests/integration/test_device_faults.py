@@ -256,7 +256,9 @@ def test_device_restored_from_an_old_disk_image_is_accepted(fleet):
     with manual_node.manual_device(fleet, "n2", "card", join) as device:
         device.start()
         wait(device.is_ready, "the device to join")
-        yesterday = shutil.copytree(device.state, device.state.with_suffix(".old"))
+        unfinished = shutil.ignore_patterns("*.part")  # the daemon renames them meanwhile
+        yesterday = device.state.with_suffix(".old")
+        shutil.copytree(device.state, yesterday, ignore=unfinished)
         device.end()
         device.start()
         fleet.edgectl("deploy", manifest(fleet, "card"), "--yes")
