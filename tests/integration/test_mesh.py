@@ -217,6 +217,8 @@ def test_mdns_finds_devices_that_start_with_swapped_addresses(fleet):
         fleet.lab("cut", node)
     for node, place in moved.items():
         readdress(fleet, node, fleet.address(place), fleet.address(node))
+    # Otherwise `heal` may still read the status from before the cut.
+    wait(lambda: all({*sites.peers(fleet, e).values()} == {"dead"} for e in NODES), "the cut")
     # Without daemons and neighbours the lease of `strict` may have ended, and while
     # three swap their addresses, two of them hold the same: a copy may have moved.
     heal(fleet)
