@@ -183,8 +183,12 @@ def test_failover_skips_a_device_whose_podman_is_down(fleet):
         fleet.lab("kill", holder)
         wait(lambda: answering(fleet, SHOP_PORT) == [other], "the other one answers")
         assert sites.status(fleet, first)["trouble"]
-        before = taken()
+        before, pid = taken(), sites.status(fleet, first)["pid"]
+        # A boot restores every missing socket of the lab, which the daemon must not notice.
+        fleet.run(first, f"kill -STOP {pid}")
         fleet.lab("boot", holder)
+        socket.rename(away)
+        fleet.run(first, f"kill -CONT {pid}")
         wait(lambda: all_see_each_other(fleet), "all devices to see each other")
         fleet.lab("kill", other)
         wait(lambda: answering(fleet, SHOP_PORT) == [holder], "the work is back")
