@@ -100,7 +100,8 @@ def test_too_new_spec_is_reported_with_the_podman_that_it_needs(lab):
     wait(lambda: all(node_row(lab, n)["cdi_problems"] for n in NODES), "the problem")
     assert "5.1.0" in deploy(lab, code=6)
     assert not lab.rows("ps")
-    for command in ("doctor", "describe node n1", "events"):
+    wait(lambda: "5.1.0" in lab.edgectl("events").stdout, "the event, which follows the report")
+    for command in ("doctor", "describe node n1"):
         assert "5.1.0" in lab.edgectl(*command.split(), code=None).stdout
 
 
