@@ -3,9 +3,6 @@
 These simulations are short; those of `./dev sim-quiet` last an hour.
 """
 
-from types import SimpleNamespace
-
-from edge.sim.event_loop import TraceEntry
 from edge.sim.results import runner
 from edge.sim.scenario import generators
 
@@ -16,12 +13,3 @@ def test_a_slow_network_causes_no_false_failure_detection() -> None:
     """20 % loss, 50 to 250 ms, one device with stalls of 300 ms."""
     result = runner.run_healthy_scenario(generators.healthy_scenario(11, LASTS))
     assert result.problems == ()
-
-
-def test_only_the_takeover_of_a_started_replica_is_a_false_failover() -> None:
-    lines = [
-        TraceEntry(at=at, kind=kind, node="n1", text="", slot="web/web.1")
-        for at, kind in enumerate(("takeover", "started", "takeover", "started"))
-    ]
-    (problem,) = runner.find_false_failovers(SimpleNamespace(trace=SimpleNamespace(lines=lines)))
-    assert "2.0" in problem

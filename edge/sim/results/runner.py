@@ -72,17 +72,11 @@ def check_invariants(simulation: Simulation) -> list[str]:
 
 
 def find_false_failovers(simulation: Simulation) -> list[str]:
-    """Report healthy devices that were declared dead, or whose replicas failed over.
-
-    A replica that has never started is meant to fail over, if its assignment does not arrive.
-    """
-    starts = (each for each in reversed(simulation.trace.lines) if each.kind == "started")
-    first_start = {each.slot: each.at for each in starts}
+    """Report healthy devices that were declared dead, or whose replicas failed over."""
     return [
         f"{each.node} at {each.at:.1f} s: {each.kind} {each.slot or ''} {each.text}"
         for each in simulation.trace.lines
         if each.kind in FALSE_FAILOVER_EVENT_KINDS
-        if each.kind != "takeover" or each.at > first_start.get(each.slot, 0.0)
     ]
 
 
