@@ -11,10 +11,15 @@ from msgspec import Struct
 
 from netmesh.neighbour import BROKER_ROUTE, Neighbour, Route
 from netmesh.transport import MeshTransport, SendInstruction
-from netmesh.wire import Hello, Ping
+from netmesh.wire import FLAG_ANSWERS_QUERIES, Hello, LivenessQuery, Ping
 
 RETRY_INTERVAL_MAX = 2.0  # seconds between handshakes with a missing member
 RETRY_INTERVAL_PER_PEER = 0.3  # seconds per missing member, if that is longer
+QUERY_FANOUT, QUERY_FANOUT_PERIOD = 3, 10.0
+"""Neighbours to ask about a member that is new or was confirmed alive, and for how many seconds.
+
+Their replies prevent a takeover, so they must survive packet loss. Later, one neighbour is asked.
+"""
 
 
 class HandshakeSender(Struct, kw_only=True):
@@ -41,6 +46,8 @@ class HandshakeSender(Struct, kw_only=True):
             neighbour.handshake_at = now + neighbour.handshake_interval * self.rng.uniform(0.8, 1.2)
             neighbour.handshake_interval = min(2 * neighbour.handshake_interval, longest)
             sent += self._send_hello(neighbour, has_broker=has_broker)
+            if neighbour.state == "unknown":
+                sent += self._query_liveness(neighbour, now)
         return sent
 
     def _send_hello(self, target: Neighbour, *, has_broker: bool) -> list[SendInstruction]:
@@ -52,3 +59,12 @@ class HandshakeSender(Struct, kw_only=True):
         # A member that still has this session does not reply to a `Hello`, but does to a `Ping`.
         body = Ping(0, self.transport.gossip.digest) if target.state == "dead" else Hello()
         return [sent for route in routes for sent in self.transport.send(target, body, route, 0)]
+
+    def _query_liveness(self, target: Neighbour, now: float) -> list[SendInstruction]:
+        alive = (each for each in self.neighbours.values() if each.state == "alive")
+        capable = [each for each in alive if each.flags & FLAG_ANSWERS_QUERIES]
+        is_recent = now - max(target.since, target.confirmed_at) < QUERY_FANOUT_PERIOD
+        sent: list[SendInstruction] = []
+        for peer in self.rng.sample(capable, min(QUERY_FANOUT if is_recent else 1, len(capable))):
+            sent += self.transport.send(peer, LivenessQuery(target.id_hash), peer.route(now), 0)
+        return sent

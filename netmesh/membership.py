@@ -344,6 +344,10 @@ class Membership:
             case wire.Forwarded() if route.via != "peer":
                 inner = Route(via="peer", device=sender.device)
                 effects += self._open(body.datagram, inner, now)
+            case wire.LivenessQuery():
+                effects += self._answer_query(sender, body.about, route)
+            case wire.ConfirmAlive():
+                effects += self._record_confirmation(body.about, now)
             case wire.AppMessage():
                 effects.append(DeliverMessage(device=sender.device, body=body.body))
             case wire.SyncRequest():
@@ -373,6 +377,20 @@ class Membership:
         if not target.has_session or not target.is_reachable:
             return []
         return self.transport.send(target, wire.Forwarded(body.datagram), target.direct_route, 0)
+
+    def _answer_query(self, sender: Neighbour, about: bytes, route: Route) -> list[SendInstruction]:
+        member = self.transport.by_id_hash.get(about)
+        if member is None or member.state != "alive":
+            return []
+        return self.transport.send(sender, wire.ConfirmAlive(about), route, 0)
+
+    def _record_confirmation(self, about: bytes, now: float) -> list[MeshIoAction]:
+        """Record that a neighbour sees a member which has never answered this device."""
+        member = self.transport.by_id_hash.get(about)
+        if member is None or member.state != "unknown":
+            return []
+        member.confirmed_at = now
+        return [VIEW_CHANGED]
 
     def _on_gossip(self, sender: Neighbour, gossip: wire.Gossip, now: float) -> list[MeshIoAction]:
         if isinstance(gossip, GossipEntry):

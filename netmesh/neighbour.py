@@ -86,6 +86,7 @@ class Neighbour(Struct, kw_only=True):
     answered_directly_at: float = NEVER_TIMESTAMP
     probed_directly_at: float = NEVER_TIMESTAMP
     lost_at: float = NEVER_TIMESTAMP
+    confirmed_at: float = NEVER_TIMESTAMP
     path: PeerRouteKind = ""
     address: Address | None = None
     known_addresses: list[Address] = field(default_factory=list)
@@ -205,6 +206,7 @@ class Neighbour(Struct, kw_only=True):
             heard_at=self.heard_at,
             answered_at=self.answered_at,
             lost_at=self.lost_at,
+            confirmed_at=self.confirmed_at,
             path=self.path,
             address=self.address,
             has_hub=self.is_connected_to_hub,

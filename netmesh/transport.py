@@ -61,7 +61,7 @@ class MeshTransport:
     cipher: Cipher
     gossip: GossipStore
     neighbours: Mapping[str, Neighbour]
-    flags: int = 0
+    flags: int = wire.FLAG_ANSWERS_QUERIES
     incarnation: int = 0
     session: bytes = b""
     count: int = 0

@@ -52,6 +52,8 @@ class Peer(Struct, frozen=True, kw_only=True):
     """When the peer last replied to a probe, which proves two-way contact."""
     lost_at: float = NEVER_TIMESTAMP
     """When two-way contact with the peer was last lost for more than a brief pause."""
+    confirmed_at: float = NEVER_TIMESTAMP
+    """When a neighbour last confirmed that this ``unknown`` peer is alive."""
     path: PeerRouteKind = ""
     address: Address | None = None
     has_hub: bool = False

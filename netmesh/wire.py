@@ -99,7 +99,23 @@ class SyncRequest(msgspec.Struct, frozen=True, array_like=True, tag=8):
     feeds: Annotated[tuple[tuple[IdHash, Digest], ...], Meta(max_length=SYNC_DIGESTS_MAX)]
 
 
-MessageBody = Hello | Ping | Ack | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
+class LivenessQuery(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """Asks whether a third device is alive, because it has never answered the sender.
+
+    A healthy device cannot answer while its roster lacks the sender.
+    """
+
+    about: IdHash
+
+
+class ConfirmAlive(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """The reply to a `LivenessQuery`; sent only if the third device is alive."""
+
+    about: IdHash
+
+
+ProbeMessage = Ping | Ack | LivenessQuery | ConfirmAlive
+MessageBody = Hello | ProbeMessage | Forward | Forwarded | AppMessage | GossipOnly | SyncRequest
 
 
 class Payload(msgspec.Struct, frozen=True, array_like=True):
@@ -123,6 +139,8 @@ class DatagramHeader(msgspec.Struct, frozen=True):
 
 FLAG_HUB_CONNECTED, FLAG_LEAVING, FLAG_RESTARTING = 1, 2, 4
 """Sender flags: it is connected to the hub, is leaving, or is restarting its daemon."""
+FLAG_ANSWERS_QUERIES = 8
+"""The sender understands `LivenessQuery`. Releases up to 0.2.0 would reject it as forged."""
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(Payload)
 _entry_decoder = msgspec.msgpack.Decoder(GossipEntry)

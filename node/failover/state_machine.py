@@ -36,8 +36,8 @@ Gossip follows the first contact within a round trip or two.
 NEVER_SEEN_PEER_TIMEOUT = 10.0
 """Seconds after which a peer that has never been seen counts as down.
 
-They count from start-up, or from when the peer joined the site. After a power cut, a whole site
-boots within this time.
+They count from start-up, from when the peer joined the site, or from when a neighbour last
+confirmed that it is alive. After a power cut, a whole site boots within this time.
 """
 UNCLAIMED_REPLICA_TIMEOUT = 15.0
 """Seconds after which a replica fails over if its live owner does not announce running it.
@@ -394,7 +394,7 @@ class FailoverStateMachine:
 
     def _unknown_deadline(self, peer: Peer) -> float:
         """Return when a device that was never seen counts as down."""
-        return max(self.started_at, peer.since) + NEVER_SEEN_PEER_TIMEOUT
+        return max(self.started_at, peer.since, peer.confirmed_at) + NEVER_SEEN_PEER_TIMEOUT
 
     def _candidates(self, inputs: FailoverInput) -> frozenset[str]:
         alive = {each.device for each in inputs.view.peers.values() if each.state == "alive"}

@@ -12,8 +12,9 @@ from netmesh.gossip import LEAVING_KEY, verify_heartbeat
 from netmesh.membership import Membership
 from netmesh.probing import PEER_RESTART_GRACE_PERIOD
 from netmesh.transport import SendDatagram
-from netmesh.view import Address
+from netmesh.view import NEVER_TIMESTAMP, Address
 from netmesh.wire import GossipOnly, Suspicion
+from node.failover.state_machine import NEVER_SEEN_PEER_TIMEOUT
 from tests.support.mesh_net import PORT, Net, address, roster
 
 
@@ -463,3 +464,34 @@ def test_a_withdrawn_leave_does_not_apply_to_a_member_that_was_not_yet_seen():
     net.start("n1")
     net.run(5)
     assert net.sees("n1", "n2") == "unknown"
+
+
+def site_with_outdated_roster(**settings) -> Net:
+    """Return a site in which n2 has not learned that n5 has joined."""
+    net = Net(**settings)
+    earlier = roster(device for name, device in net.devices.items() if name != "n5")
+    net.say("n2", lambda machine: machine.set_roster(earlier, net.now))
+    return net
+
+
+def test_neighbours_confirm_a_member_that_cannot_answer_until_it_dies():
+    net = site_with_outdated_roster(loss=0.2)
+    net.run(5)
+    for _ in range(60):
+        net.run(1)
+        peer = net.peer("n5", "n2")
+        assert peer.state == "unknown"
+        assert net.now - peer.confirmed_at < NEVER_SEEN_PEER_TIMEOUT
+    net.kill("n2")
+    died_at = net.now
+    net.run(20)
+    assert net.peer("n5", "n2").confirmed_at < died_at + 3
+
+
+def test_neighbours_of_an_earlier_release_get_no_liveness_queries():
+    net = site_with_outdated_roster()
+    for name in ("n1", "n3", "n4"):
+        net.machines[name].transport.flags = 0
+    net.run(20)
+    assert net.sees("n5", "n1") == "alive"
+    assert net.peer("n5", "n2").confirmed_at == NEVER_TIMESTAMP

@@ -245,6 +245,14 @@ def test_device_never_seen_counts_as_down_after_a_timeout() -> None:
     assert after(machine, inputs, 200.0, 200.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
 
 
+def test_device_never_seen_keeps_its_replicas_while_neighbours_confirm_it() -> None:
+    seen = view("unknown", "alive")
+    peers = {**seen.peers, HOLDER: replace(seen.peers[HOLDER], confirmed_at=150.0)}
+    machine, inputs = failover(started_at=100.0), site_input(replace(seen, peers=peers))
+    assert after(machine, inputs, 150.0, 150.0 + NEVER_SEEN_PEER_TIMEOUT * 0.9).owned == {}
+    assert after(machine, inputs, 200.0, 200.0 + TAKEOVER_DELAY_PER_RANK).owned == {SLOT: 2}
+
+
 def test_slot_claimed_by_a_live_device_in_a_lower_term_is_no_orphan() -> None:
     gossiped = {OTHER: claim(OTHER, 3)}
     inputs = site_input(view("dead", "alive", gossiped=gossiped), planned={SLOT: (HOLDER, 4)})
