@@ -45,6 +45,7 @@ from node.failover.loop import FailoverLoop
 from node.failover.service import FailoverService
 from node.functions.triggers import FunctionTriggers
 from node.images.sharing.hooks import SharingHooks
+from node.logs.activation import LogForwardingActivator
 from node.network.manager import NetworkManager
 from node.network.overlay import OverlayNetwork
 from node.reboot.coordination import DowntimeCoordinator
@@ -67,7 +68,6 @@ from node.uplink.hub_proxy import HubProxy
 from node.uplink.renewal import CertificateRenewer
 
 if TYPE_CHECKING:
-    from node.logs.forwarding.service import LogForwarder
     from node.remote.call import RemoteCall
     from node.remote.stream import CallStream
     from node.replication.calls import CopyCommands
@@ -166,8 +166,9 @@ class _Daemon:
         self.bundles = self._build_bundles()
         self.hub_proxy = self._build_hub_proxy()
         self.upgrades = self._build_upgrades()
-        self.log_forwarder: LogForwarder | None = None
-        self.log_forwarding_due = asyncio.Event()
+        self.log_forwarding = LogForwardingActivator(
+            self.agent, self.host.logs, seconds_since_boot, self.report_due.set
+        )
 
     def _build_failover(self) -> FailoverService:
         return FailoverService(
@@ -352,7 +353,7 @@ class _Daemon:
                     self.bundles.run(),
                     self.upgrades.run(),
                     self._housekeeping(),
-                    self._forward_logs(),
+                    self.log_forwarding.run(has_copies=self.runtime.logs.has_collector_folders()),
                     systemd.ping_watchdog(),
                     self.hub_proxy.run(),
                 )
@@ -550,36 +551,14 @@ class _Daemon:
         """Return the status of every replica assigned to this device."""
         statuses = self.failover.failover_loop.permits.annotate(self.reconciler.statuses)
         statuses = self.replication.annotate(self.reconciler.secrets.annotate(statuses))
-        if self.log_forwarder:
-            statuses = self.log_forwarder.annotate(statuses)
+        statuses = self.log_forwarding.annotate(statuses)
         return (*statuses, *self.agent.intake.rejected_statuses(statuses))
 
     async def _before_start(self, slot: Slot, container: str, note: str) -> None:
         self.custom_metrics.open_workload_sockets()  # before the container connects to it
-        self._wake_log_forwarder()
+        self.log_forwarding.wake()
         await self.failover.check_container_may_start(slot, container, note)
         await self.network.route_traffic_to_container(slot, container)
-
-    def _wake_log_forwarder(self) -> None:
-        if any(each.workload.logs_from for each in self.agent.replicas()):
-            self._load_log_forwarder().refresh()
-            self.log_forwarding_due.set()
-
-    def _load_log_forwarder(self) -> "LogForwarder":
-        from node.logs.forwarding.service import LogForwarder  # saves memory
-
-        self.log_forwarder = self.log_forwarder or LogForwarder(
-            self.agent, self.host.logs, seconds_since_boot, self.report_due.set
-        )
-        return self.log_forwarder
-
-    async def _forward_logs(self) -> None:
-        if self.runtime.logs.has_collector_folders():  # to resume, or to clean up
-            self.log_forwarding_due.set()
-        while True:
-            await self.log_forwarding_due.wait()
-            self.log_forwarding_due.clear()
-            await self._load_log_forwarder().run()
 
     def _build_telemetry(self) -> MetricsReporter:
         self.custom_metrics.remove_unused_socket_folders(self.agent.ledger.deployments)
@@ -615,7 +594,7 @@ class _Daemon:
             self._check_hotplug()
             await self._check_cdi()
             self.runtime.logs.rotate()
-            self._wake_log_forwarder()
+            self.log_forwarding.wake()
             self.agent.handle_clock_jump()
             self.failover.exchange.start_sync_if_due(has_hub=self.hub.is_connected)
             if learned := spool.read_and_delete_documents(self.settings.run):
