@@ -16,6 +16,7 @@ from edge.documents import Deployment
 from edge.model import Failover
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import Held, NodeView, colocation, replica_counts, slot_kinds, volumes
+from edge.services import log_policy
 from edge.text_utils import join_truncated, pluralise
 
 DRAIN_MESSAGES: Mapping[Failover, str] = {
@@ -29,7 +30,7 @@ PER_DEVICE_DRAIN_MESSAGE = "stops here and is not replaced: its workload runs on
 
 
 def describe_drain(
-    rows: Iterable[ReplicaRow],
+    rows: Sequence[ReplicaRow],
     names: frozenset[str],
     deployments: Mapping[str, Deployment],
     data: Mapping[str, Sequence[str]] = NO_VOLUMES,
@@ -56,7 +57,21 @@ def describe_drain(
         notes.append(f"{subject} {_drain_behaviour(row, deployments)}")
         if stored:
             notes.append(f"warning: {subject} leaves its data behind: {stored}")
+        if producers := _log_producers(row, rows, deployments):
+            loss = f"may not forward the last log lines of {join_truncated(producers)}"
+            notes.append(f"warning: {subject} {loss}")
     return tuple(notes)
+
+
+def _log_producers(
+    collector: ReplicaRow, rows: Iterable[ReplicaRow], deployments: Mapping[str, Deployment]
+) -> list[str]:
+    """Return the workloads on a replica's device whose logs it forwards."""
+    name = f"{collector.deployment}/{collector.workload}"
+    if not (readable := log_policy.readable_workloads(deployments, name)):
+        return []
+    local = {f"{row.deployment}/{row.workload}" for row in rows if row.node == collector.node}
+    return sorted(local & readable.keys())
 
 
 def volumes_of_stopped_workloads(

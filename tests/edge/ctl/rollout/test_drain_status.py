@@ -103,3 +103,11 @@ def test_deletion_lists_replicas_secrets_and_volumes():
     assert drain_status.describe_deletion(bare, []) == (
         "deleting web (revision 3) stops no replicas",
     )
+
+
+@pytest.mark.parametrize(("producer_node", "is_warned"), [("n1", True), ("n2", False)])
+def test_warns_if_a_log_collector_stops_before_its_producer(producer_node, is_warned):
+    workloads = (a.workload("api"), a.workload("ship", logs_from=("web/api",)))
+    rows = [row("web/ship@n1"), row("web/api.1", producer_node)]
+    notes = drain_status.describe_drain(rows, N1, {"web": a.deployment("web", workloads=workloads)})
+    assert any(note.startswith("warning") and "web/api" in note for note in notes) == is_warned
