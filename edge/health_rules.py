@@ -49,7 +49,7 @@ def check_operator_key_expiry(operator: str, seconds_left: float) -> Diagnosis |
 def diagnose_missing_secret(name: str) -> Diagnosis:
     """Return the diagnosis for a secret that a workload uses but that is not set."""
     advice = f"edgectl secret set {name} --from-file FILE"
-    return Diagnosis(f"secret {name} is used but was never set", advice)
+    return Diagnosis(f"secret {name} is used, but the hub has no value for it", advice)
 
 
 def low_disk_space_advice(device: str) -> str:

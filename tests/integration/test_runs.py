@@ -97,7 +97,7 @@ def test_run_command_returns_job_output_and_exit_status(lab: Lab) -> None:
     assert (row["outcome"], row["attempts"], row["code"]) == ("done", 1, 0)
     lab.edgectl("deploy", job(lab, "called", "echo no; exit 4", more))
     result = lab.edgectl("run", "called", code=6)
-    assert "exited with 4" in result.stderr
+    assert "code 4" in result.stderr
     assert lab.rows("runs", "called", "--failed")
     wait(lambda: lab.rows("ps", "called")[0]["state"] == "failed", "the failure to be reported")
     for unchanged_then_fixed in ("echo no; exit 4", "true"):

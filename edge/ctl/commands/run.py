@@ -72,7 +72,7 @@ def run(opts: GlobalOptions, job: str, node: str, message: BinaryIO | None, *, a
                 stream.send_eof()
             code = console.print_output(stream, is_raw=False)
     if code:
-        problem = f"{row.slot} on {row.node} exited with {code}"
+        problem = f"{row.slot} on {row.node} failed with code {code}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"{problem}; see `edgectl runs {job}`")
 
 
