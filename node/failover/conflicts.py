@@ -88,6 +88,8 @@ TAKEOVER_RACE_WINDOW = 10.0
 
 Such races happen when gossip is lost, or when the hub reassigns a revoked device's replicas.
 """
+REASSIGNMENT_WAIT = 5.0
+"""Seconds that an owner waits for the hub before it contests a claim with a newer revision."""
 CONFLICT_ROUNDS_BEFORE_TIE_BREAK = 3
 """Rounds of a dispute over which device keeps a replica, after which a hash decides."""
 CONFLICT_ROUNDS_BEFORE_GIVING_UP = 2 * CONFLICT_ROUNDS_BEFORE_TIE_BREAK
@@ -269,13 +271,25 @@ class ConflictResolver(Struct, kw_only=True):
 
     def _raise(self, slot: Slot, rivals: list[OwnershipClaim]) -> list[FailoverEvent]:
         highest = max(each.term for each in rivals)
-        if highest < self.ownership.current_term(slot):
+        if highest < self.ownership.current_term(slot) or self._awaits_hub(slot, rivals):
             return []
         self.ownership.raise_term(slot, highest + 1)
         self.ownership.record_conflict_round(slot, self.now)
         names = ", ".join(self.snapshot.peer_name(each.device) for each in rivals)
         text = f"this device keeps the replica (term {highest + 1}); {names} also ran a copy"
         return [FailoverEvent(kind="kept", subject=slot, text=text)]
+
+    def _awaits_hub(self, slot: Slot, rivals: list[OwnershipClaim]) -> bool:
+        """Return whether a new revision may have moved the replica, and the hub's message is late.
+
+        Raising the term would undo that move. The device waits once for each revision that it runs.
+        """
+        term, revision = self.ownership.current_term(slot), self.snapshot.local_state(slot).version
+        if not all(each.term > term and each.version > revision > 0 for each in rivals):
+            return False
+        if self.ownership.awaited.get(slot, (0, 0.0))[0] != revision:
+            self.ownership.awaited[slot] = (revision, self.now + REASSIGNMENT_WAIT)
+        return self.now < self.ownership.awaited[slot][1]
 
     def _yield(self, slot: Slot, claim: OwnershipClaim, why: str) -> list[FailoverEvent]:
         if claim.term <= self.ownership.current_term(slot) or not self._may_yield(slot, claim):

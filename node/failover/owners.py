@@ -70,6 +70,8 @@ class OwnershipTable(Struct):
     """Replica ID → the other devices that took it over at the same time as this device."""
     raised: dict[Slot, tuple[int, float]] = field(default_factory=dict)
     """Replica ID → (count, last time) of this device's rounds in an ownership dispute."""
+    awaited: dict[Slot, tuple[int, float]] = field(default_factory=dict)
+    """Replica ID → (local revision, deadline) of a wait for the hub to confirm a peer's claim."""
 
     versions: dict[Slot, int] = field(default_factory=dict)
     """Replica ID → the revision that its owner last announced, even if that owner is gone."""
@@ -84,6 +86,7 @@ class OwnershipTable(Struct):
             since={**self.since},
             rivals={slot: {*devices} for slot, devices in self.rivals.items()},
             raised={**self.raised},
+            awaited={**self.awaited},
             versions={**self.versions},
             ended={**self.ended},
         )
@@ -140,6 +143,7 @@ class OwnershipTable(Struct):
         self.since.pop(slot, None)
         self.rivals.pop(slot, None)
         self.raised.pop(slot, None)
+        self.awaited.pop(slot, None)
 
     def record_conflict_round(self, slot: Slot, now: float) -> None:
         """Record that this device raised a replica's takeover counter to win a conflict."""

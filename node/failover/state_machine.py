@@ -463,7 +463,8 @@ class FailoverStateMachine:
     def _wake_at(self, inputs: FailoverInput, now: float) -> float | None:
         unknown = (p for p in inputs.view.peers.values() if p.state == "unknown")
         deadlines = (self._unknown_deadline(each) for each in unknown)
-        times = [at for at in deadlines if at > now]
+        awaited = (deadline for _, deadline in self.ownership.awaited.values())
+        times = [at for at in (*deadlines, *awaited) if at > now]
         if not self._is_synced:
             times.append(now + GOSSIP_PROPAGATION_DELAY / 2)
         if self._orphans:

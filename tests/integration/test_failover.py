@@ -5,6 +5,7 @@ The tests share one lab and run in order.
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -43,6 +44,11 @@ image = "REGISTRY/web:1"
 ports = ["8080:80"]
 replicas = 3
 failover = "available"
+"""
+DROP_BROKER_TRAFFIC = """
+nft add table inet late
+nft add chain inet late input "{ type filter hook input priority 0; }"
+nft add rule inet late input tcp sport 8883 drop
 """
 NODES = ("n1", "n2", "n3")
 SHOP_PORT, RECORDER_PORT, WEB_PORT = 8081, 8082, 8080
@@ -161,6 +167,29 @@ def test_failover_times_appear_in_events_and_why(fleet):
     steps = next(each["steps"] for each in explanations if each["now"].startswith("healthy"))
     kinds = [each["text"].split()[0].rstrip(":") for each in steps]
     assert kinds.index("accepted") < kinds.index("dead") < kinds.index("taken")
+
+
+@pytest.mark.long
+def test_move_succeeds_if_the_old_device_learns_of_it_from_the_new_one(fleet):
+    source = sole_responder(fleet, SHOP_PORT)
+    target = next(node for node in NODES if node != source)
+    fleet.edgectl("node", "approve", target)
+    seen = len(sites.events_on_disk(fleet, target))
+
+    def has_reacted() -> bool:
+        return any(
+            e["subject"] == "shop/shop.1" for e in sites.events_on_disk(fleet, target)[seen:]
+        )
+
+    fleet.run(source, DROP_BROKER_TRAFFIC)
+    with ThreadPoolExecutor() as pool:
+        move = pool.submit(fleet.edgectl, "move", "shop", "--to", target)
+        try:
+            wait(lambda: move.done() or has_reacted(), "the new device to get the replica")
+        finally:
+            fleet.run(source, "nft delete table inet late")
+        move.result()
+    assert sole_responder(fleet, SHOP_PORT) == target
 
 
 @pytest.mark.long

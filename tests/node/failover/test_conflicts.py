@@ -51,6 +51,18 @@ def test_plan_that_agrees_with_a_claim_does_not_take_a_slot_away() -> None:
         assert SLOT in machine.step(inputs, 130.0).owned
 
 
+def test_claim_with_a_newer_revision_is_contested_only_if_the_hub_stays_silent() -> None:
+    """After `edgectl move`, the new owner's claim can arrive before the hub's assignment."""
+    machine, local = failover(), {SLOT: replace(RUNS, version=1)}
+    machine.step(mine(view("alive", "alive"), local=local), 100.0)
+    moved = replace(claim(HOLDER, 2, state="starting", is_healthy=False), version=2)
+    inputs = mine(view("alive", "alive", gossiped={HOLDER: moved}), local=local)
+    waiting = after(machine, inputs, 130.0, 131.0)
+    assert waiting.owned == {SLOT: 1}
+    assert waiting.wake_at == 130.0 + conflicts.REASSIGNMENT_WAIT
+    assert machine.step(inputs, waiting.wake_at).owned == {SLOT: 3}
+
+
 def took_with_a_rival() -> FailoverStateMachine:
     """Return a machine that took the slot in term 2, at the same time as n3."""
     machine = failover()
