@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from edge.ctl.lab.lab_fleet import NODE_UNIT_ENVIRONMENT
 from node.boot import firstboot, network_config
 
 ROOT = Path(__file__).parent.parent
@@ -197,3 +198,11 @@ def test_the_daemon_may_read_but_not_set_the_clock_status() -> None:
 def test_a_slow_board_has_time_to_start() -> None:
     """The default of 90 s is too short when all services load at the same time."""
     assert "\nTimeoutStartSec=15min\n" in UNITS["edge-node.service"].read_text()
+
+
+def test_benchmarked_lab_daemon_has_the_memory_settings_of_the_unit():
+    lines = re.findall(r"^Environment=(.*)", UNITS["edge-node.service"].read_text(), re.MULTILINE)
+    variables = dict(each.split("=") for line in lines for each in line.split())
+    assert {
+        k: v for k, v in variables.items() if not k.startswith("EDGE_")
+    } == NODE_UNIT_ENVIRONMENT

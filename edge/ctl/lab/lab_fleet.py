@@ -50,6 +50,8 @@ SOURCE_ROOT = Path(__file__).parents[3]
 HUB_PROGRAM, NODE_PROGRAM = "edge-hub", "edge-node"
 PROGRAMS_ENV_VAR = "EDGE_LAB_PROGRAMS"
 """For benchmarks: a folder with the edge-hub and edge-node scripts to run as the lab's daemons."""
+NODE_UNIT_ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "PYTHONNODEBUGRANGES": "1"}
+"""The variables with which `edge-node.service` reduces the daemon's memory."""
 DATABASE_PROGRAM, BROKER_PROGRAM = "postgres", "ejabberd"
 JOIN_TOKEN_LIFETIME = "24h"  # noqa: S105 - not a secret
 MIRRORED_REGISTRIES = ("docker.io", "ghcr.io")
@@ -382,6 +384,7 @@ class LabFleet:
             **({"EDGE_HUB_RELAY": machine.address} if self.lab.servers else {}),
             debug_log.LOG_LEVEL_ENV_VAR: os.environ.get(debug_log.LOG_LEVEL_ENV_VAR, ""),
             "EDGE_NODE_HOOKS": str(podman.hooks_dir(machine)),
+            **(NODE_UNIT_ENVIRONMENT if machine in self.lab.nodes else {}),
         }
 
     def _edgectl(self, *arguments: str, bare: bool = False) -> str:
