@@ -37,6 +37,7 @@ TAIL_LINES = 15
 FAILURE = re.compile(r"^(?:FAILED|ERROR) (tests/[^\s:]+).*", re.MULTILINE)
 TEST_COUNT = re.compile(r"\[(\d+) items?\]")
 TEST_RESULTS = re.compile(r"^([.sxXFE]+) *(?:\[ *\d+%\])?$", re.MULTILINE)
+VERBOSE_RESULT = re.compile(r"^\[gw\d+\] \[ *\d+%\] ([A-Z])", re.MULTILINE)
 
 running: dict[str, Path] = {}
 """The output file of each running step."""
@@ -102,7 +103,7 @@ def progress(step: str, output: str) -> str:
     total = TEST_COUNT.search(output)
     if total is None:
         return name
-    results = "".join(TEST_RESULTS.findall(output))
+    results = "".join(TEST_RESULTS.findall(output) + VERBOSE_RESULT.findall(output))
     failed = results.count("F") + results.count("E")
     return f"{name} {len(results)}/{total[1]}" + f" ({failed} failed)" * bool(failed)
 

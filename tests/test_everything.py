@@ -44,6 +44,8 @@ def test_the_summary_ends_with_the_failure_reasons(capsys):
 def test_progress_counts_finished_and_failed_tests():
     output = "2 workers [9 items]\n\n....F [ 55%]\n.s"
     assert everything.progress("unit -x", output) == "unit 7/9 (1 failed)"
+    verbose = "2 workers [9 items]\n[gw1] [ 11%] PASSED tests/a.py\n[gw1] [ 22%] ERROR tests/b.py"
+    assert everything.progress("stock", verbose) == "stock 2/9 (1 failed)"
     assert everything.progress("_sim", "") == "sim"
 
 
