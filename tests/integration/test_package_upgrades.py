@@ -136,7 +136,8 @@ def record(device: Device) -> dict:
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     """Return two devices that run the package of Tutti 0.2.0, and today's hub."""
     folder = tmp_path_factory.mktemp("lab")
-    deb = packaged_fleet.build_package(folder)
+    # `Fleet.upgrade` overwrites the file names in the guide, which include that of a release.
+    deb = packaged_fleet.build_package(folder).rename(folder / f"{BASE}.deb")
     edit_package(deb, "arm64", architecture="arm64")  # no device installs it
     with packaged_fleet.packaged_fleet(folder, 2) as (lab, devices):
         for device in devices:
