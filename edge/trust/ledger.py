@@ -119,7 +119,7 @@ class Ledger:
     """
     members: dict[str, Enrolled] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
-    """Device name → the ID of the first device with that name that is not revoked."""
+    """Device name → the ID of the first unrevoked device with that name, else of the last one."""
     uses: dict[str, set[str]] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
     approvals: dict[str, Approval] = field(default_factory=dict)
@@ -350,7 +350,7 @@ class Ledger:
     def _enrol(self, member: Member, digest: str) -> None:
         self.members[member.device] = Enrolled(member=member, digest=digest)
         holder = self.names.setdefault(member.name, member.device)
-        if self.is_revoked(holder) and not self.is_revoked(member.device):
+        if self.is_revoked(holder):
             self.names[member.name] = member.device
         self.uses.setdefault(member.voucher, set()).add(member.device)
 

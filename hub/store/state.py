@@ -13,6 +13,7 @@ from msgspec import Struct, field
 
 from edge import model
 from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report
+from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
@@ -325,7 +326,7 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     """Update the hub's state with the documents and device reports stored since it was built."""
     state.term = max(state.term, int(snapshot.meta.get(LEADER_TERM_META_KEY, 1)))
     state.viewers.load(snapshot.meta)
-    for stored in snapshot.documents:
+    for stored in sorted(snapshot.documents, key=_replay_order):
         _replay(state, stored)
     for row in snapshot.reports:
         _replay_report(state, row)
@@ -338,6 +339,16 @@ def update_state_from_snapshot(state: HubState, snapshot: DatabaseSnapshot) -> H
     # A decision is always committed together with the documents that caused it.
     state.placed = dict(state.ledger.deployments)
     return state
+
+
+def _replay_order(stored: DocumentRow) -> int:
+    """Return a sort key that puts the lists of keys and revocations first.
+
+    Only the newest version of some lists is stored, so its row comes after the rows that need it:
+    a release needs its deploy key, and a replacement device needs its predecessor's revocation.
+    """
+    lists = ("trust", RESTRICTED_KEYS_STREAM, "revocation")
+    return lists.index(stored.stream) if stored.stream in lists else len(lists)
 
 
 def _reset_timers(record: RolloutRecord) -> RolloutRecord:

@@ -5,7 +5,7 @@ from hub.rollouts.models import RolloutProgress
 from hub.store import records, state
 from hub.store.records import DocumentRow
 from hub.store.state import DatabaseSnapshot, HubState
-from tests.support import builders
+from tests.support import builders, deploy_keys
 from tests.support.builders import FLEET, HUB, NOW, Device, enrolled, signed
 from tests.support.offline_hub import root_fingerprint
 
@@ -42,6 +42,27 @@ def test_state_is_rebuilt_from_the_stored_documents() -> None:
     assert loaded.cache.get("deployment/web") is not None
     assert loaded.placed == loaded.ledger.deployments
     assert loaded.damaged == []
+
+
+def test_replacement_device_survives_later_revocations() -> None:
+    """The database has only the newest revocation list, which comes after the enrolment."""
+    spare = Device("spare")
+    token = signed(builders.voucher("v2", replaces="n1"))
+    history = (*enrolled(N1), token, builders.successor(spare, "n1", "v2"))
+    for also_revoked in (Device("n2"), spare):
+        newest = builders.revocation(2, devices=(N1.id, also_revoked.id))
+        loaded = restored(*history, signed(newest))
+        assert loaded.damaged == []
+        assert loaded.ledger.names["n1"] == spare.id
+
+
+def test_release_survives_a_later_change_of_the_deploy_keys() -> None:
+    granted = deploy_keys.granted()
+    release = deploy_keys.release(granted)
+    history = (*enrolled(N1), signed(granted), signed(release, deploy_keys.CI))
+    loaded = restored(*history, signed(deploy_keys.key_list(2), builders.ROOT))
+    assert loaded.damaged == []
+    assert loaded.ledger.deployments["shop"] == release
 
 
 def test_hub_removed_from_the_trust_document_is_not_adopted() -> None:
