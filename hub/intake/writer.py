@@ -197,7 +197,7 @@ class StateWriter:
             decided = decision.compute_scheduling_decision(self.state, now, exported)
             if problem := check(decided):
                 return problem
-            signed = self._sign(decided)
+            signed = self._sign_outside_loop(decided)
             await self.database.commit(_batch(decided, signed, now))
         self._after_commit(signed)
         return ""
@@ -327,7 +327,7 @@ class StateWriter:
         results, issued = self._issuer.issue_requested_certificates(self.state, bundle, now)
         is_due = bundle.affects_placement and not self.state.recovery.is_recovering
         decided = decision.compute_scheduling_decision(self.state, now) if is_due else None
-        signed = self._sign(decided) if decided else ()
+        signed = self._sign_outside_loop(decided) if decided else ()
         batch = _batch(decided, signed, now, bundle.accepted_documents, issued)
         if bundle.has_dashboard_client_grant:
             batch = replace(batch, meta=self.state.viewers.encode_requesters(self.state.issued))
@@ -368,6 +368,15 @@ class StateWriter:
         self._is_stale = True
         self.replaced.set()
         return _adoption_response(adopted)
+
+    def _sign_outside_loop(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
+        """Sign a request's decision; wake the scheduler if it would sleep past a new deadline."""
+        before = self.state.next_decision_at
+        signed = self._sign(decided)
+        after = self.state.next_decision_at
+        if after is not None and (before is None or after < before):
+            self.queue.decision_due.set()
+        return signed
 
     def _sign(self, decided: SchedulingDecision) -> tuple[SignedDocument, ...]:
         """Sign a scheduling decision's documents, and apply the decision to the state."""
