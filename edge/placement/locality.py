@@ -63,11 +63,17 @@ def requested_move_target(ask: Ask, slot: Slot) -> NodeName | None:
     if not ask.workload.prefer and not ask.beside:
         return None
     for member_slot, member in colocation.colocated_replicas(ask, slot):
-        for key, node in member.workload.prefer.items():
-            is_done = member.was is not None and key in member.was.prefer
-            is_own = key.rpartition(".")[2] == parts_of(member_slot)[2]
-            if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
-                return NodeName(node)
+        if target := _pending_move(member.workload, member.was, member_slot):
+            return target
+    return None
+
+
+def _pending_move(workload: Workload, before: Workload | None, slot: Slot) -> NodeName | None:
+    for key, node in workload.prefer.items():
+        is_done = before is not None and key in before.prefer
+        is_own = key.rpartition(".")[2] == parts_of(slot)[2]
+        if key.startswith(REPLICA_MOVE_LABEL_PREFIX) and is_own and not is_done:
+            return NodeName(node)
     return None
 
 
@@ -139,9 +145,12 @@ class VolumeIndex:
 
     def _own_data(self, ask: Ask, slot: Slot) -> Iterator[ReplicaDataLocation]:
         """Yield the devices on which this replica has data, the newest first."""
-        if target := requested_move_target(ask, slot):
-            yield ReplicaDataLocation(node=target)
-        members = colocation.colocated_replicas(ask, slot)
+        members = tuple(colocation.colocated_replicas(ask, slot))
+        for name, member in members:
+            held = self._current.get(name) if member.workload.prefer else None
+            # Compared with the running definition, so that a finished move is not repeated.
+            if target := _pending_move(member.workload, held.workload if held else None, name):
+                yield ReplicaDataLocation(node=target)
         yield from self._history([(name, member.workload) for name, member in members])
 
     def newest_data_location(self, slot: Slot, workload: Workload) -> NodeName | None:

@@ -254,3 +254,12 @@ def test_a_requested_move_to_an_unavailable_device_changes_nothing(scheduling):
     fleet.node("n1", scheduling=scheduling)
     fleet.deploy(locality.with_replica_move_request(database(failover="available"), DB, "n1", 2))
     assert fleet.where(DB) == ["n3"]
+
+
+def test_a_finished_move_does_not_tie_a_replica_without_data_to_a_drained_device():
+    stateless = database(volumes=())
+    fleet = started(stateless)
+    fleet.deploy(locality.with_replica_move_request(stateless, DB, "n2", 2))
+    assert fleet.where(DB) == ["n2"]
+    fleet.node("n2", scheduling="drained")
+    assert fleet.where(DB) in (["n1"], ["n3"])
