@@ -283,7 +283,11 @@ class ConflictResolver(Struct, kw_only=True):
         """Return whether a new revision may have moved the replica, and the hub's message is late.
 
         Raising the term would undo that move. The device waits once for each revision that it runs.
+        It does not wait after a split, where ``rejoin`` decides: the other copy may lack the data.
         """
+        lost_at = max(self.snapshot.view.peers[each.device].lost_at for each in rivals)
+        if self.now - lost_at < REASSIGNMENT_WAIT:
+            return False
         term, revision = self.ownership.current_term(slot), self.snapshot.local_state(slot).version
         if not all(each.term > term and each.version > revision > 0 for each in rivals):
             return False

@@ -409,6 +409,7 @@ class FailoverLoop:
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in movable},
+            is_local_known=agent.observed.is_complete or bool(agent.facts.trouble),
             voters=agent.ledger.voters.get(status.site),
             can_take_over=status.is_ready and not status.is_revoked and is_active,
             is_leaving=self.is_leaving or status.scheduling == "drained",

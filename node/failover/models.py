@@ -52,6 +52,8 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     assigned: Mapping[Slot, int] = field(default_factory=dict)
     """The replicas that the hub assigned to this device, with their takeover counters."""
     local: Mapping[Slot, LocalReplicaState] = field(default_factory=dict)
+    is_local_known: bool = True
+    """False from the daemon's start until it has listed its containers, or Podman has failed."""
     voters: Voters | None = None
     can_take_over: bool = True
     """Whether this device may take over replicas: it is active and approved."""

@@ -28,6 +28,7 @@ STARTUP_WAIT = 3.0
 
 The device first checks whether a neighbour has taken them over in the meantime.
 """
+STARTUP_WAIT_REASON = "checking whether another device runs this replica"
 GOSSIP_PROPAGATION_DELAY = 0.4
 """Seconds after a neighbour becomes reachable, by which its gossip has normally arrived.
 
@@ -99,14 +100,18 @@ class FailoverStateMachine:
 
     def step(self, inputs: FailoverInput, now: float) -> FailoverOutcome:
         """Decide which replicas this device runs and claims; ``now`` uses the mesh's clock."""
-        self._apply_hub_documents(inputs, now)
         claimed = conflicts.collect_ownership_claims(inputs)
+        undecided = self._undecided_slots(inputs, claimed)
+        claimed = {slot: each for slot, each in claimed.items() if slot not in undecided}
+        self._apply_hub_documents(inputs, undecided, now)
         conflicts.record_claimed_revisions(self.ownership, claimed)
         events = self._apply_claims(inputs, claimed, now)
         rankings = self._rankings(inputs, claimed, now)
         events += self._take_over(inputs, rankings, now)
         messages, waits = self._step_leases(inputs, now)
-        waits = self._startup_waits(inputs, now) | waits
+        waits = (
+            dict.fromkeys(undecided, STARTUP_WAIT_REASON) | self._startup_waits(inputs, now) | waits
+        )
         leases = self.leasing.held_leases(now)
         owned = {slot: self.ownership.current_term(slot) for slot in self._owned_slots(inputs)}
         standby = self._standby(inputs)
@@ -126,7 +131,22 @@ class FailoverStateMachine:
             wake_at=self._wake_at(inputs, now),
         )
 
-    def _apply_hub_documents(self, inputs: FailoverInput, now: float) -> None:
+    def _undecided_slots(self, inputs: FailoverInput, claimed: ClaimsByReplica) -> list[Slot]:
+        """Return the contested replicas whose containers may have outlived the previous daemon.
+
+        ``rejoin`` can only be applied once their uptime is known.
+        """
+        return [
+            slot
+            for slot in (() if inputs.is_local_known else self._owned_slots(inputs))
+            if inputs.movable[slot].workload.failover != "strict"
+            if any(each.term > self.ownership.current_term(slot) for each in claimed.get(slot, ()))
+            or inputs.planned.get(slot, ("", 0))[1] > self.ownership.current_term(slot)
+        ]
+
+    def _apply_hub_documents(
+        self, inputs: FailoverInput, undecided: Container[Slot], now: float
+    ) -> None:
         """Apply the signed lease quorum list, replica assignments and site failover plan."""
         workloads = (each.workload for each in inputs.movable.values())
         strict = [each.lease for each in workloads if each.failover == "strict"]
@@ -144,7 +164,8 @@ class FailoverStateMachine:
             # A plan alone cannot take a local slot away; that needs a claim or a cause.
             is_ours = self.ownership.owner_device_id(slot) == self.me
             if slot in inputs.movable and not (is_ours and slot in inputs.assigned):
-                if is_ours and device != self.me and inputs.local_state(slot).is_running:
+                may_run = slot in undecided or inputs.local_state(slot).is_running
+                if is_ours and device != self.me and may_run:
                     continue
                 if self.ownership.update_owner(slot, device, term) and device == self.me:
                     self.ownership.since[slot] = now
@@ -340,7 +361,7 @@ class FailoverStateMachine:
         stopped = (
             slot for slot in self._owned_slots(inputs) if not inputs.local_state(slot).is_running
         )
-        return dict.fromkeys(stopped, "checking whether another device runs this replica")
+        return dict.fromkeys(stopped, STARTUP_WAIT_REASON)
 
     def _has_synced(self, inputs: FailoverInput, now: float) -> bool:
         if now >= self.started_at + STARTUP_WAIT:

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -61,6 +62,25 @@ def test_claim_with_a_newer_revision_is_contested_only_if_the_hub_stays_silent()
     assert waiting.owned == {SLOT: 1}
     assert waiting.wake_at == 130.0 + conflicts.REASSIGNMENT_WAIT
     assert machine.step(inputs, waiting.wake_at).owned == {SLOT: 3}
+
+
+def test_claim_with_a_newer_revision_is_contested_at_once_after_a_split() -> None:
+    machine, local = failover(), {SLOT: replace(RUNS, version=1)}
+    machine.step(mine(view("alive", "alive"), local=local), 100.0)
+    gossiped = {HOLDER: replace(claim(HOLDER, 2), version=2)}
+    rejoined = view("alive", "alive", gossiped=gossiped, lost_at=129.0)
+    assert machine.step(mine(rejoined, local=local), 130.0).owned == {SLOT: 3}
+
+
+@pytest.mark.parametrize("hub", [{}, {"planned": {SLOT: (HOLDER, 2)}, "assigned": {}}])
+@pytest.mark.parametrize(("local", "owned"), [({SLOT: RUNS}, {SLOT: 3}), ({}, {})])
+def test_restarted_daemon_lists_its_containers_before_it_yields(hub, local, owned) -> None:
+    machine = failover(started_at=100.0)
+    machine.ownership.update_owner(SLOT, ME, 1)
+    seen = view("alive", "alive", gossiped={HOLDER: claim(HOLDER, 2)}, lost_at=100.0)
+    early = machine.step(mine(seen, local={}, is_local_known=False, **hub), 105.0)
+    assert (early.owned, set(early.waits), early.claims) == ({SLOT: 1}, {SLOT}, {})
+    assert machine.step(mine(seen, local=local, **hub), 106.0).owned == owned
 
 
 def took_with_a_rival() -> FailoverStateMachine:
