@@ -13,6 +13,7 @@ import pytest
 
 from edge.names import Slot
 from edge.placement.takeover_order import rendezvous_hash
+from node.failover.conflicts import UPTIME_TIE_TOLERANCE_SECONDS
 from tests.support import sites
 from tests.support.labs import Lab, wait
 
@@ -190,6 +191,36 @@ def test_move_succeeds_if_the_old_device_learns_of_it_from_the_new_one(fleet):
             fleet.run(source, "nft delete table inet late")
         move.result()
     assert sole_responder(fleet, SHOP_PORT) == target
+
+
+@pytest.mark.long
+def test_container_that_outlives_a_crashed_daemon_is_kept(fleet):
+    holder = sole_responder(fleet, SHOP_PORT)
+    time.sleep(2 * UPTIME_TIE_TOLERANCE_SECONDS)
+    before = fleet.containers(holder, "shop")
+    fleet.run(holder, f"kill -KILL {sites.status(fleet, holder)['pid']}")
+    wait(lambda: set(answering(fleet, SHOP_PORT)) - {holder}, "a neighbour to take over")
+    fleet.lab("start", holder)
+    wait(lambda: answering(fleet, SHOP_PORT) == [holder], "the older copy to stay")
+    assert fleet.containers(holder, "shop") == before
+
+
+@pytest.mark.long
+def test_move_warns_of_a_copy_on_an_unreachable_device(fleet):
+    holder = sole_responder(fleet, SHOP_PORT)
+    fleet.lab("cut", holder)
+
+    def replacements() -> list[str]:
+        rows = (e for e in fleet.rows("ps", "shop") if e["healthy"])
+        return [row["node"] for row in rows if row["node"] != holder]
+
+    try:
+        (taker,) = wait(replacements, "a neighbour to take over")
+        wait(lambda: holder in fleet.edgectl("move", "shop", "--to", taker).stderr, "a warning")
+    finally:
+        fleet.lab("heal", holder)
+    wait(lambda: answering(fleet, SHOP_PORT) == [holder], "the older copy to stay")
+    wait(lambda: all_see_each_other(fleet), "all devices to see each other")
 
 
 @pytest.mark.long

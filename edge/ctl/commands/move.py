@@ -62,6 +62,7 @@ def move(opts: GlobalOptions, name: str, target: str, timeout: float | None) -> 
             raise not_found(f"cannot find node {target!r}; see `edgectl get nodes`")
         unit = _select_replicas(snapshot, matches, name)
         source, subject = snapshot.current[unit[0]].node, join_truncated(unit)
+        _warn_of_unreachable_copies(rows, unit, source)
         tracker = _running_move(rows, unit, target)
         if tracker is None and source == target:
             terminal.print_message(f"{subject}: already on {target}")
@@ -94,6 +95,13 @@ def _select_replicas(
         problem = f"cannot choose a replica: {name!r} matches {join_truncated(slots)}"
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one of them")
     return unit
+
+
+def _warn_of_unreachable_copies(rows: FleetStatus, unit: Sequence[Slot], source: str) -> None:
+    for row in rows.replicas:
+        if row.slot in unit and row.node not in {"", source} and row.state == "unknown":
+            problem = f"{row.node} is unreachable and may still run {row.slot}"
+            terminal.print_message(f"warning: {problem}; when it returns, `rejoin` can undo a move")
 
 
 def _running_move(rows: FleetStatus, unit: Sequence[Slot], target: str) -> MoveTracker | None:

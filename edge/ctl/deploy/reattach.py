@@ -92,8 +92,8 @@ def prepare_data_move(
 
 def _require_no_rollout(rows: FleetStatus, name: str, revision: int, problem: str) -> None:
     if any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
-        state = f"revision {revision} does not run everywhere yet"
-        advice = f"see `edgectl rollout status {name}`"
+        state = f"revision {revision} is still rolling out, or was rolled back"
+        advice = f"see `edgectl rollout status {name}`, and after a rollback deploy again first"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
 
 
