@@ -357,6 +357,7 @@ async def start_rollout(writer: StateWriter) -> None:
     newest = builders.deployment(
         version=2, workloads=(ANYWHERE,), rollout=builders.rollout(), fallback=1
     )
+    writer.queue.decision_due.clear()
     await offline_hub.post(writer, signed(newest))
 
 
@@ -418,11 +419,5 @@ async def test_new_evidence_is_published_to_devices_that_still_need_it(folder: P
 async def test_deadline_of_a_new_rollout_wakes_the_scheduler(folder: Path) -> None:
     """If no device reacts to the rollout, nothing else would end the scheduler's sleep in time."""
     async with offline_hub.open_writer(folder) as writer:
-        await offline_hub.adopt_and_enrol(writer, N1)
-        offline_hub.report(writer, N1)
-        await writer.run_scheduler()
-        writer.queue.decision_due.clear()
-        staged = builders.deployment(workloads=(ANYWHERE,), rollout=builders.rollout())
-        await offline_hub.post(writer, signed(staged))
-        assert writer.state.next_decision_at is not None
+        await start_rollout(writer)
         assert writer.queue.decision_due.is_set()
