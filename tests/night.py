@@ -146,7 +146,7 @@ PARTS = {
     "hub": Part(
         15,
         "one hub: crashes, restores, moves and external brokers",
-        integration("moved_hub hub hub_address hub_restores external_brokers"),
+        integration("moved_hub hub hub_address hub_restores replaced_device external_brokers"),
     ),
     "runtime": Part(
         10,

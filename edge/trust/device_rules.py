@@ -203,6 +203,8 @@ def verify_certificate_request(context: VerificationInput) -> Refused | None:
     document = cast("CertificateRequest", context.document)
     if not document.subject.startswith(READ_ONLY_CLIENT_PREFIX):
         device = context.ledger.names.get(document.subject, "")
+        if context.ledger.is_revoked(device) and not _is_signed_by_any_member(context):
+            device = ""  # a replacement that a restored hub has lost; it must send its enrolment
         return _from_device(context, device, document.subject)
     signed = authority.verified_signing_operators(context.ledger, context.signers, context.now)
     if isinstance(signed, Refused):
@@ -211,6 +213,10 @@ def verify_certificate_request(context: VerificationInput) -> Refused | None:
         return None
     problem = "only a fleet-wide operator may request a read-only certificate"
     return Refused(reason="out-of-scope", problem=problem)
+
+
+def _is_signed_by_any_member(context: VerificationInput) -> bool:
+    return any(each.member.keys.sign in context.signers for each in context.ledger.members.values())
 
 
 def verify_replica_assignment(context: VerificationInput) -> Refused | None:
