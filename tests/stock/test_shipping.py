@@ -215,6 +215,11 @@ def test_a_neighbour_copies_the_image_from_the_device(shop: Device) -> None:
             return [each["state"] for each in view.get("peers", ())]
 
         shop.wait(lambda: peer_states() == ["alive"], "the devices to see each other")
+
+        def states() -> dict[str, str]:
+            return {row["name"]: row["state"] for row in lab.rows("get", "nodes")}
+
+        shop.wait(lambda: states().get("neighbour") == "ready", "the neighbour's first report")
         shop.run(f"rm -r {DEFAULT_STATE_FOLDER}/blobs/layers")
         reset_counters(shop)
         lab.edgectl("scale", "app/web", "2", "--yes", "--timeout", "10m")
