@@ -46,6 +46,14 @@ def check_operator_key_expiry(operator: str, seconds_left: float) -> Diagnosis |
     )
 
 
+def diagnose_lapsed_revocations(problem: str) -> Diagnosis:
+    """Return the diagnosis for a revocation list whose signer was removed or has expired."""
+    return Diagnosis(
+        f"new devices and operators reject the revocation list: {problem}",
+        "sign it again: `edgectl token revoke` an unused token, on a machine that accepts the list",
+    )
+
+
 def diagnose_missing_secret(name: str) -> Diagnosis:
     """Return the diagnosis for a secret that a workload uses but that is not set."""
     advice = f"edgectl secret set {name} --from-file FILE"

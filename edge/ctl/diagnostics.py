@@ -395,6 +395,10 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
             f"{row.slot} on {row.node} has restarted {row.restarts} times, the last time just now"
         )
         yield problem_finding("replicas", text, f"edgectl logs {row.deployment}/{row.replica}")
+    outdated = [each for each in replicas if each.healthy and 0 < each.revision < each.wanted]
+    for row in outdated[:MAX_LISTED]:
+        text = f"{row.slot} on {row.node} runs revision {row.revision} instead of {row.wanted}"
+        yield warning_finding("replicas", text, f"edgectl why {row.slot}")
     if not (unhealthy or tolerated or looping):
         count = pluralise(len(replicas), "replica")
         yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
@@ -478,7 +482,7 @@ def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     if lapsed := fleet.lapsed_releases:
         names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]
-        advice = "deploy again as an operator, or renew an expired key: edgectl deploy-key renew"
+        advice = "deploy again, or renew an expired key: edgectl operator renew, deploy-key renew"
         yield warning_finding("deployments", f"new devices cannot run {names}: {why}", advice)
     refused = sorted(fleet.would_be_refused.items())
     for name, why in refused[:MAX_LISTED]:

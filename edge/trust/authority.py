@@ -202,3 +202,10 @@ def _too_few(
 
 def _format_date(at: float) -> str:
     return (EPOCH + timedelta(seconds=min(at, TIMESTAMP_MAX))).date().isoformat()
+
+
+def lapsed_signers(ledger: Ledger, stream: str, now: float) -> str:
+    """Return why a machine that lacks an accepted document would now reject its signers, or ""."""
+    signers = ledger.signed.get(stream)
+    verdict = verified_signing_operators(ledger, signers, now) if signers else None
+    return verdict.problem.partition(";")[0] if isinstance(verdict, Refused) else ""

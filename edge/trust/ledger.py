@@ -113,7 +113,7 @@ class Ledger:
     """Every hub key that was ever trusted, so that documents signed earlier stay valid."""
     vouchers: dict[str, Voucher] = field(default_factory=dict)
     signed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Name of a join token, deployment, integration or upgrade → the keys that last signed it.
+    """Join token, deployment, integration, upgrade or revocation list → its last signers' keys.
 
     For a release, these are the operators who signed its grant.
     """
@@ -333,7 +333,7 @@ class Ledger:
     def _remember_signers(self, document: Document, signers: frozenset[str]) -> None:
         """Record who signed a document, if it stays valid only while they remain authorised."""
         match document:
-            case Voucher() | Deployment() | Integration() | Upgrade():
+            case Voucher() | Deployment() | Integration() | Upgrade() | Revocation():
                 self.signed[document.stream] = signers
             case Tombstone():
                 self.signed.pop(document.stream, None)

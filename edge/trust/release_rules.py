@@ -70,10 +70,10 @@ def image_problem(workload: Workload, granted: Image) -> str:
 
 
 def lapsed_authority(ledger: Ledger, newest: Deployment, now: float) -> str:
-    """Return why a device that lacks an accepted release would now reject it, or ""."""
+    """Return why a device that lacks an accepted revision would now reject it, or ""."""
     signer = ledger.releasing_key(newest)
     if signer is None:
-        return ""
+        return authority.lapsed_signers(ledger, newest.stream, now)
     times = {**dict.fromkeys(sorted(grants.releasing_keys(newest)), 0.0), signer.key: now}
     verdicts = (
         *(authority.verified_restricted_key(ledger, frozenset({k}), t) for k, t in times.items()),

@@ -3,13 +3,13 @@
 from collections.abc import Iterator
 
 from edge import health_rules
-from edge.trust import release_rules
+from edge.trust import authority, release_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 
 
 def check_restricted_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
-    """Yield keys that expire soon, and running releases that new devices would reject."""
+    """Yield keys that expire soon, and documents in force that new devices would reject."""
     ledger = snapshot.view.ledger
     for key in ledger.restricted_keys.values():
         left = key.expires_at - snapshot.now
@@ -25,7 +25,12 @@ def check_restricted_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         if problem := release_rules.lapsed_authority(ledger, revision, snapshot.now):
             yield DetectedProblem(
                 kind="certificate-ending",
-                subject=f"release of {name}",
+                subject=f"{'release' if revision.released else 'revision'} of {name}",
                 text=f"new devices cannot run revision {revision.version} of {name}: {problem}",
                 advice=f"deploy {name} again as an operator",
             )
+    if problem := authority.lapsed_signers(ledger, "revocation", snapshot.now):
+        text, advice = health_rules.diagnose_lapsed_revocations(problem)
+        yield DetectedProblem(
+            kind="certificate-ending", subject="revocation list", text=text, advice=advice
+        )

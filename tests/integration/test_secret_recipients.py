@@ -3,6 +3,8 @@
 Neither a leaked join file nor a removed or scoped operator leads to a secret.
 """
 
+import shutil
+
 import pytest
 
 from edge.errors import RequestError
@@ -198,6 +200,29 @@ def test_redeploy_signs_a_removed_operators_deployment_again(shop):
     assert "edgectl operator add" in dora.edgectl("ps", code=4).stderr
     assert "radio: revision 2 accepted" in shop.ec(*words).stderr
     assert "radio: revision 2 unchanged" in shop.ec(*words).stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("how", ["removed", "replaced"])
+def test_new_machine_sees_what_a_former_key_signed(shop, how):
+    """The revocation list is signed again; a deployment is reported until it is."""
+    former, manifest = shop.operator(how), shop.manifest(how, "pin")
+    words = ("secret", "set", f"{how}/pin", "--from-file", "-", "--yes")
+    former.edgectl(*words, given=b"1")
+    former.edgectl("deploy", manifest, "--yes")
+    shop.stage.join(how, shop.ec("token", "create", "--site", "lab").stdout)
+    former.edgectl("node", "revoke", how, "--yes")
+    if how == "removed":
+        shop.ec("operator", "remove", how)
+    else:
+        shutil.rmtree(former.folder)
+        shop.operator(how)
+    later = shop.operator(f"after-{how}")
+    assert "rejected revocation" not in later.edgectl(*words, given=b"2", code=1).stderr
+    assert shop.held("n1")["n1"][f"{how}/pin"] == b"1"
+    later.edgectl("deploy", manifest, "--yes")
+    shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"][f"{how}/pin"] == b"2")
+    shop.ec("delete", how)
 
 
 @pytest.mark.long

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import msgspec
 
-from edge import documents
+from edge import documents, health_rules
 from edge.api.nodes import NodeRow
 from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
@@ -20,6 +20,7 @@ from edge.documents import Operator, RestrictedKey, Scope, Trust
 from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
+from edge.trust import authority
 
 root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 
@@ -110,7 +111,13 @@ def add(  # noqa: PLR0913 - one parameter for each option
             raise ConfigError(f"{name} is read-only; run `edgectl operator remove {name}` first")
         version = fleet.store.next_document_version("trust")
         document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
+        old_key = next((e.key for e in fleet.trusted_keys.operators if e.name == name), key)
+        signed = _find_leftovers(fleet, old_key) if old_key != key else None
         _publish(fleet, document, signer)
+        if signed is not None:
+            for line in signed.lines():
+                terminal.print_message(f"warning: the replaced key signed {line}")
+            _renew_revocation_list(fleet)
     until, scope = tables.format_time(entry.expires_at), tables.format_permission_scope(limits)
     terminal.print_message(f"{name} may sign until {until} {scope}".rstrip())
 
@@ -210,6 +217,19 @@ def remove(
         for line in signed.lines():
             terminal.print_message(f"  it signed {line}")
         _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
+        _renew_revocation_list(fleet)
+
+
+def _renew_revocation_list(fleet: Fleet) -> None:
+    """Sign the revocation list again if its signer is gone, or new machines would ignore it."""
+    if problem := authority.lapsed_signers(fleet.ledger, "revocation", fleet.now()):
+        try:
+            fleet.submit(build_next_revocation_list(fleet))
+        except EdgeError as error:
+            text, advice = health_rules.diagnose_lapsed_revocations(problem)
+            terminal.print_message(f"warning: {text}; {advice} (this machine cannot: {error})")
+        else:
+            terminal.print_message("signed the revocation list again, with the same entries")
 
 
 def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:

@@ -82,6 +82,7 @@ def set_secret(  # noqa: PLR0913 - one for each option
         submit_secrets(fleet, result)
         uses = recipients.secret_names(deployment) if deployment else ()
         if deployment is None:
+            _require_not_running(fleet, owner)
             terminal.print_message(f"no deployment {owner!r} yet; devices get the secret on deploy")
         elif short not in uses:
             terminal.print_message(f"deployment {owner!r} does not use {short!r} yet")
@@ -95,6 +96,13 @@ def set_secret(  # noqa: PLR0913 - one for each option
             _wait_for_rotation(fleet, deployment, {each.workload for each in users}, timeout)
         elif users:
             terminal.print_message(f"to wait for the result, run `edgectl rollout watch {owner}`")
+
+
+def _require_not_running(fleet: Fleet, name: str) -> None:
+    """Raise if a deployment runs, but this machine rejected its revision."""
+    if f"deployment/{name}" in fleet.store.used_versions and fleet.hub.replicas(name):
+        problem = f"{name} keeps the old value, because this machine cannot verify its revision"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; deploy {name} again to send the new one")
 
 
 def _wait_for_rotation(

@@ -67,6 +67,12 @@ def test_a_replica_between_two_crashes_is_not_passed_as_healthy(restarts, uptime
     assert [each.level for each in issues(replicas=(row,))] == levels
 
 
+@pytest.mark.parametrize(("wanted", "levels"), [(2, []), (14, ["warning"])])
+def test_warns_of_a_healthy_replica_that_is_behind_its_assigned_revision(wanted, levels):
+    row = replica(state="running", healthy=True, revision=2, wanted=wanted)
+    assert [each.level for each in issues(replicas=(row,))] == levels
+
+
 def test_warns_if_hub_keys_are_not_backed_up():
     """An older release adopted the hub without backing up its keys."""
     (result,) = issues(are_hub_keys_backed_up=False)
