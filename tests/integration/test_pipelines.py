@@ -296,6 +296,8 @@ def test_a_read_only_operator_only_looks(lab, ci):
     releases = viewer("edgectl audit --operator ci -o json").stdout.splitlines()
     signers = [each for line in releases for each in json.loads(line).get("signers", ())]
     assert {(each["role"], each["removed"]) for each in signers} == {("deploy", True)}
+    # An alert about the removed key of an earlier test outlasts its cause.
+    labs.wait(lambda: not lab.edgectl("status", code=None).returncode, "no alerts", within=240)
     for command in ("ps", "status", "events", "alerts", "top", "show shop", f"plan {folder}"):
         viewer(f"edgectl {command}")
     for command in (
