@@ -66,7 +66,8 @@ class Device:
         try:
             return wait(ask, what, within=within, every=POLL_INTERVAL)
         except AssertionError as error:
-            raise AssertionError(f"{error}\n{self.run('journalctl -n 40 -o short')}") from None
+            log = self.run("systemctl --failed; journalctl -b -p warning -n 40; journalctl -n 40")
+            raise AssertionError(f"{error}\n{log}") from None
 
     def join(self, dist: Path | None = None, *, is_replacement: bool = False) -> None:
         """Run the join command and wait until the device is ready.

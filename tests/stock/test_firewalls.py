@@ -109,4 +109,5 @@ def test_the_printed_command_opens_the_firewall_for_good(device: Device, name: s
         assert_connected(device)
         assert not firewalls.blocking_firewall(device.run("nft --json list ruleset"))
     finally:
+        print(device.run(f"journalctl -b -u {name}"))  # shown if the test fails
         device.run(firewall.disable)
