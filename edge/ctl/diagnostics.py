@@ -85,8 +85,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """The sites whose devices should answer DNS queries from the LAN."""
     documents: tuple[str, ...] = ()
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
-    lapsed_releases: Mapping[str, str] = field(default_factory=dict)
-    """Deployment name → why new devices would reject its release."""
+    lapsed_revisions: Mapping[str, str] = field(default_factory=dict)
+    """Deployment name → why new devices would reject its newest revision."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
     """Maps each deployment that could not be deployed again as it is to the reason."""
 
@@ -399,7 +399,7 @@ def _replicas(fleet: DoctorInput) -> Iterator[Finding]:
     for row in outdated[:MAX_LISTED]:
         text = f"{row.slot} on {row.node} runs revision {row.revision} instead of {row.wanted}"
         yield warning_finding("replicas", text, f"edgectl why {row.slot}")
-    if not (unhealthy or tolerated or looping):
+    if not (unhealthy or tolerated or looping or outdated):
         count = pluralise(len(replicas), "replica")
         yield passed_finding("replicas", f"{count}, all healthy" if replicas else "none")
 
@@ -480,7 +480,7 @@ def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
-    if lapsed := fleet.lapsed_releases:
+    if lapsed := fleet.lapsed_revisions:
         names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]
         advice = "deploy again, or renew an expired key: edgectl operator renew, deploy-key renew"
         yield warning_finding("deployments", f"new devices cannot run {names}: {why}", advice)

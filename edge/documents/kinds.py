@@ -63,6 +63,8 @@ STORED_KINDS: Mapping[str, StoredDocumentKind] = MappingProxyType(
     }
 )
 """The storage rules by document kind, which is the first segment of a document's name."""
+TRUST_LISTS = ("trust", deploy_keys.RESTRICTED_KEYS_STREAM, "revocation")
+"""The fleet-wide lists against which all other documents are verified, in verification order."""
 STORED_DOCUMENT_TYPES = tuple(shape for kind in STORED_KINDS.values() for shape in kind.types)
 """The types of signed document that are stored, and that a device accepts from others."""
 SIGNED_TYPES: tuple[type[Document], ...] = (

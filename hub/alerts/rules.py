@@ -5,10 +5,10 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec import structs
 
 from hub.alerts import (
-    deploy_key_rules,
     device_rules,
     fleet_rules,
     replication_rules,
+    signing_key_rules,
     upgrade_rules,
     workload_rules,
 )
@@ -61,7 +61,8 @@ RULES: tuple[Rule, ...] = (
     device_rules.check_clock_skew,
     fleet_rules.check_certificate_expiry,
     fleet_rules.check_operator_keys,
-    deploy_key_rules.check_restricted_keys,
+    signing_key_rules.check_restricted_keys,
+    signing_key_rules.check_lapsed_signers,
     fleet_rules.check_stuck_rollouts,
     fleet_rules.check_undecryptable_secrets,
     replication_rules.check_replication_lag,

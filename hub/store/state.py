@@ -12,8 +12,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import model
-from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report
-from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents import Assignment, Beacon, Control, Deployment, Document, Plan, Report, kinds
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
@@ -347,7 +346,7 @@ def _replay_order(stored: DocumentRow) -> int:
     Only the newest version of some lists is stored, so its row comes after the rows that need it:
     a release needs its deploy key, and a replacement device needs its predecessor's revocation.
     """
-    lists = ("trust", RESTRICTED_KEYS_STREAM, "revocation")
+    lists = kinds.TRUST_LISTS
     return lists.index(stored.stream) if stored.stream in lists else len(lists)
 
 

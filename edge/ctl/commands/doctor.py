@@ -125,7 +125,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
-        lapsed_releases={
+        lapsed_revisions={
             name: problem
             for name, each in fleet.ledger.deployments.items()
             if (problem := release_rules.lapsed_authority(fleet.ledger, each, fleet.now()))

@@ -109,17 +109,22 @@ def add(  # noqa: PLR0913 - one parameter for each option
         signer = _sync_and_unlock_root(fleet, root_key)
         if name in restricted_keys.fetch_keys(fleet, "read-only"):
             raise ConfigError(f"{name} is read-only; run `edgectl operator remove {name}` first")
-        version = fleet.store.next_document_version("trust")
-        document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
-        old_key = next((e.key for e in fleet.trusted_keys.operators if e.name == name), key)
-        signed = _find_leftovers(fleet, old_key) if old_key != key else None
-        _publish(fleet, document, signer)
-        if signed is not None:
-            for line in signed.lines():
-                terminal.print_message(f"warning: the replaced key signed {line}")
-            _renew_revocation_list(fleet)
+        _publish_operator(fleet, entry, signer, now)
     until, scope = tables.format_time(entry.expires_at), tables.format_permission_scope(limits)
     terminal.print_message(f"{name} may sign until {until} {scope}".rstrip())
+
+
+def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: float) -> None:
+    """Trust an operator's key. If it replaces another, report what the old key signed."""
+    trust, version = fleet.trusted_keys, fleet.store.next_document_version("trust")
+    document = trust_chain.with_trusted_operator(trust, entry, version, now)
+    old_key = next((each.key for each in trust.operators if each.name == entry.name), entry.key)
+    signed = _find_leftovers(fleet, old_key) if old_key != entry.key else None
+    _publish(fleet, document, signer)
+    if signed is not None:
+        for line in signed.lines():
+            terminal.print_message(f"warning: the replaced key signed {line}")
+        _renew_revocation_list(fleet)
 
 
 def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
@@ -166,9 +171,7 @@ def renew(opts: GlobalOptions, name: str, root_key: Path | None) -> None:
         if not matches:
             raise ConfigError(f"cannot renew operator {name!r}: no such operator")
         entry = msgspec.structs.replace(matches[0], expires_at=until)
-        version = fleet.store.next_document_version("trust")
-        document = trust_chain.with_trusted_operator(fleet.trusted_keys, entry, version, now)
-        _publish(fleet, document, signer)
+        _publish_operator(fleet, entry, signer, now)
     terminal.print_message(f"{name} may sign until {tables.format_time(until)}")
 
 

@@ -11,7 +11,7 @@ from collections.abc import Set as AbstractSet
 
 from edge import documents, envelope
 from edge.documents import Plan
-from edge.documents.deploy_keys import RESTRICTED_KEYS_STREAM
+from edge.documents.kinds import TRUST_LISTS
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
@@ -22,7 +22,6 @@ from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVe
 
 DocumentReader = Callable[[str], tuple[bytes, ...]]
 """Returns the stored, signed versions of the named document, oldest first."""
-FLEET_WIDE_DOCUMENTS = ("trust", "revocation", RESTRICTED_KEYS_STREAM)
 DEPLOYMENT_DOCUMENT_KINDS = frozenset({"deployment", "control"})
 
 
@@ -32,7 +31,7 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
     ``missing`` names the documents whose newest version is damaged and must be fetched again.
     """
     site = ledger.site_of(ledger.me)
-    streams = {*FLEET_WIDE_DOCUMENTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
+    streams = {*TRUST_LISTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
     streams |= {e for e in ledger.heads if e.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS}
     if (plan := ledger.plan) is not None:
         streams |= {f"deployment/{each}" for each in _planned(plan)}
@@ -66,7 +65,7 @@ def may_peer_fetch_document(neighbour: str, stream: str, ledger: Ledger) -> bool
         return about == site
     if kind in DEPLOYMENT_DOCUMENT_KINDS:
         return _may_run(neighbour, about, ledger)
-    return stream in FLEET_WIDE_DOCUMENTS or kind in {"member", "node"}
+    return stream in TRUST_LISTS or kind in {"member", "node"}
 
 
 def build_document_batch(request: ChunkRequest, ledger: Ledger, read: DocumentReader) -> bytes:

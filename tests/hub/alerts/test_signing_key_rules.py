@@ -2,7 +2,7 @@
 
 import pytest
 
-from hub.alerts.deploy_key_rules import check_restricted_keys
+from hub.alerts.signing_key_rules import check_lapsed_signers, check_restricted_keys
 from tests.hub.alerts.test_device_rules import findings, hub
 from tests.support import builders
 from tests.support.builders import DAY, NOW, signed
@@ -21,13 +21,14 @@ from tests.support.deploy_keys import CI, granted, key_list, release
 def test_reports_expiring_keys_and_releases_that_new_devices_would_reject(change, subjects):
     released = signed(key_list()), signed(granted()), signed(release(granted()), CI)
     state = hub(*released, signed(key_list(2, **change)))
-    assert [each.subject for each in findings(check_restricted_keys, state)] == subjects
+    problems = *findings(check_restricted_keys, state), *findings(check_lapsed_signers, state)
+    assert [each.subject for each in problems] == subjects
 
 
 def test_reports_the_documents_of_a_removed_operator():
     documents = signed(builders.deployment()), signed(builders.revocation())
-    assert not findings(check_restricted_keys, hub(*documents))
+    assert not findings(check_lapsed_signers, hub(*documents))
     successor = builders.operator("next")
     state = hub(*documents, signed(builders.trusted(2, operators=(successor,))))
-    subjects = [each.subject for each in findings(check_restricted_keys, state)]
+    subjects = [each.subject for each in findings(check_lapsed_signers, state)]
     assert subjects == ["revision of web", "revocation list"]

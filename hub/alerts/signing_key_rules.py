@@ -1,4 +1,4 @@
-"""Alert rules for deploy keys and read-only operators."""
+"""Alert rules for signing keys that expire soon, have expired or were removed."""
 
 from collections.abc import Iterator
 
@@ -9,9 +9,8 @@ from hub.alerts.models import DetectedProblem
 
 
 def check_restricted_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
-    """Yield keys that expire soon, and documents in force that new devices would reject."""
-    ledger = snapshot.view.ledger
-    for key in ledger.restricted_keys.values():
+    """Yield the deploy keys and read-only operators that expire soon."""
+    for key in snapshot.view.ledger.restricted_keys.values():
         left = key.expires_at - snapshot.now
         if not key.is_removed and left <= health_rules.KEY_EXPIRY_WARNING_SECONDS:
             command = "deploy-key" if key.role == "deploy" else "operator"
@@ -21,6 +20,11 @@ def check_restricted_keys(snapshot: AlertInput) -> Iterator[DetectedProblem]:
                 text=f"{key.title} {health_rules.format_expiry(left)}",
                 advice=f"edgectl {command} renew {key.name}, on the machine with the root key",
             )
+
+
+def check_lapsed_signers(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield the documents in force that new devices would reject because of their signers."""
+    ledger = snapshot.view.ledger
     for name, revision in sorted(ledger.deployments.items()):
         if problem := release_rules.lapsed_authority(ledger, revision, snapshot.now):
             yield DetectedProblem(
