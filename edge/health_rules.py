@@ -50,7 +50,7 @@ def diagnose_lapsed_revocations(problem: str) -> Diagnosis:
     """Return the diagnosis for a revocation list whose signer was removed or has expired."""
     return Diagnosis(
         f"new devices and operators reject the revocation list: {problem}",
-        "sign it again: `edgectl token revoke` an unused token, on a machine that accepts the list",
+        "sign it again: create a join token, then revoke it with `edgectl token revoke`",
     )
 
 

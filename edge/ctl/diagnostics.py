@@ -528,7 +528,9 @@ def _secrets(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("secrets", *health_rules.diagnose_missing_secret(name))
     for name, devices in sorted(fleet.unsealed_secrets.items()):
         text = f"secret {name} was not delivered to {_list_names(devices)}"
-        yield problem_finding("secrets", text, "edgectl secret sync")
+        otherwise = f"; if a removed key signed it: edgectl secret set {name} --from-file FILE"
+        advice = f"edgectl secret sync{otherwise if fleet.documents else ''}"
+        yield problem_finding("secrets", text, advice)
 
 
 def _rotations(fleet: DoctorInput) -> Iterator[Finding]:

@@ -220,9 +220,33 @@ def test_new_machine_sees_what_a_former_key_signed(shop, how):
     later = shop.operator(f"after-{how}")
     assert "rejected revocation" not in later.edgectl(*words, given=b"2", code=1).stderr
     assert shop.held("n1")["n1"][f"{how}/pin"] == b"1"
+    assert f"skipped {how}" in later.edgectl("secret", "sync", "--yes", code=None).stderr
     later.edgectl("deploy", manifest, "--yes")
     shop.site.until("n1 holds it", lambda: shop.held("n1")["n1"][f"{how}/pin"] == b"2")
     shop.ec("delete", how)
+
+
+@pytest.mark.long
+def test_revoking_works_after_the_signer_of_the_list_is_gone(shop):
+    """No machine ever accepted that list, and the hub refuses one that drops its entries."""
+
+    def new_token():
+        before = {row["id"] for row in shop.rows("token", "list")}
+        shop.ec("token", "create", "--site", "lab")
+        (token,) = {row["id"] for row in shop.rows("token", "list")} - before
+        return token
+
+    old = new_token()
+    shop.operator("lost").edgectl("token", "revoke", old, "--yes")
+    (key,) = shop.site.home.rglob("operator.key")
+    hidden = key.rename(key.with_suffix(".hidden"))  # so only the root key is at hand
+    shop.ec("operator", "remove", "lost")
+    hidden.rename(key)
+    new = new_token()
+    assert old in shop.ec("token", "revoke", new, "--yes", code=1).stderr
+    shop.ec("token", "revoke", new, "--yes", given=b"y\n")
+    states = {row["id"]: row["state"] for row in shop.operator("heir").rows("token", "list")}
+    assert states[old] == states[new] == "revoked"
 
 
 @pytest.mark.long

@@ -7,11 +7,11 @@ import click
 
 from edge import trust
 from edge.api.nodes import NodeRow, ReplicaRow
-from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.options import COMPLETE_NODES, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found

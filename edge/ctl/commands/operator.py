@@ -9,10 +9,10 @@ import msgspec
 
 from edge import documents, health_rules
 from edge.api.nodes import NodeRow
-from edge.ctl.commands.token import build_next_revocation_list
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
+from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import CommandExit, ExitCode

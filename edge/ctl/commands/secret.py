@@ -98,9 +98,16 @@ def set_secret(  # noqa: PLR0913 - one for each option
             terminal.print_message(f"to wait for the result, run `edgectl rollout watch {owner}`")
 
 
+def _unverified_deployments(fleet: Fleet) -> list[str]:
+    """Return the deployments that run, but whose revisions this machine rejected."""
+    rejected = (stream.partition("/") for stream in fleet.store.used_versions)
+    names = {name for kind, _, name in rejected if kind == "deployment"}
+    return sorted(e for e in names - fleet.ledger.deployments.keys() if fleet.hub.replicas(e))
+
+
 def _require_not_running(fleet: Fleet, name: str) -> None:
     """Raise if a deployment runs, but this machine rejected its revision."""
-    if f"deployment/{name}" in fleet.store.used_versions and fleet.hub.replicas(name):
+    if name in _unverified_deployments(fleet):
         problem = f"{name} keeps the old value, because this machine cannot verify its revision"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; deploy {name} again to send the new one")
 
@@ -130,6 +137,9 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         deployments = fleet.ledger.deployments
         if deployment and deployment not in deployments:
             raise not_found(f"there is no deployment {deployment!r}; see `edgectl get deployments`")
+        unverified = [] if deployment else _unverified_deployments(fleet)
+        for name in unverified:
+            terminal.print_message(f"warning: skipped {name}: cannot verify it; deploy it again")
         selected = (deployments[deployment],) if deployment else fleet.permitted_deployments()
         parts = [] if deployment else [distributor.approve_pending_devices()]
         parts += [distributor.seal_for_deployment(each) for each in selected]
@@ -142,7 +152,7 @@ def sync(opts: GlobalOptions, deployment: str, *, yes: bool) -> None:
         for name, why in distributor.holders.devices_ineligible_for_secrets().items():
             terminal.print_message(f"no secrets for {name}: {why}")
     _require_delivered(*parts)
-    if not count and not any(part.missing for part in parts):
+    if not (count or unverified) and not any(part.missing for part in parts):
         terminal.print_message("every device has the secrets that it needs")
 
 

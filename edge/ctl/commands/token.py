@@ -11,12 +11,13 @@ from edge import files, joinfile, sealing
 from edge.api.nodes import VoucherRow
 from edge.ctl.fleet import approval, join_command
 from edge.ctl.fleet.fleet import DEFAULT_HUB_PORT, DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
+from edge.ctl.fleet.revocations import build_next_revocation_list
 from edge.ctl.home import join_file_output
 from edge.ctl.hub import http_client
 from edge.ctl.options import LIFETIME_PARAM, NAME_PARAM, GlobalOptions, global_options
 from edge.ctl.output import tables, terminal
 from edge.ctl.output.exits import not_found
-from edge.documents import Node, Revocation, Voucher
+from edge.documents import Node, Voucher
 from edge.errors import ConfigError
 from edge.joinfile import JoinFile
 from edge.text_utils import pluralise
@@ -226,24 +227,6 @@ def _hub_packages(fleet: Fleet, folder: Path | None) -> Mapping[str, tuple[str, 
 def _fetch_tokens(fleet: Fleet) -> None:
     fleet.sync_trust()
     fleet.fetch("voucher/", "revocation", "member/")
-
-
-def build_next_revocation_list(
-    fleet: Fleet, devices: tuple[str, ...] = (), vouchers: tuple[str, ...] = ()
-) -> Revocation:
-    """Return the next revocation list: the previous entries plus these devices and tokens."""
-    before = fleet.ledger.revocation
-    return Revocation(
-        fleet=fleet.context.fleet,
-        version=fleet.store.next_document_version("revocation"),
-        issued_at=fleet.now(),
-        devices=_union(before.devices if before else (), devices),
-        vouchers=_union(before.vouchers if before else (), vouchers),
-    )
-
-
-def _union(before: tuple[str, ...], new: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(sorted({*before, *new}))
 
 
 def _join_file(fleet: Fleet, voucher: Voucher, seed: bytes, hubs: tuple[str, ...]) -> JoinFile:

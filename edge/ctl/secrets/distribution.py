@@ -215,7 +215,7 @@ class SecretDistributor(Struct, kw_only=True):
         box = opened.boxes.get(name)
         if box is None or box.version < version or box.scope != scope:
             problem = f"cannot decrypt secret {name}: its newest version was not encrypted for you"
-            advice = "ask the operator who set it to run `edgectl secret sync`"
+            advice = "ask the operator who set it to run `edgectl secret sync`, or set it again"
             raise TrustError("not-sealed-to-us", f"{problem}; {advice}")
         value = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
         return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
