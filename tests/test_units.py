@@ -43,6 +43,8 @@ HIGHEST_IN_IMAGE = {
     "edge-import@.service": 1.2,
     "edge-wifi@.service": 2.7,
 }
+HIGHEST_WITH_DROP_INS = 2.7
+"""In an image, edge-node.service may also read the system's partitions."""
 PROGRAM = re.compile(
     r"^(ExecStart|ExecStop|ExecStopPost)=-?/(opt/tutti|sbin|usr/lib/tutti)/.*$", re.MULTILINE
 )
@@ -109,6 +111,13 @@ def test_every_directive_that_affects_exposure_is_documented(name: str, tmp_path
     texts = {line: without(line, text) for line in undocumented}
     found = exposures({"": text, **texts}, tmp_path)
     assert {line for line, it in found.items() if it != found[""]} == set()
+
+
+def test_daemon_stays_within_its_exposure_limit_in_an_image(tmp_path: Path) -> None:
+    drop_ins = sorted(ROOT.glob("firmware-images/common/**/edge-node.service.d/*.conf"))
+    assert drop_ins
+    text = "".join(path.read_text() for path in (UNITS["edge-node.service"], *drop_ins))
+    assert exposures({"daemon": text}, tmp_path)["daemon"] <= HIGHEST_WITH_DROP_INS
 
 
 def test_every_image_unit_stays_within_its_exposure_limit(tmp_path: Path) -> None:

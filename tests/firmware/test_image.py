@@ -15,6 +15,7 @@ import pytest
 from tests.support import firmware
 from tests.support.firmware import Shop
 from tests.support.labs import wait
+from tests.test_units import HIGHEST_WITH_DROP_INS
 
 MEGABYTE = 1_000_000
 IMAGE_MAX = 250 * MEGABYTE
@@ -36,15 +37,17 @@ resources = { memory = "32MiB", cpus = 0.25 }
 health = { http = "http://:80/healthz", every = "5s", fail_after = 3 }
 """
 EXPOSURE = {
-    "edge-node.service": 1.9,
+    "edge-node.service": HIGHEST_WITH_DROP_INS,
     "edge-guard.service": 1.0,
     "edge-leave.service": 0.9,
     "edge-firstboot.service": 1.8,
     "edge-boot-ok.service": 2.4,
     "edge-console.service": 1.8,
 }
-LISTENING = {"tcp/22", "tcp/8080", "udp/68", "udp/546", "udp/5353", "udp/8445"}
-"""SSH (enabled for this image), the workload's port, DHCP clients, mDNS and the mesh.
+TCP_PORTS = {22, 8080, 8445, 8446}
+"""SSH (enabled for this image), the workload's port, image sharing and the hub proxy."""
+LISTENING = {*(f"tcp/{port}" for port in TCP_PORTS), "udp/68", "udp/546", "udp/5353", "udp/8445"}
+"""Those, DHCP clients, mDNS and the mesh.
 
 Port 53 belongs to aardvark-dns, on a container network's bridge.
 """
@@ -159,12 +162,13 @@ def test_kernel_supports_wireguard(shop: Shop) -> None:
 def test_units_stay_within_their_exposure_limits(shop: Shop) -> None:
     """The scores come from the running system, so they include drop-ins."""
     analysis = shop.inside(0, f"systemd-analyze security {' '.join(EXPOSURE)} | cat")
-    for name, limit in EXPOSURE.items():
+    scores = {}
+    for name in EXPOSURE:
         line = shop.inside(0, f"systemd-analyze security --no-pager {name} | tail -n 1")
         match = re.search(r"level for \S+: (\d+\.\d)", line)
         assert match, analysis
-        print(f"{name}: exposure {match[1]}")
-        assert float(match[1]) <= limit
+        scores[name] = float(match[1])
+    assert not {name: score for name, score in scores.items() if score > EXPOSURE[name]}
 
 
 def test_only_expected_ports_are_open(shop: Shop) -> None:
@@ -176,7 +180,7 @@ def test_only_expected_ports_are_open(shop: Shop) -> None:
     assert {each for each in listening if int(each.rpartition("/")[2]) < 32768} <= (
         LISTENING | local
     )
-    assert set(open_ports(shop.addresses[0])) <= {22, 8080}
+    assert set(open_ports(shop.addresses[0])) <= TCP_PORTS
 
 
 def open_ports(address: str) -> Iterator[int]:
