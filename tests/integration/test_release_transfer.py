@@ -129,8 +129,9 @@ async def test_damaged_data_from_a_neighbour_is_refused_and_a_damaged_file_repla
 async def test_damaged_data_from_the_hub_is_refused(site):
     built, device = build(data=noise("damaged", 5000)), site.devices[0]
     upload(site.hub, built)
-    sign_upgrade(site.hub, built.release)
+    # Damage it first: after the signature, the hub may prepare an intact delta and serve that.
     flip_byte(site.hub.writer.blobs.pack_path(built.release.blobs[0].digest))
+    sign_upgrade(site.hub, built.release)
     with pytest.raises(TemporaryError):
         await device.download(built)
     assert (device.events, stored_files(device)) == (["refused"], set())
