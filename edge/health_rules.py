@@ -54,6 +54,15 @@ def diagnose_lapsed_revocations(problem: str) -> Diagnosis:
     )
 
 
+def diagnose_lapsed_devices(operator: str) -> Diagnosis:
+    """Return the diagnosis for device and site documents of a removed or expired operator."""
+    return Diagnosis(
+        f"a removed or expired key of {operator} signed join tokens, approvals or site settings "
+        "in use; new devices reject them, and failover and replication can fail",
+        f"edgectl operator countersign {operator}",
+    )
+
+
 def diagnose_missing_secret(name: str) -> Diagnosis:
     """Return the diagnosis for a secret that a workload uses but that is not set."""
     advice = f"edgectl secret set {name} --from-file FILE"

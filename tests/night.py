@@ -75,6 +75,7 @@ PARTS = {
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),
     "pipelines": Part(8, "deploy keys and read-only operators", integration("pipelines")),
+    "succession": Part(5, "a lost operator's devices", integration("operator_succession")),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
     "workloads": Part(

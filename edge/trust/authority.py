@@ -110,6 +110,16 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
     return len(current) >= ledger.trust.operator_threshold
 
 
+def are_all_signers_valid(ledger: Ledger, stream: str, now: float) -> bool:
+    """Return whether no signer of an accepted document was removed or has expired.
+
+    A join token needs this to admit devices: its creator knows its key, whoever countersigned it.
+    """
+    signers = ledger.signed.get(stream, frozenset())
+    valid = verified_signing_operators(ledger, signers, now)
+    return not isinstance(valid, Refused) and len(valid) == len(signers)
+
+
 def is_upgrade_authorised(ledger: Ledger) -> bool:
     """Return whether the signers of the newest upgrade are still fleet-wide operators."""
     signers = ledger.signed.get("upgrade", ())

@@ -169,8 +169,7 @@ def _voucher_refusal(context: VerificationInput, voucher: Voucher) -> Refused | 
     if not voucher.opens_at <= context.time < voucher.closes_at:
         problem = "the join token is expired or not yet valid"
         return Refused(reason="voucher-closed", problem=problem)
-    signers = ledger.signed.get(voucher.stream, frozenset())
-    if isinstance(authority.verified_signing_operators(ledger, signers, context.time), Refused):
+    if not authority.are_all_signers_valid(ledger, voucher.stream, context.time):
         problem = "the join token's signer is no longer authorised: create a new one"
         return Refused(reason="voucher-closed", problem=problem)
     if len(ledger.uses.get(voucher.id, ())) >= voucher.uses:

@@ -33,6 +33,7 @@ from edge.documents import (
     RestrictedKeys,
     Revocation,
     Secret,
+    SiteSettings,
     Tombstone,
     Trust,
     Upgrade,
@@ -113,7 +114,7 @@ class Ledger:
     """Every hub key that was ever trusted, so that documents signed earlier stay valid."""
     vouchers: dict[str, Voucher] = field(default_factory=dict)
     signed: dict[str, frozenset[str]] = field(default_factory=dict)
-    """Join token, deployment, integration, upgrade or revocation list → its last signers' keys.
+    """Document name → its last signers' keys, for the kinds that depend on their authority.
 
     For a release, these are the operators who signed its grant.
     """
@@ -272,7 +273,7 @@ class Ledger:
             issued_at, signers = grant.issued_at, operators
         self.floor = max(self.floor, issued_at)
         self._index(document, accepted.digest)
-        self._remember_signers(document, signers & self.operators.keys())
+        self._remember_signers(document, signers.intersection(self.operators))
 
     def forget_secret(self, stream: str) -> None:
         """Drop an encrypted secret, but remember its version so that no older one is accepted."""
@@ -335,9 +336,12 @@ class Ledger:
         match document:
             case Voucher() | Deployment() | Integration() | Upgrade() | Revocation():
                 self.signed[document.stream] = signers
+            case Voters() | SiteSettings():
+                self.signed[document.stream] = signers
             case Tombstone():
                 self.signed.pop(document.stream, None)
             case Node() if signers:
+                self.signed[document.stream] = signers
                 approval = Word(signers=tuple(sorted(signers)), scope=document.scope)
                 held = self.approvals.get(document.device)
                 is_same = held is not None and held.member == document.member

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from edge import health_rules
-from edge.trust import authority, release_rules
+from edge.trust import authority, release_rules, succession
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
 
@@ -33,6 +33,11 @@ def check_lapsed_signers(snapshot: AlertInput) -> Iterator[DetectedProblem]:
                 text=f"new devices cannot run revision {revision.version} of {name}: {problem}",
                 advice=f"deploy {name} again as an operator",
             )
+    for name in sorted(succession.lapsed_documents(ledger, snapshot.now)):
+        text, advice = health_rules.diagnose_lapsed_devices(name)
+        yield DetectedProblem(
+            kind="certificate-ending", subject=f"devices of {name}", text=text, advice=advice
+        )
     if problem := authority.lapsed_signers(ledger, "revocation", snapshot.now):
         text, advice = health_rules.diagnose_lapsed_revocations(problem)
         yield DetectedProblem(

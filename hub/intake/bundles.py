@@ -34,7 +34,7 @@ from edge.documents import (
     Voucher,
 )
 from edge.errors import WireError
-from edge.trust import Accepted, Known, Refused, grants, judge
+from edge.trust import Accepted, Known, Refused, grants, judge, succession
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.upgrades import releases
 from hub.blobs import access
@@ -119,6 +119,11 @@ class DocumentBatchResult(Struct, frozen=True, kw_only=True):
         return any(each.subject.startswith(READ_ONLY_CLIENT_PREFIX) for each in subjects if each)
 
     @property
+    def has_countersigned_token(self) -> bool:
+        tokens = (each for each in self.accepted_documents if isinstance(each.document, Voucher))
+        return any(len(each.signers) > 1 for each in tokens)
+
+    @property
     def has_revocation(self) -> bool:
         return self._has(Revocation)
 
@@ -145,6 +150,7 @@ def verify_and_apply_documents(
     verdicts: list[Accepted | Known | Refused] = []
     for data in envelopes:
         verdict = judge(data, state.ledger, now)
+        verdict = succession.accept_countersignature(verdict, state.ledger, now)
         if isinstance(verdict, Refused) and bearer is not None:
             verdict = _verify_as_enrolled(data, state, bearer, now) or verdict
         if not isinstance(verdict, Refused):

@@ -15,7 +15,7 @@ from sqlalchemy.engine import Connection
 
 from edge import audit, documents, envelope
 from edge.api.audit import AuditItem
-from edge.documents import CertificateRequest, Document, Secret
+from edge.documents import CertificateRequest, Document, Secret, Voucher
 from edge.errors import WireError
 from edge.trust.device_rules import READ_ONLY_CLIENT_PREFIX
 from edge.units import MIB
@@ -84,6 +84,8 @@ def _is_audited(document: Document) -> bool:
 
 def _entry_key(sealed: envelope.Envelope, document: Document) -> str:
     """Return what identifies an entry. The copies of a secret for all recipients share one."""
+    if isinstance(document, Voucher) and len(sealed.signatures) > 1:  # a countersignature
+        return hashlib.sha256(envelope.encode(sealed)).hexdigest()
     if not isinstance(document, Secret):
         return sealed.digest
     summary = (audit.summarise_secret(document), [each.keyid for each in sealed.signatures])

@@ -16,7 +16,7 @@ from edge.documents import Assignment, Beacon, Control, Deployment, Document, Pl
 from edge.names import NodeName, Slot
 from edge.placement import Placement
 from edge.placement.left_behind import LeftBehindVolume
-from edge.trust import Accepted, Known, Ledger, Refused, judge
+from edge.trust import Accepted, Known, Ledger, Refused, judge, succession
 from edge.trust.versions import VERSION_JUMP_MAX
 from hub.autoscaling.autoscaler import AutoscalerStatuses
 from hub.fleet import devices, neighbours
@@ -357,7 +357,8 @@ def _reset_timers(record: RolloutRecord) -> RolloutRecord:
 
 
 def _replay(state: HubState, stored: DocumentRow) -> None:
-    match judge(stored.envelope, state.ledger, None):
+    verdict = judge(stored.envelope, state.ledger, None)
+    match succession.accept_countersignature(verdict, state.ledger, None):
         case Accepted() as accepted:
             state.add_document(accepted)
         case Refused():

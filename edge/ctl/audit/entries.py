@@ -46,7 +46,7 @@ class AuditVerifier(Struct, kw_only=True):
 
     ledger: Ledger
     chain: Sequence[Trust]
-    _seen: set[str] = field(default_factory=set)
+    _seen: set[tuple[str, ...]] = field(default_factory=set)
 
     def verify(self, item: AuditItem) -> AuditEntry:
         """Return an item's entry. A verified entry takes only ``received_at`` from the hub."""
@@ -56,9 +56,12 @@ class AuditVerifier(Struct, kw_only=True):
             entry = self._open(item.envelope.encode())
         except WireError as error:
             return replace(self._report(item, str(error)), type="invalid")
-        if entry.digest in self._seen:
+        # A countersigned join token has the same digest as the original.
+        keys = (each.key for each in entry.signers if entry.action == "voucher")
+        identity = (entry.digest, *keys)
+        if identity in self._seen:
             return self._report(item, "repeats an earlier entry")
-        self._seen.add(entry.digest)
+        self._seen.add(identity)
         return replace(entry, received_at=item.at)
 
     def _open(self, data: bytes) -> AuditEntry:

@@ -9,6 +9,7 @@ import msgspec
 
 from edge import documents, health_rules
 from edge.api.nodes import NodeRow
+from edge.ctl.commands.countersign import countersign
 from edge.ctl.fleet import approval, leftovers, mqtt_certificates, restricted_keys, trust_chain
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.fleet.leftovers import RemovedOperatorResources
@@ -20,7 +21,7 @@ from edge.documents import Operator, RestrictedKey, Scope, Trust
 from edge.errors import ConfigError, EdgeError
 from edge.sealing import SigningKey, can_seal, is_key
 from edge.text_utils import pluralise
-from edge.trust import authority
+from edge.trust import authority, succession
 
 root_key_option = click.option("--root-key", type=click.Path(path_type=Path), help="Root key file.")
 
@@ -34,6 +35,9 @@ NO_KEY_FOR_CLEANUP_ERROR = (
 @click.group()
 def operator() -> None:
     """Manage operators and their access."""
+
+
+operator.add_command(countersign)
 
 
 @operator.command()
@@ -125,6 +129,7 @@ def _publish_operator(fleet: Fleet, entry: Operator, signer: SigningKey, now: fl
         for line in signed.lines():
             terminal.print_message(f"warning: the replaced key signed {line}")
         _renew_revocation_list(fleet)
+        _warn_of_lapsed_devices(fleet)
 
 
 def _add_read_only(opts: GlobalOptions, entry: RestrictedKey, root_key: Path | None) -> None:
@@ -221,6 +226,13 @@ def remove(
             terminal.print_message(f"  it signed {line}")
         _undo(fleet, signed, tokens=revoke_tokens, deployments=delete_deployments)
         _renew_revocation_list(fleet)
+        _warn_of_lapsed_devices(fleet)
+
+
+def _warn_of_lapsed_devices(fleet: Fleet) -> None:
+    for name in sorted(succession.lapsed_documents(fleet.ledger, fleet.now())):
+        text, advice = health_rules.diagnose_lapsed_devices(name)
+        terminal.print_message(f"warning: {text}; run `{advice}`")
 
 
 def _renew_revocation_list(fleet: Fleet) -> None:
@@ -246,12 +258,12 @@ def _find_leftovers(fleet: Fleet, key: str) -> RemovedOperatorResources | None:
     why = "the cleanup needs another operator's key"
     if (fleet.folder / OPERATOR_KEY_FILE).exists() and fleet.operator_public_key != key:
         try:
-            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "deployment/")
+            fleet.fetch(*DEVICE_DOCUMENT_PREFIXES, "voters/", "site/", "deployment/")
             fleet.print_warnings()
             return leftovers.find_documents_signed_by_key(fleet.ledger, key)
         except EdgeError as error:
             why = str(error)
-    advice = "see `edgectl token list` and `get deployments`"
+    advice = "run `edgectl doctor` as a current operator"
     terminal.print_message(f"cannot list what the operator signed: {why}; {advice}")
     return None
 

@@ -254,5 +254,5 @@ def _state(fleet: Fleet, voucher: VoucherRow) -> str:
         return "revoked"
     if not voucher.opens_at <= fleet.now() < voucher.closes_at:
         return "closed"
-    signers = ledger.signed.get(f"voucher/{voucher.id}", frozenset())
-    return "open" if authority.are_current_operators(ledger, signers) else "void"
+    is_valid = authority.are_all_signers_valid(ledger, f"voucher/{voucher.id}", fleet.now())
+    return "open" if is_valid else "void"

@@ -11,6 +11,7 @@ from edge.ctl.failover import prediction, voter_status, voters
 from edge.ctl.failover.prediction import FailoverInput
 from edge.ctl.fleet.fleet import Fleet
 from edge.documents import Voters
+from edge.errors import TrustError
 
 
 class FailoverPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -31,6 +32,11 @@ def plan_failover(
     voters are set explicitly.
     """
     sites = prediction.sites_with_strict_failover(inputs)
+    for site in sites:
+        if f"voters/{site}" in opened.store.used_versions:  # new voters would be a second quorum
+            problem = f"cannot verify the voters of site {site}: their signer is no longer trusted"
+            advice = "run `edgectl operator countersign NAME` first"
+            raise TrustError("not-authorised", f"{problem}; {advice}")
     rest = {*sites} - named.keys()
     ledger = opened.ledger
     initial = (

@@ -15,7 +15,7 @@ from edge import documents, envelope, trust
 from edge.api.access import CertificateRow
 from edge.documents import Deployment
 from edge.errors import WireError
-from edge.trust import Ledger, grants
+from edge.trust import Ledger, authority, grants
 
 
 class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
@@ -46,10 +46,15 @@ class RemovedOperatorResources(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorResources:
-    """Return the documents signed by ``key`` that are still in force."""
+    """Return the documents signed by ``key`` that are in force, and not countersigned."""
     revoked = ledger.revocation.vouchers if ledger.revocation else ()
     streams = {stream for stream, signers in ledger.signed.items() if key in signers}
-    tokens = (v.id for v in ledger.vouchers.values() if v.stream in streams and v.id not in revoked)
+    tokens = (
+        token.id
+        for token in ledger.vouchers.values()
+        if token.stream in streams and token.id not in revoked
+        if not authority.are_current_operators(ledger, ledger.signed[token.stream] - {key})
+    )
     approvals = (
         ledger.members[device].member.name
         for device, approval in ledger.approvals.items()
@@ -58,7 +63,7 @@ def find_documents_signed_by_key(ledger: Ledger, key: str) -> RemovedOperatorRes
     )
     deployments = (each.name for each in ledger.deployments.values() if each.stream in streams)
     return RemovedOperatorResources(
-        tokens={token: _joined(ledger, token) for token in sorted(tokens)},
+        tokens={token: devices_of_token(ledger, token) for token in sorted(tokens)},
         approvals=tuple(sorted(approvals)),
         deployments=tuple(sorted(deployments)),
     )
@@ -74,7 +79,7 @@ def mqtt_certificates_to_revoke(rows: Iterable[CertificateRow], operator: str) -
     return sorted({r.name for r in valid if operator in r.operators or not r.operators})
 
 
-def _joined(ledger: Ledger, token: str) -> tuple[str, ...]:
+def devices_of_token(ledger: Ledger, token: str) -> tuple[str, ...]:
     """Return the names of the unrevoked devices that joined with a token."""
     devices = (each for each in ledger.uses.get(token, ()) if not ledger.is_revoked(each))
     return tuple(sorted(ledger.members[each].member.name for each in devices))

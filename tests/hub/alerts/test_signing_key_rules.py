@@ -31,4 +31,8 @@ def test_reports_the_documents_of_a_removed_operator():
     successor = builders.operator("next")
     state = hub(*documents, signed(builders.trusted(2, operators=(successor,))))
     subjects = [each.subject for each in findings(check_lapsed_signers, state)]
-    assert subjects == ["revision of web", "revocation list"]
+    assert subjects == [
+        "revision of web",
+        f"devices of {builders.operator().name}",
+        "revocation list",
+    ]

@@ -1,0 +1,59 @@
+"""`edgectl operator countersign`: takes over the devices of a removed or expired operator."""
+
+import sys
+
+import click
+
+from edge.ctl.fleet import countersigning
+from edge.ctl.fleet.fleet import open_fleet
+from edge.ctl.fleet.revocations import build_next_revocation_list
+from edge.ctl.options import GlobalOptions, global_options
+from edge.ctl.output import terminal
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.text_utils import pluralise
+from edge.trust import authority, succession
+
+
+@click.command()
+@click.argument("name")
+@click.option("--yes", is_flag=True, help="Skip confirmation.")
+@global_options
+def countersign(opts: GlobalOptions, name: str, *, yes: bool) -> None:
+    """Take over the devices of NAME, a removed or expired operator.
+
+    Signs NAME's used join tokens, device approvals, voters and site settings with your key, so that
+    new devices and operators accept them. The tokens admit no more devices. If NAME's key was
+    stolen, first revoke every device that you do not recognise.
+    """
+    with open_fleet(opts.context) as fleet:
+        fleet.sync_trust()
+        fleet.require_full_operator()
+        if fleet.local_operator.scope.name:
+            raise CommandExit(ExitCode.NOT_ALLOWED, "only a fleet-wide operator may countersign")
+        if all(each.name != name for each in fleet.ledger.operators.values()):
+            raise not_found(f"cannot find a current or former operator {name!r}")
+        review = countersigning.fetch_for_review(fleet)
+        lapsed = succession.lapsed_documents(review.ledger, fleet.now())
+        if documents := lapsed.pop(name, []):
+            terminal.print_message(f"new devices and operators reject what {name} signed:")
+            for document in documents:
+                terminal.print_message(f"  {review.describe(document)}")
+            _confirm(is_yes=yes)
+            # First, or new machines would recognise the revoked devices of these tokens too.
+            if authority.lapsed_signers(review.ledger, "revocation", fleet.now()):
+                fleet.fetch("revocation")
+                fleet.submit(build_next_revocation_list(fleet))
+            countersigning.sign_again(fleet, review, documents)
+            terminal.print_message(f"signed {pluralise(len(documents), 'document')}")
+        else:
+            terminal.print_message(f"nothing of {name} needs a countersignature")
+        for other in sorted(lapsed):
+            terminal.print_message(f"warning: also run `edgectl operator countersign {other}`")
+
+
+def _confirm(*, is_yes: bool) -> None:
+    if is_yes:
+        return
+    if not sys.stdin.isatty():
+        raise CommandExit(ExitCode.FAILURE, "nothing was signed; check the list, and add --yes")
+    click.confirm("Sign these? Approved devices can receive secrets.", abort=True, err=True)

@@ -1,0 +1,76 @@
+"""A new operator takes over the devices of a lost one, and a new device works with them."""
+
+import json
+
+import pytest
+
+from tests.integration.test_handover import add_operator
+from tests.support import labs, manual_node
+from tests.support.labs import wait
+
+SHOP = """
+name = "shop"
+
+[workload.web]
+image = "REGISTRY/web:1"
+sites = ["a"]
+failover = "strict"
+
+[workload.db]
+image = "REGISTRY/web:1"
+sites = ["b"]
+serves = [80]
+reach = "fleet"
+"""
+
+
+def needs_countersignature(operator):
+    return "operator countersign" in operator.edgectl("doctor", code=None).stdout
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("succession")
+    with labs.lab(folder, "--nodes", "5", "--site", "a:4,b:1") as lab:
+        manual_node.end_daemon(lab, "n4")
+        lab.edgectl("node", "revoke", "n4", "--yes")
+        lab.edgectl("node", "label", "n1", "role=till")
+        lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
+        ids = {row["name"]: row["id"] for row in lab.rows("get", "nodes")}
+        (lost,) = (row["name"] for row in lab.rows("operator", "list"))
+        anna = add_operator(lab, "anna")
+        lab.edgectl("operator", "remove", lost)
+        wait(lambda: needs_countersignature(anna), "doctor to name the remedy")
+
+        join = folder / "join.toml"
+        join.write_text(anna.edgectl("token", "create", "--site", "a").stdout)
+        with manual_node.manual_device(anna, "n4", "new", join) as new:
+
+            def recognised():
+                stored = new.state / "documents"
+                return {name for name in ids if (stored / f"member+{ids[name]}.json").exists()}
+
+            new.start()
+            wait((new.state / "documents/plan+a.json").exists, "the failover plan")
+            anna.edgectl("operator", "countersign", lost, code=1)
+            anna.edgectl("operator", "countersign", lost, "--yes", code=1)  # the revocation list
+            assert not recognised()
+            anna.edgectl("operator", "countersign", lost, "--yes", given="y\n")
+            wait(lambda: recognised() == {"n1", "n2", "n3", "n5"}, "the old devices of both sites")
+            anna.edgectl("deploy", anna.manifest("shop", SHOP), "--yes")
+
+            lab.lab("kill", "hub")
+            lab.lab("boot", "hub")
+            wait(lambda: anna.rows_or_none("get", "nodes"), "the hub")
+            wait(lambda: not needs_countersignature(anna), "the alert to end", within=180)
+            anna.edgectl("operator", "countersign", lost)
+            entries = map(json.loads, anna.edgectl("audit", "-o", "json").stdout.splitlines())
+            assert any(len(each["signers"]) == 2 for each in entries)
+
+            (holder,) = (row["node"] for row in anna.rows("ps") if row["workload"] == "web")
+            for name in {"n1", "n2", "n3"} - {holder}:
+                anna.edgectl("node", "cordon", name)
+            wait(lambda: anna.edgectl("doctor", code=None).returncode == 0, "a healthy fleet")
+            lab.lab("kill", holder)
+            wait(lambda: lab.containers("n4", "shop"), "the new device to take over", within=120)
