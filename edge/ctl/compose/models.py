@@ -216,6 +216,8 @@ def build_workload_table(
             _subtable(table, steps)[str(last)] = part.value
             origins[part.path] = part.at
         origins.setdefault(part.path[:1], part.at)
+    if "run" in table:  # a job's exit code decides its success
+        table.pop("health", None)
     return table, origins
 
 

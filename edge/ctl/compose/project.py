@@ -198,8 +198,6 @@ def _convert_services(project: ComposeProject, loaded: loading.LoadedProject) ->
     places: dict[KeyPath, YamlCursor] = {}
     for at, (workload, own) in zip(services.values(), outcomes.items(), strict=True):
         table, origins = build_workload_table(e for e in own if isinstance(e, ManifestField))
-        if "run" in table:  # a job's exit code decides its success
-            table.pop("health", None)
         tables[workload] = table
         places[("workload", workload)] = at
         places |= {("workload", workload, *path): e for path, e in origins.items()}

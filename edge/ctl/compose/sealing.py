@@ -80,9 +80,7 @@ def move_credentials_to_secrets(
     known = _secret_values(outcomes, entries, project)
     paths = (field.path for own in outcomes.values() for field in _fields(own))
     names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
-    # An invalid workload is reported as written: it could not fall back to plain text.
-    valid = {name for name, own in result.items() if not _rejection(name, own, project)}
-    for entry in (each for each in entries if each.workload in valid):
+    for entry in entries:
         own = result[entry.workload]
         if entry.archive and not any(each is entry.archive for each in own):
             continue  # it has become a volume
@@ -231,7 +229,7 @@ def _seal_or_warn(
     sealed = [*others, ManifestField(("secrets", name), target, at), source]
     if entry.is_executable:  # first, so that a config's own mode replaces it
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
-    obstacle = _obstacle(entry, outcomes) or _rejection(entry.workload, sealed, project)
+    obstacle = _obstacle(entry, outcomes) or _new_rejection(entry, outcomes, sealed, project)
     if not obstacle:
         notice = f"{target} seems to hold a credential, so it becomes a secret"
         return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
@@ -271,6 +269,20 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     if sum(path[0] == "secrets" for path in paths) >= SECRETS_MAX:
         return f"a service has at most {SECRETS_MAX} secrets; combine several secrets in one file"
     return ""
+
+
+def _new_rejection(
+    entry: PlaintextEntry,
+    plain: Sequence[Translation],
+    sealed: Sequence[Translation],
+    project: ComposeProject,
+) -> str:
+    """Return the error that encrypting an entry would add to its workload, or "".
+
+    An existing error must not keep it in plain text, because a later step may resolve that error.
+    """
+    problem = _rejection(entry.workload, sealed, project)
+    return problem if problem and problem != _rejection(entry.workload, plain, project) else ""
 
 
 def _rejection(workload: str, outcomes: Sequence[Translation], project: ComposeProject) -> str:

@@ -42,7 +42,7 @@ DIFFERENCES = {
     "pid": "other processes are hidden; mount /proc:/host/proc:ro to monitor the device",
     "post_start": f"{_HOOK}; run it in `command`",
     "pre_stop": f"{_HOOK}; let the program do it when it receives `stop_signal`",
-    "pull_policy": "devices pull every image from its registry; push the image there",
+    "pull_policy": "devices pull the image that was pinned at deploy time",
     "runtime": "the device's default runtime is used; for a GPU, write `gpus: all`",
     "stdin_open": _INTERACTIVE,
     "storage_opt": "write x-edge: { resources: { ephemeral_storage: 1GiB } } to limit disk use",

@@ -48,6 +48,22 @@ def test_a_variable_named_like_a_credential_is_sealed(name):
 
 
 @pytest.mark.parametrize(
+    "settings",
+    [
+        {"restart": "no"},
+        {"restart": "on-failure", "healthcheck": {"test": "true"}},
+        {"volumes": ["data:/data"], "x-edge": {"replicate": {"every": "1m"}}},
+        {"deploy": {"mode": "replicated-job"}},
+        {"deploy": {"mode": "global"}},
+    ],
+)
+def test_credentials_are_sealed_in_every_kind_of_service(settings):
+    result = project({"environment": {"TS_AUTHKEY": MARKER}, **settings}, volumes={"data": {}})
+    assert sealed(result) == {"$TS_AUTHKEY": MARKER}
+    assert MARKER not in signed(result)
+
+
+@pytest.mark.parametrize(
     "value",
     [
         f"host=db password={MARKER}",
