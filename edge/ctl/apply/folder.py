@@ -177,7 +177,8 @@ def read_unpinned_folder(path: Path, *, prefers_build: bool = False) -> Manifest
     # A file that a workload mounts is data, even if it looks like a Compose file.
     mounted = {path / e.source for m in parsed for w in m.workloads for e in (*w.files, *w.mounts)}
     others += (file for file in composed if file in failed and file in mounted)
-    errors = [why for file, why in failed.items() if file not in others]
+    toml_data = [e for e in mounted & {*failed} if not WORKLOAD_HEADER_PATTERN.search(_read(e))]
+    errors = [why for file, why in failed.items() if file not in (*others, *toml_data)]
     errors += _duplicate_names(parsed)
     if errors:
         raise combined_error(errors)

@@ -59,6 +59,13 @@ def test_mounted_file_may_look_like_a_damaged_compose_file(tmp_path, text):
     assert names(tmp_path, {"till.toml": till, "a.yaml": text}) == ["till"]
 
 
+def test_mounted_toml_file_is_data_unless_it_is_a_damaged_manifest(tmp_path):
+    till = TILL + 'files = { "/x/a.toml" = "./a.toml" }'
+    assert names(tmp_path, {"till.toml": till, "a.toml": "[agent]\ndebug = true\n"}) == ["till"]
+    with pytest.raises(ManifestError, match=r"a\.toml"):
+        names(tmp_path, {"till.toml": till, "a.toml": "[workload.web]\n"})
+
+
 def test_included_file_is_never_deployed_twice(tmp_path):
     texts = {"all.yaml": "include: [db.yaml]\n", "db.yaml": SERVICES}
     assert names(tmp_path, texts) == ["db", "till"]
