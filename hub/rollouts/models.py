@@ -87,6 +87,8 @@ class RolloutScope(Struct, frozen=True, kw_only=True):
     is_aborted: bool = False
     """Whether an operator aborted the rollout, which cannot be undone."""
     strays: tuple[UnexpectedUpdatedReplica, ...] = ()
+    revoked: frozenset[str] = frozenset()
+    """The devices that a wave names, and that were revoked and not replaced under that name."""
     presence_known_at: float = 0.0
     """When a restarted hub will know which devices are online. No update starts before then."""
 

@@ -62,15 +62,29 @@ def update_progress_deadline(
     """Return a rollout's updated progress, and the time at which it counts as stalled, if any.
 
     The timer restarts whenever a replica starts or passes its health checks, and after any period
-    in which no replica could make progress.
+    in which no replica could make progress. A wave whose devices were revoked stalls at once.
     """
     memory = inputs.memory
     if is_halted or not _is_timed(inputs, windows):
         return replace(memory, is_timed=False), None
     if not memory.is_timed:
         memory = replace(memory, is_timed=True, progress_at=inputs.now)
-    started = _start_times(inputs, _active_units(inputs, windows))
+    active = _active_units(inputs, windows)
+    if not active and _revoked_wave_devices(inputs):
+        return memory, inputs.now
+    started = _start_times(inputs, active)
     return memory, inputs.progress_deadline_from(max([memory.progress_at, *started]))
+
+
+def _revoked_wave_devices(inputs: RolloutInput) -> list[str]:
+    """Return the current wave's revoked devices, if the wave cannot pass without them."""
+    rollout, scope, wave = inputs.rollout, inputs.scope, inputs.memory.wave
+    if not scope.revoked or wave >= len(rollout.waves) - 1:
+        return []
+    named = set(rollout.waves[wave].nodes)
+    remaining = [Seen(node=each, proved=True) for each in named - scope.revoked]
+    can_pass = evidence.is_enough(scope.deployment, rollout, wave + 1, remaining)
+    return [] if can_pass else sorted(named & scope.revoked)
 
 
 def _start_times(inputs: RolloutInput, active: Iterable[RolloutReplica]) -> Iterable[float]:
@@ -92,7 +106,9 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
     rollout, scope = inputs.rollout, inputs.scope
     active = _active_units(inputs, windows)
     if not active:
-        return _empty_wave_reason(inputs)
+        revoked = _revoked_wave_devices(inputs)
+        cause = f"{join_truncated(revoked)} {'were' if revoked[1:] else 'was'} revoked, so "
+        return f"{cause if revoked else ''}{_empty_wave_reason(inputs)}"
     details = join_truncated(
         f"{each.slot} on {each.node}: {_describe(each, is_given=scope.has_new_revision(each))}"
         for each in active
@@ -104,7 +120,7 @@ def stall_reason(inputs: RolloutInput, windows: WindowStartTimes) -> str:
 def resume_refilled_wave(inputs: RolloutInput) -> RolloutProgress:
     """End a pause that an empty wave caused, once the wave has a replica to test again."""
     memory = inputs.memory
-    is_empty = memory.paused == _empty_wave_reason(inputs)
+    is_empty = memory.paused.endswith(_empty_wave_reason(inputs))
     is_refilled = is_empty and (awaits_health_checks(inputs) or offline_pending_replicas(inputs))
     return replace(memory, paused="", is_timed=False) if is_refilled else memory
 

@@ -114,6 +114,7 @@ def collect_rollout_replicas(
             is_pinned = place is not None and place.version != newest.version
             pinned |= {slot: place.version} if place and is_pinned else {}
     is_current = control is not None and control.target == newest.version
+    named = (snapshot.statuses.get(NodeName(e)) for wave in spec.rollout.waves for e in wave.nodes)
     scope = RolloutScope(
         deployment=newest.name,
         version=newest.version,
@@ -121,6 +122,7 @@ def collect_rollout_replicas(
         together=newest.together,
         units=_with_dependencies(newest, units),
         strays=_strays(spec, snapshot, units),
+        revoked=frozenset(each.name for each in named if each and each.is_revoked),
         presence_known_at=snapshot.presence_known_at,
         control=control if is_current else None,
         is_aborted=spec.aborted == newest.version,

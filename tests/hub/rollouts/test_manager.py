@@ -4,10 +4,10 @@ import msgspec
 import pytest
 
 from edge.model import Failure
-from edge.rollout.shapes import Limit
+from edge.rollout.shapes import Limit, Wave
 from edge.rollout.waves import lot
 from hub.fleet.devices import RECONNECT_TIMEOUT
-from hub.rollouts import manager
+from hub.rollouts import manager, state_machine
 from tests.support import builders, rollout_hub
 from tests.support.rollout_hub import N1, N2, N3, Hub, version
 
@@ -253,3 +253,24 @@ def test_rollout_waits_for_a_device_that_a_broker_restart_disconnected(returns) 
         hub.prove(2, N3)
     hub.decide(after=1 if returns else RECONNECT_TIMEOUT)
     assert hub.phase == "done"
+
+
+@pytest.mark.parametrize(("named", "phase"), [(("n1",), "paused"), (("n1", "n9"), "rolling")])
+def test_rollout_pauses_at_once_if_its_wave_needs_a_revoked_device(named, phase) -> None:
+    hub = Hub()
+    hub.take(builders.revocation(devices=(N1.id,)))
+    limits = builders.rollout(waves=(Wave(nodes=named), Wave(share=10_000)))
+    hub.take(version(2, fallback=1, rollout=limits))
+    hub.decide()
+    assert hub.phase == phase
+    assert ("n1" in hub.course.step.memory.reason) == (phase == "paused")
+
+
+def test_rollout_continues_when_its_canary_is_replaced_under_the_same_name() -> None:
+    hub = rollout_hub.rolling()
+    replicas = hub.course.scope
+    hub.take(builders.revocation(devices=(N1.id,)))
+    hub.decide()
+    assert hub.phase == "paused"
+    step = state_machine.step(rollout_hub.LIMITS, hub.course.step.memory, replicas, hub.now)
+    assert step.memory.phase == "rolling"
