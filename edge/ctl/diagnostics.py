@@ -20,6 +20,7 @@ from edge.api.deployments import RolloutRow
 from edge.api.hub import Event, HubRow, HubStorage
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.api.upgrades import UpgradeProgress
+from edge.ctl.deploy import retries
 from edge.ctl.failover.voter_status import VoterStatus
 from edge.ctl.net import dns_status
 from edge.ctl.output import tables
@@ -553,6 +554,19 @@ def _rollouts(fleet: DoctorInput) -> Iterator[Finding]:
             yield problem_finding("rollouts", f"{text}, where it failed", advice)
 
 
+def _blocked_rollouts(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report the rollouts that lack the devices or the health reports to continue."""
+    for row in fleet.rollouts:
+        subject, newest = f"{row.name}: revision {row.version}", fleet.deployments.get(row.name)
+        is_stalled = row.phase == "paused" and not outcome.is_paused_by_operator(row)
+        if row.stranded:
+            problem, command = outcome.diagnose_blocked_devices(row)
+            yield problem_finding("rollouts", f"{subject} is blocked: {problem}", command)
+        elif is_stalled and newest and retries.has_empty_wave(newest, row):
+            advice = f"edgectl deploy FILE, or edgectl rollout promote {row.name}"
+            yield problem_finding("rollouts", f"{subject} is paused: {row.reason}", advice)
+
+
 def _upgrades(fleet: DoctorInput) -> Iterator[Finding]:
     """Report the versions in use, and the devices that hold up the newest upgrade."""
     current, advice = fleet.upgrade, "edgectl upgrade status"
@@ -615,6 +629,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _secrets,
     _rotations,
     _rollouts,
+    _blocked_rollouts,
     _upgrades,
     _logins,
     _voters,

@@ -177,6 +177,9 @@ def watch_rollout(  # noqa: PLR0913 - what is watched, where it is shown, for ho
                 on_change(update)
                 if _is_done(update, version):
                     return update
+                if update.phase == "done" and timeout is None:  # the hub has no deadline any more
+                    timeout = DEFAULT_WATCH_TIMEOUT
+                    watch = LongPoller(poll, timeout)
     except KeyboardInterrupt as stop:
         advice = f"`edgectl ps {name}` shows its replicas"
         if rollout is None or rollout.strategy:

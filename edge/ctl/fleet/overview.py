@@ -204,6 +204,9 @@ def _rollout(
 ) -> Item | None:
     """Return a rollout's status, or None if it has succeeded."""
     detail = f"revision {row.version}"
+    if row.stranded and row.phase == "done":
+        detail += f" is blocked on {join_truncated(row.stranded)}"
+        return Item(name=row.name, state="incomplete", ok=False, detail=detail)
     if row.phase in FINISHED_ROLLOUT_PHASES:  # also the phase while all replicas update at once
         failed = join_truncated(sorted({each.node for each in row.units if each.bad}))
         if failed and row.phase == "done":

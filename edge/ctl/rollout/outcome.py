@@ -1,16 +1,19 @@
 """Classifies a rollout's state from the hub; this decides edgectl's exit code.
 
-- Done: the hub reports it as done. Offline devices update when they reconnect.
+- Done: the hub reports it as done. Offline devices update when they reconnect. The hub never
+  reopens a rollout, so it counts as in progress while all of its replicas are starting again.
 - Ready: both revisions of a blue-green rollout run, until the operator promotes.
 - Failed: it was rolled back or aborted, and all online devices run the previous
   revision, if there is one. While they are rolling back it is still in progress.
 - Stalled: it paused by itself, because a device failed under ``on_failure = "pause"``
-  or the deadline passed. A pause by an operator counts as in progress.
+  or the deadline passed. A pause by an operator counts as in progress. A finished rollout is
+  stalled too if devices reject the revision for lack of valid health reports.
 - Superseded: a later revision was signed.
 """
 
 import msgspec
 
+from edge.api.deployments import RolloutRow
 from edge.ctl.hub.rollout_views import RolloutReplicaView, RolloutView
 from edge.names import Slot, replica_of
 from edge.text_utils import join_truncated
@@ -44,7 +47,7 @@ class RolloutFailed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RolloutStalled(msgspec.Struct, frozen=True, kw_only=True):
-    """The rollout paused by itself and needs an operator's decision."""
+    """The rollout paused by itself or has blocked devices, and needs an operator's decision."""
 
     problem: str
 
@@ -69,25 +72,47 @@ def classify_rollout(rollout: RolloutView, version: int) -> RolloutOutcome:
     """Return the outcome so far of the rollout of revision ``version``."""
     if rollout.version > version:
         return RolloutSuperseded(version=rollout.version)
-    if rollout.version < version or is_paused_by_operator(rollout):
+    if rollout.version < version or is_paused_by_operator(rollout) or _is_restarting(rollout):
         return RolloutInProgress()
     offline = {e.node for e in rollout.units if not e.online and e.version != e.wanted}
+    if rollout.phase == "paused" or (rollout.phase == "done" and rollout.stranded):
+        return RolloutStalled(problem=_stalled_message(rollout))
     if rollout.phase in {"done", "promotable"}:
         waiting = tuple(sorted(offline))
         done = RolloutDone(waiting=waiting, remark=rollout.reason)
         return done if rollout.phase == "done" else RolloutReadyToPromote(waiting=waiting)
     if rollout.phase in ROLLED_BACK_PHASES:
         return RolloutFailed(problem=_failure_message(rollout))
-    if rollout.phase == "paused":
-        return RolloutStalled(problem=_stalled_message(rollout))
     return RolloutInProgress()
+
+
+def _is_restarting(rollout: RolloutView) -> bool:
+    """Return whether a finished staged rollout has no healthy replica, but may get one."""
+    if rollout.phase != "done" or not rollout.fallback or rollout.stranded:
+        return False
+    return not _healthy_count(rollout) and any(e.online and not e.bad for e in rollout.units)
+
+
+def _healthy_count(rollout: RolloutView) -> int:
+    """Count the verified replicas, and those that a finished staged rollout does not wait for."""
+    late = rollout.version if rollout.fallback else None
+    return sum(e.proved or (e.healthy and e.version == late and not e.bad) for e in rollout.units)
+
+
+def diagnose_blocked_devices(rollout: RolloutRow) -> tuple[str, str]:
+    """Return why the ``stranded`` devices cannot proceed, and the command that unblocks them."""
+    is_rollback = rollout.phase in {"going-back", *ROLLED_BACK_PHASES}
+    verb, action = ("roll back", "abort") if is_rollback else ("update", "promote")
+    cause = "the devices that tested the revision were revoked, or their reports are unusable"
+    problem = f"{join_truncated(rollout.stranded)} cannot {verb} without health reports: {cause}"
+    return problem, f"edgectl rollout {action} {rollout.name}"
 
 
 def format_rollout_success(rollout: RolloutView, took: str = "") -> str:
     """Return the final line of a successful rollout; ``took`` is its duration."""
     subject, after = f"{rollout.name}: revision {rollout.version}", took and f" ({took})"
     if rollout.phase != "promotable":
-        up = sum(each.proved for each in rollout.units)
+        up = _healthy_count(rollout)
         healthy = f"{up}/{len(rollout.units)} replicas healthy{after}"
         if failed_replicas(rollout):
             retry = retry_command(rollout.name, rollout.version)
@@ -118,7 +143,7 @@ def stuck_replicas_problem(rollout: RolloutView) -> str:
     return f"{subject}: {problem}; to retry, {retry}"
 
 
-def is_paused_by_operator(rollout: RolloutView) -> bool:
+def is_paused_by_operator(rollout: RolloutRow) -> bool:
     command = rollout.control
     if command is None or rollout.phase != "paused":
         return False
@@ -144,6 +169,9 @@ def _failure_message(rollout: RolloutView) -> str:
 
 def _stalled_message(rollout: RolloutView) -> str:
     subject = f"cannot continue revision {rollout.version} of {rollout.name}"
+    if rollout.stranded and (rollout.phase == "done" or not failed_replicas(rollout)):
+        problem, command = diagnose_blocked_devices(rollout)
+        return f"{subject}: {problem}; as an operator, run `{command}`"
     abort = f"`edgectl rollout abort {rollout.name}`"
     advice = f"run `edgectl rollout resume {rollout.name}` or {abort}"
     if failed_on_all_devices(rollout):

@@ -213,3 +213,20 @@ def test_stopping_fails_at_once_if_an_offline_device_may_run_the_replica():
         watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"w"})
     assert caught.value.code == ExitCode.TIMED_OUT
     assert watch.wait_until_scaled_down(FakeHub(status), stopped, 60, {"other"}) == status
+
+
+@pytest.mark.parametrize("phase", ["done", "paused"])
+@pytest.mark.parametrize("other", [proved(2), unit(2, wanted=2)])
+def test_blocked_device_fails_the_rollout(phase, other):
+    code, text = watch_error(rollout_view(other, unit(3, wanted=2), phase=phase, stranded=("n3",)))
+    assert code == ExitCode.ROLLOUT_FAILED
+    assert "n3" in text
+    assert "edgectl rollout promote web" in text
+
+
+def test_finished_rollout_needs_a_healthy_replica_within_the_default_timeout(monkeypatch):
+    starting = rollout_view(unit(2, wanted=2), phase="done")
+    healthy = rollout_view(proved(2, proved=False), phase="done")
+    assert watched(starting, healthy) == healthy
+    monkeypatch.setattr(watch, "DEFAULT_WATCH_TIMEOUT", 0.0)
+    assert watch_error(starting)[0] == ExitCode.TIMED_OUT

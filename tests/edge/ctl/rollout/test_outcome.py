@@ -11,6 +11,7 @@ from edge.ctl.rollout.outcome import (
     RolloutStalled,
     RolloutSuperseded,
 )
+from tests.edge.ctl.fleet.test_overview import findings, summarise
 from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 
 
@@ -142,3 +143,11 @@ def test_success_counts_only_healthy_replicas():
         outcome.format_rollout_success(rollout, "3.1 s")
         == "web: revision 2 deployed, 1/2 replicas healthy (3.1 s)"
     )
+
+
+@pytest.mark.parametrize(("phase", "action"), [("done", "promote"), ("failed", "abort")])
+def test_status_and_doctor_report_blocked_devices(phase, action):
+    rollouts = (rollout_view(phase=phase, stranded=("n3",)),)
+    assert not summarise(rollouts=rollouts).ok
+    (finding,) = (each for each in findings(rollouts=rollouts) if each.subject == "rollouts")
+    assert (finding.level, finding.advice) == ("problem", f"edgectl rollout {action} web")
