@@ -152,7 +152,8 @@ def _change(
 
 def _document(fleet: Fleet, status: VoterStatus, change: VoterChangeRequest) -> Voters:
     ledger = fleet.ledger
-    names = {each.name: each.id for each in approval.list_enrolled_devices(ledger)}
+    names = voter_status.former_voter_ids(status, fleet.hub.nodes()) if status.gone else {}
+    names |= {each.name: each.id for each in approval.list_enrolled_devices(ledger)}
     members = voters.approved_site_devices(ledger, status.site)
     before = ledger.voters.get(status.site)
     selected = voters.resolve_voters(before, change, status.site, members, names)
@@ -168,10 +169,11 @@ def _format_voters(status: VoterStatus) -> str:
     count = len(status.voters)
     # Warn about an even number of voters; two voters already have their own warning.
     notes = voters.voter_quorum_messages(count, count)[1:] if count > 2 else ()  # noqa: PLR2004
+    notes = voter_status.replacement_advice(status) or notes
     return "\n".join((listed, voter_status.describe_quorum(status), *notes))
 
 
 def _state(name: str, status: VoterStatus) -> str:
     if name in status.gone:
-        return "not an approved device of the site: replace this voter"
+        return "cannot vote: revoked, or not an approved device of the site"
     return "received" if name in status.held_by else "pending"

@@ -25,7 +25,7 @@ class VoterStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The names of the quorum members. A device that has left the site is shown by its ID."""
     majority: int = 0
     may_be_lost: int = 0
-    """How many quorum members may be down without losing the majority."""
+    """How many quorum members may be down without losing the majority, besides ``gone``."""
     held_by: tuple[str, ...] = ()
     """The quorum members that have received the current version of the member list."""
     gone: tuple[str, ...] = ()
@@ -41,14 +41,15 @@ def site_voter_status(ledger: Ledger, site: str, rows: Iterable[NodeRow] = ()) -
     stream, version = f"voters/{site}", document.version
     held = {row.id for row in rows if row.held.get(stream, 0) >= version}
     need = voters.quorum_size(len(document.voters))
+    gone = tuple(sorted(each for each in document.voters if each not in names))
     return VoterStatus(
         site=site,
         version=version,
         voters=tuple(sorted(names.get(each, each) for each in document.voters)),
         majority=need,
-        may_be_lost=len(document.voters) - need,
+        may_be_lost=max(0, len(document.voters) - len(gone) - need),
         held_by=tuple(sorted(names.get(each, each) for each in document.voters if each in held)),
-        gone=tuple(sorted(each for each in document.voters if each not in names)),
+        gone=gone,
     )
 
 
@@ -106,6 +107,12 @@ def describe_quorum(status: VoterStatus) -> str:
     count, names = len(status.voters), ", ".join(status.voters)
     if not count:
         return f'site {status.site} has no voters, so failover = "strict" replicas cannot run there'
+    if status.gone:
+        able = count - len(status.gone)
+        effect = f"{status.may_be_lost or 'none'} may fail"
+        if able < status.majority:
+            effect = f"no strict replica runs at {status.site}"
+        return f"a lease needs {status.majority} of {count} voters, and {able} can vote: {effect}"
     if count == 1:
         return (
             f"{names} is the only voter: while it is down no strict replica runs at"
@@ -117,6 +124,23 @@ def describe_quorum(status: VoterStatus) -> str:
             f" runs at {status.site}; add a witness (a third, cordoned device) so one may fail"
         )
     return f"a lease needs {status.majority} of {names}: {status.may_be_lost} may fail"
+
+
+def replacement_advice(status: VoterStatus) -> tuple[str, ...]:
+    """Return how to replace each voter that can no longer vote."""
+    command, lines = f"edgectl site voters {status.site}", []
+    for voter in status.gone:
+        steps = [f"`{command} --remove {voter}`", f"`{command} --add NODE`"]
+        first, second = steps if status.voters[1:] else reversed(steps)  # the list is never empty
+        lines.append(f"to replace voter {voter}, run {first}, then {second}")
+    if status.gone and len(status.voters) - len(status.gone) < status.majority:
+        lines.append("without a majority, switch the old voters off and add --force")
+    return tuple(lines)
+
+
+def former_voter_ids(status: VoterStatus, rows: Iterable[NodeRow]) -> dict[str, str]:
+    """Return name → ID of the voters that can no longer vote, if the hub still lists them."""
+    return {row.name: row.id for row in rows if row.id in status.gone}
 
 
 def describe_voter_change(before: VoterStatus, after: VoterStatus) -> str:

@@ -61,8 +61,8 @@ def resolve_voters(
 ) -> tuple[str, ...]:
     """Return the device IDs of a site's lease quorum members after the requested change.
 
-    Raises `ConfigError` if the request is invalid. ``names`` maps name → ID for every device ever
-    known, so that a revoked device can still be removed.
+    Raises `ConfigError` if the request is invalid. ``names`` maps name → ID for the devices that
+    can be removed by name. Any voter can be removed by its ID.
     """
     current = before.voters if before else ()
     if request.named:
@@ -124,7 +124,8 @@ def _ids(
 
 def _without(current: Sequence[str], name: str, site: str, removed: str) -> tuple[str, ...]:
     if removed not in current:
-        raise ConfigError(f"cannot remove voter {name!r}: {site} has no such voter")
+        advice = f"`edgectl site voters {site}` lists a replaced voter by its ID"
+        raise ConfigError(f"cannot remove voter {name!r}: {site} has no such voter; {advice}")
     if len(current) == 1:
         raise ConfigError(f"cannot remove voter {name!r}: {site} would have no voter left")
     return tuple(each for each in current if each != removed)

@@ -115,3 +115,26 @@ def test_sites_with_strict_replicas_or_voters_need_voters():
     ]
     known = ledger(a.voters(N1), strict)
     assert voter_status.sites_needing_voters(known, rows) == ("home", "web")
+
+
+def without_n3(*named):
+    known = ledger(a.voters(*named), a.revocation(devices=(N3.id,)))
+    return voter_status.site_voter_status(known, "home")
+
+
+def test_revoked_voter_uses_up_a_tolerated_failure():
+    result = without_n3(N1, N2, N3)
+    assert (result.majority, result.may_be_lost) == (2, 0)
+    assert "none may fail" in voter_status.describe_quorum(result)
+    (advice,) = voter_status.replacement_advice(result)
+    assert advice.index(f"--remove {N3.id}") < advice.index("--add")
+    assert voter_status.former_voter_ids(result, [row(N1, 1), row(N3, 1)]) == {"n3": N3.id}
+
+
+def test_revoked_only_voter_is_removed_last_and_by_force():
+    result = without_n3(N3)
+    assert result.may_be_lost == 0
+    assert "no strict replica" in voter_status.describe_quorum(result)
+    steps, force = voter_status.replacement_advice(result)
+    assert steps.index("--add") < steps.index("--remove")
+    assert "--force" in force
