@@ -128,9 +128,11 @@ def _update(
     )
     if _is_notification_due(updated, {each.subject for each in active}, now):
         updated = structs.replace(updated, is_told=True, notified_at=now, unannounced=())
+    if active and not any(each.text for each in active):  # their rules cannot run yet
+        return structs.replace(updated, is_resolving=alert.is_resolving)
     # Subjects that have recovered stay in the alert until they resolve, but not in its summary.
     named = [each.subject for each in active] or subjects
-    if len(named) == 1 and not any(each.text for each in active):
+    if len(named) == 1 and not active:
         return updated
     text, advice = summarise_alert(alert.kind, named, active)
     return structs.replace(updated, text=text, advice=advice)

@@ -38,6 +38,15 @@ STARTUP_GRACE = 120.0
 
 This is twice the grace period in `hub.fleet.devices`.
 """
+DOCUMENT_KINDS = frozenset({"certificate-ending", "secret-unsealed"})
+"""Alerts that follow from stored documents, so they can resolve before devices reconnect."""
+REFRESHED_KINDS = DOCUMENT_KINDS | {
+    "disk-filling",
+    "clock-wrong",
+    "rollout-stuck",
+    "upgrade-failed",
+}
+"""Alerts whose summary is correct even if some devices have yet to reconnect."""
 
 
 class AlertEvaluator(Struct, kw_only=True):
@@ -92,12 +101,25 @@ class AlertEvaluator(Struct, kw_only=True):
         has_reports = state.subscribed_since <= now and not state.recovery.is_recovering
         usable = rules.STARTUP_RULES if has_reports else rules.HUB_RULES
         kinds = rules.STARTUP_KINDS if has_reports else rules.HUB_KINDS
+        refreshed: list[DetectedProblem] = []
+        if (
+            self.state.alerts.open
+            and state.is_trusted_by_fleet
+            and not state.recovery.is_recovering
+        ):
+            kinds |= DOCUMENT_KINDS
+            refreshed = [
+                structs.replace(problem, only_sustains=True)
+                for problem in rules.evaluate_alert_rules(snapshot)
+                if problem.kind in REFRESHED_KINDS
+            ]
         unchecked = (
             DetectedProblem(kind=alert.kind, subject=subject, only_sustains=True)
             for alert in self.state.alerts.open
             for subject in (() if alert.kind in kinds else alert.subjects)
         )
-        return (*unchecked, *rules.evaluate_alert_rules(snapshot, usable))
+        # Of several problems with the same kind and subject, the last one counts.
+        return (*unchecked, *refreshed, *rules.evaluate_alert_rules(snapshot, usable))
 
     def _notify(self) -> None:
         """Emit an event for each changed alert, and queue its notifications."""

@@ -155,3 +155,11 @@ def test_the_alert_for_a_missing_image_ends_as_soon_as_it_is_back() -> None:
     missing = [gone("1f2e3d4c5b6a", kind="image-missing")]
     state = run([(0, missing), (40, missing), (41, [])])
     assert (len(open_alerts(state)), len(state.alerts.ended)) == (0, 1)
+
+
+def test_restart_does_not_bring_recovered_subjects_back_into_the_summary() -> None:
+    unchecked = [gone(name, text="", only_sustains=True) for name in ("n1", "n2")]
+    for remaining in ([gone("n1")], []):
+        before = run([(0, [gone("n1"), gone("n2")]), (60, remaining)])
+        after = run([(70, unchecked)], AlertState(alerts=before.alerts))
+        assert open_alerts(after)[0].row == open_alerts(before)[0].row

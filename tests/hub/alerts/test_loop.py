@@ -23,6 +23,7 @@ from hub.store.database import Database
 from hub.store.records import WriteBatch
 from tests.support import builders, metric_samples, offline_hub
 from tests.support.builders import Device, signed
+from tests.support.deploy_keys import key_list
 from tests.support.offline_hub import Clock
 
 N1 = Device("n1")
@@ -184,3 +185,28 @@ async def test_dashboard_port_in_use_raises_an_alert(tmp_path: Path) -> None:
         writer.dashboard_problem = "cannot listen on port 443"
         await AlertEvaluator(writer=writer).evaluate()
         assert [each.kind for each in writer.alerts.alerts] == ["dashboard-down"]
+
+
+@pytest.mark.parametrize("has_broker", [True, False])
+async def test_summary_follows_the_documents_right_after_a_restart(tmp_path, has_broker) -> None:
+    clock = Clock()
+    offline_hub.init_hub(tmp_path)
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        await offline_hub.adopt_and_enrol(writer, N1)
+        await offline_hub.post(writer, signed(key_list(expires_at=clock.now + 3 * builders.DAY)))
+        await evaluate_for(AlertEvaluator(writer=writer), clock, 200)
+        (before,) = writer.alerts.alerts
+        await writer.flush()
+    clock.now += 4 * builders.DAY
+    async with offline_hub.open_writer(tmp_path, clock) as writer:
+        writer.state.subscribed_since = clock.now if has_broker else math.inf
+        evaluator = AlertEvaluator(writer=writer)
+        evaluator.load_stored_alerts()
+        await evaluate_for(evaluator, clock, EVALUATION_INTERVAL)
+        (after,) = writer.alerts.alerts
+        assert after.id == before.id
+        assert ("expired" in before.text, "expired" in after.text) == (False, True)
+        renewed = key_list(2, expires_at=clock.now + 90 * builders.DAY)
+        await offline_hub.post(writer, signed(renewed))
+        await evaluate_for(evaluator, clock, EVALUATION_INTERVAL)
+        assert [each.is_resolving for each in evaluator.published.open] == [True]
