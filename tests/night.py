@@ -75,7 +75,11 @@ PARTS = {
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),
     "pipelines": Part(8, "deploy keys and read-only operators", integration("pipelines")),
-    "succession": Part(5, "a lost operator's devices", integration("operator_succession")),
+    "succession": Part(
+        8,
+        "replaced operators, canaries and voters",
+        integration("operator_succession replaced_canaries_and_voters"),
+    ),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
     "workloads": Part(

@@ -86,6 +86,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """The sites whose devices should answer DNS queries from the LAN."""
     documents: tuple[str, ...] = ()
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
+    lapsed_operators: tuple[str, ...] = ()
+    """The removed or expired operators whose devices need a countersignature."""
     lapsed_revisions: Mapping[str, str] = field(default_factory=dict)
     """Deployment name → why new devices would reject its newest revision."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
@@ -194,6 +196,8 @@ def broker_test_to_finding(check: BrokerCheck) -> Finding:
 
 
 def _documents(fleet: DoctorInput) -> Iterator[Finding]:
+    for name in fleet.lapsed_operators:
+        yield problem_finding("documents", *health_rules.diagnose_lapsed_devices(name))
     advice = (
         "if a removed operator signed it, deploy or set it again; "
         "after a hub restore, wait for the hub to recover it from the devices"

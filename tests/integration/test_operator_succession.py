@@ -41,11 +41,11 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
         (lost,) = (row["name"] for row in lab.rows("operator", "list"))
         anna = add_operator(lab, "anna")
         lab.edgectl("operator", "remove", lost)
-        wait(lambda: needs_countersignature(anna), "doctor to name the remedy")
+        assert f"operator countersign {lost}" in anna.edgectl("doctor", code=1).stdout
 
         join = folder / "join.toml"
         join.write_text(anna.edgectl("token", "create", "--site", "a").stdout)
-        with manual_node.manual_device(anna, "n4", "new", join) as new:
+        with manual_node.manual_device(lab, "n4", "new", join) as new:
 
             def recognised():
                 stored = new.state / "documents"

@@ -15,7 +15,7 @@ from edge.api.upgrades import UpgradeProgress
 from edge.ctl import diagnostics
 from edge.ctl.diagnostics import DoctorInput
 from edge.ctl.failover import voter_status
-from edge.ctl.fleet import device_rows, leftovers
+from edge.ctl.fleet import countersigning, device_rows, leftovers
 from edge.ctl.fleet.fleet import OPERATOR_KEY_FILE, Fleet, open_fleet
 from edge.ctl.home import keys
 from edge.ctl.hub import http_client
@@ -119,12 +119,14 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         voters=tuple(
             voter_status.site_voter_status(fleet.ledger, site, rows.nodes)
             for site in voter_status.sites_needing_voters(fleet.ledger, rows.replicas)
+            if f"voters/{site}" not in fleet.store.used_versions  # unverifiable, not absent
         ),
         dns_sites=tuple(site for site, e in fleet.ledger.newest(SiteSettings).items() if e.dns),
         documents=tuple(fleet.problems),
         would_be_refused=leftovers.deployments_lacking_host_access(
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
+        lapsed_operators=countersigning.lapsed_operators(fleet),
         lapsed_revisions={
             name: problem
             for name, each in fleet.ledger.deployments.items()

@@ -60,6 +60,12 @@ def fetch_for_review(fleet: Fleet) -> Review:
     return Review(ledger=ledger, verdicts=verdicts)
 
 
+def lapsed_operators(fleet: Fleet) -> tuple[str, ...]:
+    """Return whose documents need a countersignature. The documents must have been fetched."""
+    ledger = fetch_for_review(fleet).ledger if fleet.store.used_versions else fleet.ledger
+    return tuple(sorted(succession.lapsed_documents(ledger, fleet.now())))
+
+
 def sign_again(fleet: Fleet, review: Review, confirmed: Sequence[DeviceDocument]) -> None:
     """Submit the documents with this operator's signature. It is safe to repeat after a failure."""
     for document in confirmed:
