@@ -1,4 +1,4 @@
-"""Fills an empty trust store from the hub, given the fingerprint of the fleet's root key."""
+"""Fetches the root-signed lists of trusted keys from a hub whose CA is not known yet."""
 
 import time
 
@@ -11,15 +11,23 @@ from edge.ctl.output.exits import add_unreachable_hub_hint
 from edge.errors import ConfigError, TrustError
 
 
+def download_key_lists(url: str, after: int) -> tuple[bytes, ...]:
+    """Return the lists of trusted keys after this version; the caller must verify them.
+
+    The connection is not authenticated, so nothing private is sent.
+    """
+    address = http_client.parse_address(url)
+    with http_client.HubConnection(address, tls.unverified_context()) as connection:
+        return HubClient(connection).get_trusted_key_updates(after)
+
+
 def fetch_trusted_keys(store: TrustStore, url: str, at_least: int = 0) -> None:
     """Download, verify and save the fleet's lists of trusted keys, which contain the hub's CA.
 
-    The connection is not authenticated, so nothing private is sent. ``at_least`` is a version that
-    is known to exist.
+    ``at_least`` is a version that is known to exist.
     """
-    address, unverified = http_client.parse_address(url), tls.unverified_context()
-    with add_unreachable_hub_hint(), http_client.HubConnection(address, unverified) as connection:
-        envelopes = HubClient(connection).get_trusted_key_updates(0)
+    with add_unreachable_hub_hint():
+        envelopes = download_key_lists(url, 0)
     for data in envelopes:
         verdict = store.verify_and_store_document(data, time.time())
         trust_store.require_verified_document(verdict, f"the key list from {url}")

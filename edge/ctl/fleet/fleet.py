@@ -5,7 +5,7 @@ Documents from the hub are verified as on a device. Rejected ones are skipped wi
 """
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from ssl import SSLContext
@@ -39,7 +39,7 @@ from edge.documents import (
     Trust,
     schemas,
 )
-from edge.errors import ConfigError, EdgeError, TrustError
+from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import SigningKey
 from edge.trust import Ledger, Refused, authority, grants
 
@@ -110,7 +110,7 @@ class Fleet(Struct, kw_only=True):
     def hub(self) -> HubClient:
         """Return the hub client; raise `ConfigError` if the fleet has no hub yet."""
         if self._hub is None:
-            self._connection = self._new_connection()
+            self._connection = self._new_connection(self._trust_replacement_hub)
             self._hub = HubClient(self._connection, self._credentials())
         return self._hub
 
@@ -271,6 +271,8 @@ class Fleet(Struct, kw_only=True):
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
         for data in newer:
+            if data in self.store.chain:  # stored while connecting to a replacement hub
+                continue
             before = self._signed_url
             verdict = self.store.verify_and_store_document(data, self.now())
             trust_store.require_verified_document(verdict, "the hub's trust document")
@@ -391,7 +393,23 @@ class Fleet(Struct, kw_only=True):
             self._public = keys.read(self.folder / OPERATOR_KEY_FILE).public
         return self._public
 
-    def _new_connection(self) -> http_client.HubConnection:
+    def _trust_replacement_hub(self) -> SSLContext | None:
+        """Return a TLS context for the hub's new CA, or None unless the root key signed one."""
+        before = self.trusted_keys
+        with suppress(RequestError, TrustError, Unreachable, WireError):  # the TLS error is raised
+            updates = bootstrap.download_key_lists(self.hub.address, before.version)
+            self.verify_and_store_trusted_keys(updates)
+        if self.trusted_keys.ca == before.ca:
+            return None
+        terminal.print_message("note: the fleet's root key has approved a new CA for the hub")
+        self._tls = tls.client_context(self.trusted_keys.ca.encode())
+        self._spare.clear()
+        self.hub.replace_credentials(self._credentials())
+        return self._tls
+
+    def _new_connection(
+        self, renew_context: Callable[[], SSLContext | None] = lambda: None
+    ) -> http_client.HubConnection:
         url = self.context.hub or self._signed_url
         if not url or not self.trusted_keys.ca:
             problem = f"cannot reach a hub: fleet {self.context.fleet!r} has no hub yet"
@@ -399,7 +417,7 @@ class Fleet(Struct, kw_only=True):
         if self._tls is None:
             self._tls = tls.client_context(self.trusted_keys.ca.encode())
         address = http_client.parse_address(url, port=DEFAULT_HUB_PORT)
-        return http_client.HubConnection(address, self._tls, self._check_certificate)
+        return http_client.HubConnection(address, self._tls, self._check_certificate, renew_context)
 
     def _check_certificate(self, certificate: object) -> None:
         assert isinstance(certificate, dict)  # noqa: S101 - what ssl returns

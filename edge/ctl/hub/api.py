@@ -93,6 +93,10 @@ class HubClient:
         """Return the hub's URL."""
         return str(self._connection.at)
 
+    def replace_credentials(self, credentials: HubCredentials) -> None:
+        """Use these credentials from the next login on, because the hub was replaced."""
+        self._optional_credentials = credentials
+
     def prefetch(self, *api_paths: str) -> None:
         """Connect in the background, and request API paths that will be needed soon.
 

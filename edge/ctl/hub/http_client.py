@@ -19,7 +19,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from edge.errors import ConfigError, Unreachable
+from edge.errors import ConfigError, TrustError, Unreachable
 from edge.web import addresses, client, proxies
 
 CONNECT_TIMEOUT = 5.0  # seconds
@@ -88,16 +88,20 @@ class HubConnection:
         at: ServerAddress,
         context: ssl.SSLContext | None,
         check_certificate: client.CertificateCheck | None = None,
+        renew_context: Callable[[], ssl.SSLContext | None] = lambda: None,
     ) -> None:
         """Store the settings without connecting.
 
         ``check_certificate`` is called with the server's certificate before any data is sent.
+        ``renew_context`` is called if that certificate is not trusted, and may return a context
+        for one more attempt.
         """
         self.at = at
         self.has_several_addresses = False
         """Whether the host name resolved to more than one address."""
         self._context = context
         self._check_certificate = check_certificate
+        self._renew_context = renew_context
         self._inner: http.client.HTTPConnection | None = None
         self._used_at = 0.0
         self._prefetch: PrefetchThread | None = None
@@ -139,11 +143,24 @@ class HubConnection:
     def open(self) -> None:
         """Connect and verify the server's certificate, unless already connected."""
         if self._inner is None or self._inner.sock is None:  # the server closed it
-            network_errors = client.translate_network_errors(f"cannot reach {self.at}")
-            with network_errors, client.translate_certificate_errors(self.at):
-                self._inner = self.connect()
-            self._inner.response_class = client.DeadlineHttpResponse
-            self._used_at = time.monotonic()
+            try:
+                self._open()
+            except TrustError as error:
+                self._renew_context_or_raise(error)
+                self._open()
+
+    def _open(self) -> None:
+        network_errors = client.translate_network_errors(f"cannot reach {self.at}")
+        with network_errors, client.translate_certificate_errors(self.at):
+            self._inner = self.connect()
+        self._inner.response_class = client.DeadlineHttpResponse
+        self._used_at = time.monotonic()
+
+    def _renew_context_or_raise(self, error: Exception) -> None:
+        is_untrusted = isinstance(error, TrustError) and error.reason == "certificate-chain"
+        if not is_untrusted or (context := self._renew_context()) is None:
+            raise error
+        self._context = context
 
     def get(self, path: str, headers: Headers | None = None, *, wait: float = 0.0) -> HttpReply:
         """Send a GET request; ``wait`` seconds are added to the timeout."""
@@ -191,7 +208,8 @@ class HubConnection:
         prefetch.join()
         self._prefetch = None
         if prefetch.error is not None:
-            raise prefetch.error
+            self._renew_context_or_raise(prefetch.error)
+            return
         background = prefetch.connection
         self.has_several_addresses = background.has_several_addresses
         if time.monotonic() - background._used_at > PREFETCH_MAX_AGE:  # noqa: SLF001 - ours
