@@ -229,7 +229,8 @@ def test_no_handover_of_a_secret_that_a_removed_operator_set(admin, bob, folder)
 def test_a_removed_operators_own_copy_causes_no_warning(admin, folder):
     done = as_pipeline(admin, "later", "apply", folder)
     assert done.returncode == 0
-    assert "secret" not in done.stderr  # the deletion that bob signed is still reported
+    assert "secret" not in done.stderr
+    assert "rejected" not in done.stderr
 
 
 def test_a_pipeline_sets_a_mirror_without_a_stored_context(admin):

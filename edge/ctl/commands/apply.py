@@ -23,7 +23,6 @@ from edge.ctl.options import (
     scope_options,
 )
 from edge.ctl.output import terminal
-from edge.ctl.output.exits import not_found
 from edge.errors import ConfigError
 
 
@@ -122,10 +121,7 @@ def pin(opts: GlobalOptions, folder: Path) -> None:
 def show(opts: GlobalOptions, name: str, into: Path | None) -> None:
     """Print the current manifest of deployment NAME."""
     with open_fleet(opts.context) as fleet:
-        fleet.refresh_keys_and_documents("deployment/")
-        deployment = fleet.ledger.deployments.get(name)
-    if deployment is None:
-        raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
+        deployment = fleet.require_deployment(name)
     for workload in deployment.workloads:
         if override := overrides.describe_override(workload):
             terminal.print_message(f"note: {workload.name} {override}; the manifest omits that")

@@ -147,7 +147,7 @@ def delete(opts: GlobalOptions, name: str, *, timeout: float, yes: bool) -> None
     with open_fleet(opts.context) as fleet:
         fleet.refresh_keys_and_documents("deployment/")
         deployments = fleet.ledger.deployments
-        before = deployments.get(name)
+        before = fleet.unverified_deployment(name) or deployments.get(name)
         if before is None:
             raise not_found(f"there is no deployment {name!r}; see `edgectl get deployments`")
         effects = drain_status.describe_deletion(before, fleet.hub.replicas(name))

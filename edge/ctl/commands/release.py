@@ -95,7 +95,8 @@ def _fetch_deployment(fleet: Fleet, name: str) -> CurrentRevision:
     try:
         newest = fleet.require_deployment(name)
     except CommandExit as error:
-        if name in fleet.ledger.deployments or not any(e.is_newest and not e.deleted for e in rows):
+        is_listed = any(each.is_newest and not each.deleted for each in rows)
+        if error.code != ExitCode.NOT_FOUND or not is_listed:
             raise
         problem = f"cannot release {name}: its newest revision is no longer valid"
         advice = release_rules.RENEWAL_ADVICE

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from edge.api.blobs import ImageRow
 from edge.api.deployments import DeploymentRow
@@ -197,11 +198,15 @@ def _print_stopped(fleet: Fleet, name: str) -> None:
 
 
 def _deployment_rows(fleet: Fleet, rows: Iterable[DeploymentRow]) -> Sequence[dict[str, Any]]:
-    """Return the verified deployments, with the hub's health counts."""
+    """Return the deployments with the hub's health counts; unverified ones without content."""
     fleet.refresh_keys_and_documents("deployment/")
     counts = {row.name: row for row in rows}
-    verified = sorted(fleet.ledger.deployments.values(), key=lambda each: each.name)
-    return [_deployment_row(each, counts.get(each.name)) for each in verified]
+    listed = {n: _deployment_row(e, counts.get(n)) for n, e in fleet.ledger.deployments.items()}
+    for name, row in counts.items():
+        if unverified := fleet.unverified_deployment(name):
+            empty = replace(unverified, workloads=())
+            listed[name] = {**_deployment_row(empty, row), "verified": False}
+    return [listed[name] for name in sorted(listed)]
 
 
 def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, Any]:
@@ -215,6 +220,7 @@ def _deployment_row(signed: Deployment, row: DeploymentRow | None) -> dict[str, 
         "replicas": row.expected + row.unplaced if row else 0,
         "images": sorted({f"{image.reference}:{image.tag}".rstrip(":") for image in images}),
         "stopped": [each.name for each in signed.workloads if overrides.is_stopped(each)],
+        "verified": True,
     }
 
 
@@ -225,10 +231,12 @@ def _format_deployments(rows: Iterable[dict[str, Any]], *, is_wide: bool) -> str
             row["name"],
             str(row["version"]),
             "stopped"
-            if row["stopped"] == row["workloads"]
+            if row["verified"] and row["stopped"] == row["workloads"]
             else f"{row['healthy']}/{row['replicas']}",
             tables.format_time(row["issued_at"]),
-            ", ".join(f"{e} (stopped)" if e in row["stopped"] else e for e in row["workloads"]),
+            ", ".join(f"{e} (stopped)" if e in row["stopped"] else e for e in row["workloads"])
+            if row["verified"]
+            else "(cannot be verified)",
             *([", ".join(row["images"])] if is_wide else ()),
         )
         for row in rows

@@ -13,11 +13,12 @@ from typing import Self
 
 from msgspec import Struct, field, structs
 
-from edge import audit, documents, envelope, tls, trust
+from edge import audit, documents, tls, trust
 from edge.api.hub import Result
-from edge.ctl.fleet import approval, bootstrap, log_tails, missed_handovers
+from edge.ctl.fleet import approval, bootstrap, log_tails, missed_handovers, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.prefetch import PrefetchedRequests
+from edge.ctl.fleet.rejections import Rejection
 from edge.ctl.home import agent, contexts, credentials, keys, trust_store
 from edge.ctl.home.contexts import Context
 from edge.ctl.home.credentials import Credential
@@ -41,18 +42,13 @@ from edge.documents import (
 )
 from edge.errors import ConfigError, EdgeError, RequestError, TrustError, Unreachable, WireError
 from edge.sealing import SigningKey
-from edge.trust import Ledger, Refused, authority, grants
+from edge.trust import Ledger, Refused, grants
 
 ROOT_KEY_FILE = "root.key"
 OPERATOR_KEY_FILE = "operator.key"
 DEFAULT_HUB_PORT = 8443  # the hub's own default
 # In dependency order: a document comes after those that it relies on.
 DEVICE_DOCUMENT_PREFIXES = ("voucher/", "revocation", "member/", "node/")
-EXPECTED_DOCUMENT_REJECTIONS = frozenset({("member", "revoked"), ("node", "unknown-device")})
-"""The (document kind, reason) pairs of verification failures that cause no warning.
-
-They are expected, because the hub keeps serving the documents of revoked devices.
-"""
 MAX_WARNINGS_SHOWN = 5
 UNLOCK_HINT = ", or run `edgectl key unlock` at a terminal first"
 
@@ -66,6 +62,8 @@ class Fleet(Struct, kw_only=True):
     store: TrustStore
     problems: list[str] = field(default_factory=list)
     """Warnings about documents from the hub that were rejected or are missing."""
+    rejected: dict[str, Rejection] = field(default_factory=dict)
+    """Document name → why the hub's newest version failed verification."""
     boxes: dict[str, Secret] = field(default_factory=dict)
     """Secret name → the copy of the secret that is encrypted for this machine's operator."""
     credential: Credential | None = None
@@ -266,7 +264,7 @@ class Fleet(Struct, kw_only=True):
         for data in self.hub.get_restricted_keys():
             verdict = self.store.verify_and_store_document(data, self.now())
             if isinstance(verdict, Refused):
-                self._record_rejection(data, verdict)
+                self._add_warnings([self._record_rejection(data, verdict)])
 
     def verify_and_store_trusted_keys(self, newer: tuple[bytes, ...]) -> None:
         """Verify and store new versions of the trusted-key list; raise `TrustError` if forged."""
@@ -294,8 +292,8 @@ class Fleet(Struct, kw_only=True):
     def fetch(self, *prefixes: str) -> None:
         """Fetch and verify the newest signed documents with these name prefixes, in order."""
         for prefix in prefixes:
-            for data in self.hub.list_signed_documents(prefix):
-                self._verify(data)
+            results = [self._verify(data) for data in self.hub.list_signed_documents(prefix)]
+            self._add_warnings(filter(None, results))  # a later document can make one obsolete
             for stream in self.store.documents_missing_from_hub(prefix):
                 problem = f"the hub no longer has {stream}, which this machine saw earlier"
                 cause = "the hub was restored from a backup, or is hiding the document"
@@ -309,10 +307,24 @@ class Fleet(Struct, kw_only=True):
 
     def require_deployment(self, name: str) -> Deployment:
         """Fetch and return a deployment's newest verified revision; raise if there is none."""
-        self.refresh_keys_and_documents(f"deployment/{name}")
+        self.sync_trust()
+        self.fetch(f"deployment/{name}")
+        if revision := self.unverified_deployment(name):
+            problem = f"deployment {name!r} exists, but revision {revision.version} cannot be"
+            why = rejections.explain_rejection(self.rejected[revision.stream])
+            raise CommandExit(ExitCode.NOT_ALLOWED, f"{problem} verified: {why}")
+        self.print_warnings()
         if name not in self.ledger.deployments:
             raise not_found(f"cannot find deployment {name!r}; see `edgectl get deployments`")
         return self.ledger.deployments[name]
+
+    def unverified_deployment(self, name: str) -> Deployment | None:
+        """Return a fetched deployment's newest revision if it is authentic, but was rejected.
+
+        A thief may have signed it: show it or compare it, but never sign its content.
+        """
+        document = rejections.unverified_document(f"deployment/{name}", self.rejected, self.ledger)
+        return document if isinstance(document, Deployment) else None
 
     def sign(self, document: Document) -> bytes:
         """Sign a document with the operator's key and return the signed envelope."""
@@ -353,36 +365,31 @@ class Fleet(Struct, kw_only=True):
         trust_store.require_verified_document(verdict, "the document that was just signed")
         self.store.save()
 
-    def _verify(self, data: bytes) -> None:
+    def _verify(self, data: bytes) -> Rejection | None:
         verify = missed_handovers.verify_after_catching_up
         verdict = verify(self.store, self.hub, data, self.now())
         if isinstance(verdict, Refused) and verdict.kind == "deployment":
             self.sync_restricted_keys()  # only a release needs them, so most deploys save a request
             verdict = verify(self.store, self.hub, data, self.now())
         if isinstance(verdict, Refused):
-            self._record_rejection(data, verdict)
-            return
+            return self._record_rejection(data, verdict)
         box = verdict.document
         if isinstance(box, Secret) and box.recipient == f"operator:{self.operator_public_key}":
             self.boxes[box.name] = box
+        return None
 
-    def _record_rejection(self, data: bytes, verdict: Refused) -> None:
+    def _record_rejection(self, data: bytes, verdict: Refused) -> Rejection:
         self.store.record_rejected_document(data)
-        if not (_is_expected_rejection(verdict) or self._is_obsolete_secret(data, verdict)):
-            message = f"rejected {verdict.kind or 'a document'} from the hub: {verdict.problem}"
-            self.problems += [] if message in self.problems else [message]
+        rejection = rejections.examine_rejection(data, verdict, self.ledger)
+        if rejection.document is not None:
+            self.rejected[rejection.document.stream] = rejection
+        return rejection
 
-    def _is_obsolete_secret(self, data: bytes, verdict: Refused) -> bool:
-        """Return whether a secret was both signed by and encrypted for a removed operator.
-
-        The hub keeps that copy even after the secret is set again, so a warning would never end.
-        """
-        if (verdict.kind, verdict.problem) != ("secret", authority.OPERATOR_REMOVED):
-            return False
-        signed = envelope.decode(data)
-        box = documents.parse(signed.payload_type, signed.body)
-        removed = self.ledger.operators.keys() - {each.key for each in self.trusted_keys.operators}
-        return isinstance(box, Secret) and box.recipient.removeprefix("operator:") in removed
+    def _add_warnings(self, rejected: Iterable[Rejection]) -> None:
+        for rejection in rejected:
+            warning = rejections.format_warning(rejection, self.rejected, self.ledger, self.now())
+            if warning and warning not in self.problems:
+                self.problems.append(warning)
 
     @property
     def operator_public_key(self) -> str:
@@ -490,13 +497,3 @@ def _precheck(data: bytes, ledger: Ledger, now: float, document: Document) -> No
     if isinstance(verdict, Refused):
         subject = document.stream or documents.kind_of(type(document))
         raise TrustError(verdict.reason, f"cannot sign {subject}: {verdict.problem}")
-
-
-def _is_expected_rejection(verdict: Refused) -> bool:
-    """Return whether a rejection needs no warning.
-
-    The hub keeps the join tokens of a removed operator, although they admit no more devices.
-    """
-    is_void_token = (verdict.kind, verdict.problem) == ("voucher", authority.OPERATOR_REMOVED)
-    expected = EXPECTED_DOCUMENT_REJECTIONS | missed_handovers.FORMER_SCOPE_REJECTIONS
-    return is_void_token or (verdict.kind, verdict.reason) in expected

@@ -13,9 +13,6 @@ from edge.documents import Control, Deployment, Secret, Tombstone
 from edge.errors import RequestError
 from edge.trust import Refused, Verdict
 
-FORMER_SCOPE_REJECTIONS = frozenset({("secret", "out-of-scope"), ("control", "out-of-scope")})
-"""The hub keeps serving the secrets and rollout commands that a former scope signed."""
-
 
 def verify_after_catching_up(store: TrustStore, hub: HubClient, data: bytes, now: float) -> Verdict:
     """Verify and store a document; if it is out of scope, first verify any missed revisions."""

@@ -1,0 +1,170 @@
+"""Decides which of the hub's rejected documents need a warning, and names the remedy.
+
+A machine cannot verify a document whose signer was removed or expired before it first saw it.
+The hub keeps serving such documents, including those that no longer have any effect.
+"""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
+
+from edge import documents, envelope, trust
+from edge.documents import (
+    Control,
+    Deployment,
+    Document,
+    Integration,
+    Maintenance,
+    Member,
+    Node,
+    Secret,
+    Tombstone,
+    Voucher,
+)
+from edge.errors import WireError
+from edge.trust import Accepted, Ledger, Refused
+
+EXPECTED_REJECTIONS = frozenset(
+    {
+        # The hub keeps serving the documents of revoked devices,
+        ("member", "revoked"),
+        ("node", "unknown-device"),
+        # and what a deployment's former scope signed.
+        ("secret", "out-of-scope"),
+        ("control", "out-of-scope"),
+    }
+)
+"""The (document kind, reason) pairs that cause no warning."""
+LAPSED_KEY_REASONS = frozenset({"not-authorised", "expired"})
+REMEDY_BY_KIND = {
+    **dict.fromkeys(
+        ("voucher", "node", "voters", "site"), "run `edgectl operator countersign {operator}`"
+    ),
+    "deployment": "an operator must deploy it again with `edgectl deploy FILE`",
+    "secret": "run `edgectl secret set {name} --from-file FILE`",
+    "control": "repeat the `edgectl rollout` command, or deploy a new revision",
+    "maintenance": "run `edgectl maintenance` again",
+    "integration": "enable or disable it with `edgectl integrations`",
+    "upgrade": "replace it with `edgectl upgrade`",
+    "revocation": "the next `edgectl token revoke` or `edgectl node revoke` signs it again",
+}
+
+
+class Rejection(Struct, frozen=True, kw_only=True):
+    """A document from the hub that failed verification."""
+
+    verdict: Refused
+    document: Document | None = None
+    """The untrusted content; None if it is unreadable."""
+    is_authentic: bool = False
+    """Whether a key that the fleet once trusted signed it, and no newer version was accepted.
+
+    That key may have been stolen.
+    """
+    operator: str = ""
+    """The name of the operator who signed it, if one did."""
+
+    @property
+    def is_lapsed(self) -> bool:
+        """Return whether it was rejected because a key was removed or has expired."""
+        return self.is_authentic and self.verdict.reason in LAPSED_KEY_REASONS
+
+
+Rejections = Mapping[str, Rejection]
+"""Document name, such as ``deployment/web`` → the rejection of the hub's newest version."""
+
+
+def examine_rejection(data: bytes, verdict: Refused, ledger: Ledger) -> Rejection:
+    """Return what is known about a rejected document."""
+    try:
+        payload_type, body, signers = envelope.opened(data)
+        document = documents.parse(payload_type, body)
+    except WireError:
+        return Rejection(verdict=verdict)
+    names = (ledger.operators[key].name for key in signers if key in ledger.operators)
+    return Rejection(
+        verdict=verdict,
+        document=document,
+        is_authentic=isinstance(trust.judge(data, ledger, None), Accepted),
+        operator=min(names, default=""),
+    )
+
+
+def unverified_document(stream: str, rejected: Rejections, ledger: Ledger) -> Document | None:
+    """Return an authentic but rejected document, unless a verified one has replaced it."""
+    rejection, head = rejected.get(stream), ledger.head(stream)
+    if rejection is None or rejection.document is None or not rejection.is_authentic:
+        return None
+    return None if head and head.counter >= rejection.document.counter else rejection.document
+
+
+def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, now: float) -> str:
+    """Return the warning for a rejected document, or "" if it needs none."""
+    verdict, document = rejection.verdict, rejection.document
+    if (verdict.kind, verdict.reason) in EXPECTED_REJECTIONS:
+        return ""
+    if rejection.is_lapsed and _is_obsolete(document, rejected, ledger, now):
+        return ""
+    if isinstance(document, Member) and verdict.reason == "unknown-voucher":
+        if document.voucher in ledger.closed:
+            return ""
+        token = rejected.get(f"voucher/{document.voucher}")
+        rejection = token if token and token.is_lapsed else rejection
+    return f"rejected {_title(rejection.document)} from the hub: {explain_rejection(rejection)}"
+
+
+def explain_rejection(rejection: Rejection) -> str:
+    """Return why a document was rejected and, if its key has lapsed, the remedy."""
+    verdict = rejection.verdict
+    if not rejection.is_lapsed or verdict.kind not in REMEDY_BY_KIND:
+        return verdict.problem
+    cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
+    cause += ")" * (cause.count("(") - cause.count(")"))
+    name = getattr(rejection.document, "name", "")
+    return f"{cause}; {REMEDY_BY_KIND[verdict.kind].format(name=name, operator=rejection.operator)}"
+
+
+def _title(document: Document | None) -> str:
+    match document:
+        case None:
+            return "a document"
+        case Deployment():
+            return f"deployment {document.name} (revision {document.version})"
+        case Voucher():
+            return f"join token {document.id}"
+        case Secret() | Node() | Member() | Tombstone():
+            return f"{documents.kind_of(type(document))} {document.name}"
+        case _:
+            return document.stream.replace("/", " ", 1) or documents.kind_of(type(document))
+
+
+def _is_obsolete(  # noqa: PLR0911 - one for each kind
+    document: Document | None, rejected: Rejections, ledger: Ledger, now: float
+) -> bool:
+    match document:
+        case Tombstone() | Voucher():  # a token is reported for the devices that joined with it
+            return True
+        case Secret():
+            return _is_obsolete_secret(document, ledger, now)
+        case Control():
+            newest = unverified_document(f"deployment/{document.name}", rejected, ledger)
+            newest = newest or ledger.deployments.get(document.name)
+            return not isinstance(newest, Deployment) or newest.version != document.target
+        case Node():  # a rejected enrolment has its own warning
+            return document.device not in ledger.members or ledger.is_revoked(document.device)
+        case Maintenance():
+            return document.until <= now
+        case Integration():
+            return not document.is_on
+        case _:
+            return False
+
+
+def _is_obsolete_secret(copy: Secret, ledger: Ledger, now: float) -> bool:
+    """Return whether a secret was set again, or this copy's recipient has left the fleet."""
+    if any(version > copy.version for version in ledger.secrets.get(copy.name, {}).values()):
+        return True
+    if not copy.recipient.startswith("operator:"):
+        return ledger.is_revoked(copy.recipient)
+    operators = ledger.trust.operators if ledger.trust else ()
+    return copy.recipient not in {f"operator:{e.key}" for e in operators if e.expires_at > now}
