@@ -30,6 +30,7 @@ from edge.ctl.deploy import (
     planner,
     seed_plan,
     swarm_fitting,
+    unverified,
     wave_resolution,
 )
 from edge.ctl.deploy.images import ManifestImages
@@ -279,10 +280,7 @@ def prepare_from_request(
     opened: Fleet, request: DeployRequest, rows: FleetStatus, *, is_dry: bool, is_yes: bool
 ) -> PreparedDeploy:
     """Prepare an unsigned deploy and its preview, including secrets from a Compose file."""
-    if request.origins:
-        from edge.ctl.deploy import released_images  # most manifests have no deploy keys
-
-        request = released_images.with_released_images(opened, request)
+    request, undecided = _keep_releases_and_scope(opened, request, is_dry=is_dry)
     request, fitted = _fit_compose_to_fleet(opened, request, rows)
     request = _without_unsupported_archives(opened, request, rows)
     if downgrade.is_forced(os.environ):
@@ -301,13 +299,37 @@ def prepare_from_request(
     unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
     moved = handover.describe(opened, draft.deployment, rows.replicas)
     warnings = (*moved, *fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
-    plan = replace(_with_undeliverable(draft, rows.nodes), warnings=warnings)
+    if rejected := opened.unverified_deployment(request.name):
+        warnings = (*unverified.replacement_warnings(rejected, draft.deployment), *warnings)
+    plan = replace(_with_undeliverable(draft, rows.nodes), warnings=(*undecided, *warnings))
     if request.is_compose:
         plan = without_compose_defaults(plan, draft.before, draft.deployment)
     plan = seed_plan.add_seed_notes(
         plan, draft.impact_input, request.local_folders, changed_secrets
     )
     return replace(draft, plan=plan, changed_secrets=changed_secrets)
+
+
+def _keep_releases_and_scope(
+    opened: Fleet, request: DeployRequest, *, is_dry: bool
+) -> tuple[DeployRequest, list[str]]:
+    """Keep released images; raise if that or the scope would come from an unverified revision.
+
+    A dry run returns the problems instead, so that the user can review the differences.
+    """
+    rejected, problems = opened.unverified_deployment(request.name), []
+    if request.origins or (rejected and rejected.origins):
+        from edge.ctl.deploy import released_images  # most manifests have no deploy keys
+
+        request, problem = released_images.with_released_images(opened, request)
+        problems.append(problem)
+    if rejected and opened.requested_scope is None and not opened.local_operator.scope.name:
+        scope = opened.deployment_permission_scope(request.name)
+        problems.append(unverified.scope_problem(rejected, scope))
+    problems = [each for each in problems if each]
+    if problems and not is_dry:
+        raise TrustError("not-authorised", f"cannot deploy {request.name}: {problems[0]}")
+    return request, problems
 
 
 def _with_undeliverable(draft: PreparedDeploy, nodes: Sequence[NodeRow]) -> DeployPlan:

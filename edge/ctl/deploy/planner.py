@@ -20,6 +20,7 @@ from edge.ctl.deploy import (
     port_conflicts,
     replication_plan,
     retries,
+    unverified,
     wave_resolution,
 )
 from edge.ctl.deploy.impact import ImpactInput
@@ -28,13 +29,13 @@ from edge.ctl.deploy.port_conflicts import BlueGreenConflict, SitePortConflict
 from edge.ctl.deploy.wave_resolution import RolloutDevice
 from edge.ctl.failover import initial_voters
 from edge.ctl.failover.prediction import FailoverInput
-from edge.ctl.fleet import device_rows
+from edge.ctl.fleet import device_rows, rejections
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.rollout import old_revisions
 from edge.ctl.secrets import approval_prompt, distribution, eligibility, handover, registry_logins
 from edge.ctl.secrets.distribution import SecretChanges, SecretDistributor
 from edge.ctl.secrets.eligibility import ApprovalPrompt, FleetStatus
-from edge.documents import Deployment, ImageOrigin, Scope, Voters
+from edge.documents import Control, Deployment, ImageOrigin, Scope, Voters
 from edge.envelope import PAYLOAD_MAX
 from edge.errors import ConfigError, EdgeError, TrustError
 from edge.manifest.drafts import LocalFolder
@@ -106,6 +107,7 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
 
     deployment: Deployment
     before: Deployment | None
+    """The revision that is replaced. It may be unverified, so use it only for comparisons."""
     plan: DeployPlan
     secret_changes: SecretChanges
     impact_input: ImpactInput
@@ -134,7 +136,7 @@ def fetch_deploy_state(opened: Fleet, wanted: Mapping[str, Iterable[Workload]]) 
             opened.fetch("voters/")
     opened.fetch("deployment/")
     for name in wanted:
-        newest = opened.ledger.deployments.get(name)
+        newest = _newest_revision(opened, name)
         if newest is not None and wave_resolution.awaits_promotion(newest, None):
             opened.fetch(f"control/{name}")
     opened.print_warnings()
@@ -157,6 +159,24 @@ def prepare_deploy(
     ask = approval_prompt.make_approval_prompt(rows.nodes, is_yes=is_yes)
     sealed = _seal_secrets(opened, request, deployment, (rows, ask), is_dry=is_dry)
     return _plan(opened, request, deployment, rows, sealed)
+
+
+def _newest_revision(opened: Fleet, name: str) -> Deployment | None:
+    """Return the revision that a deploy replaces, which may be unverified."""
+    return opened.unverified_deployment(name) or opened.ledger.deployments.get(name)
+
+
+def _newest_rollout_command(opened: Fleet, name: str) -> Control | None:
+    """Return the command that devices follow, even if its signer's key has lapsed since."""
+    command = rejections.unverified_document(f"control/{name}", opened.rejected, opened.ledger)
+    return command if isinstance(command, Control) else opened.ledger.controls.get(name)
+
+
+def fetch_unverified_revision(opened: Fleet, name: str, number: int) -> Deployment | None:
+    """Return an old revision for comparisons only, or None if the hub has no authentic one."""
+    rows = [row for row in opened.hub.revisions(name) if row.version == number]
+    signed = old_revisions.fetch_signed_revisions(opened, name, rows)
+    return next((each for each, _ in signed if isinstance(each, Deployment)), None)
 
 
 def _next_revision(opened: Fleet, request: DeployRequest) -> Deployment:
@@ -227,13 +247,13 @@ def _plan(
     sealed: SecretChanges,
 ) -> PreparedDeploy:
     """Build the deploy preview by running the hub's scheduler, as if all secrets were delivered."""
-    ledger = opened.ledger
-    before = ledger.deployments.get(deployment.name)
-    others = [each for each in ledger.deployments.values() if each is not before]
+    ledger, before = opened.ledger, _newest_revision(opened, deployment.name)
+    others = [each for each in ledger.deployments.values() if each.name != deployment.name]
     known = device_rows.scheduler_views(rows.nodes, ledger)
     labelled = device_rows.with_extra_labels(known, rows.labels)
     views = distribution.devices_after_changes(labelled, sealed)
-    current = device_rows.current_replica_assignments(rows.replicas, ledger.deployments.values())
+    deployed = [*others, before] if before else others
+    current = device_rows.current_replica_assignments(rows.replicas, deployed)
     placed = placement.assign([_with_current_counts(deployment, rows)], views, current)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
@@ -296,8 +316,8 @@ def _revision_to_deploy(
     fleet: Sequence[RolloutDevice],
 ) -> tuple[Deployment, bool]:
     """Return the revision to deploy, and whether it is the current one and has failed."""
-    before = opened.ledger.deployments.get(deployment.name)
-    control = opened.ledger.controls.get(deployment.name)
+    before = _newest_revision(opened, deployment.name)
+    control = _newest_rollout_command(opened, deployment.name)
     rollout = opened.hub.get_rollout_status(before.name)[0] if before and before.fallback else None
     fallback = wave_resolution.rollback_target(before, rows.replicas, control, rollout)
     deployment = request.apply_rollout(deployment, fleet, fallback)
@@ -305,7 +325,10 @@ def _revision_to_deploy(
         first = opened.hub.get_rollout_status(before.name)[0]
         if first and first.units and all(each.bad for each in first.units):
             deployment = replace(deployment, fallback=0)  # nothing works to roll back to
-    if before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
+    if before and opened.unverified_deployment(before.name):
+        if unverified.is_already_running(before, deployment, rows.replicas):
+            deployment = replace(deployment, fallback=0)
+    elif before and not request.is_forced and not _needs_new_revision(opened, before, deployment):
         failure = retries.failure_extent(before, rollout, rows.replicas)
         if request.can_retry and not failure and retries.is_backing_off(before, rows.replicas):
             failure = "partial"
@@ -393,11 +416,16 @@ def _check_conflicts(
         return
     if not strategies.get_strategy(deployment.rollout.strategy).has_two_sets:
         return
-    old = before
+    old: Deployment | None = before
     if deployment.fallback != before.version:
-        revisions = opened.hub.revisions(deployment.name)
-        old = old_revisions.fetch_revision(opened, before, deployment.fallback, revisions)
-    conflict = port_conflicts.find_blue_green_conflict(old, deployment)
+        try:
+            revisions = opened.hub.revisions(deployment.name)
+            old = old_revisions.fetch_revision(opened, before, deployment.fallback, revisions)
+        except TrustError:
+            old = fetch_unverified_revision(opened, deployment.name, deployment.fallback)
+            if old is None:
+                raise
+    conflict = port_conflicts.find_blue_green_conflict(old, deployment) if old else None
     if conflict is not None:
         raise request.port_conflict_error(conflict)
 

@@ -122,6 +122,10 @@ def describe(
 
 
 def _former_scope(opened: Fleet, deployment: Deployment) -> str:
+    rejected = opened.unverified_deployment(deployment.name)
+    is_chosen = opened.requested_scope is not None and not opened.local_operator.scope.name
+    if rejected and is_chosen and rejected.scope != deployment.scope:
+        return rejected.scope
     return opened.deployment_permission_scope(deployment.name)
 
 

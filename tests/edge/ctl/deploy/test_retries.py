@@ -54,6 +54,7 @@ def test_same_content_is_signed_again_only_to_retry(rollout, state, can_retry, e
     )
     fleet.local_operator = SimpleNamespace(scope=Scope())
     fleet.requested_scope = None
+    fleet.rejected, fleet.unverified_deployment = {}, lambda _: None
     request = DeployRequest(
         name="web", workloads=WEB.workloads, apply_rollout=lambda e, *_: e, can_retry=can_retry
     )
@@ -70,6 +71,8 @@ def choose(before, after, rollout):
         ledger=a.ledger_of([a.signed(a.trusted()), a.signed(before)]),
         local_operator=SimpleNamespace(scope=Scope()),
         requested_scope=None,
+        rejected={},
+        unverified_deployment=lambda _: None,
     )
     request = DeployRequest(
         name="web", workloads=after.workloads, apply_rollout=lambda e, *_: e, can_retry=True
