@@ -78,7 +78,7 @@ PARTS = {
     "succession": Part(
         8,
         "replaced operators, canaries and voters",
-        integration("operator_succession replaced_canaries_and_voters"),
+        integration("operator_succession unverified_revisions replaced_canaries_and_voters"),
     ),
     "secrets": Part(5, "secret rotation under faults", integration("secret_rotation")),
     "handover": Part(5, "a deployment moves between operator scopes", integration("handover")),
@@ -151,7 +151,9 @@ PARTS = {
     "hub": Part(
         15,
         "one hub: crashes, restores, moves and external brokers",
-        integration("moved_hub hub hub_address hub_restores replaced_device external_brokers"),
+        integration(
+            "moved_hub replaced_hub hub hub_address hub_restores replaced_device external_brokers"
+        ),
     ),
     "runtime": Part(
         10,
