@@ -88,6 +88,8 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     """Warnings about signed documents from the hub that are invalid, outdated or missing."""
     lapsed_operators: tuple[str, ...] = ()
     """The removed or expired operators whose devices need a countersignature."""
+    lapsed_rollbacks: Mapping[str, str] = field(default_factory=dict)
+    """Deployment name → why new devices would reject the revision that it rolled back to."""
     lapsed_revisions: Mapping[str, str] = field(default_factory=dict)
     """Deployment name → why new devices would reject its newest revision."""
     would_be_refused: Mapping[str, str] = field(default_factory=dict)
@@ -204,6 +206,8 @@ def _documents(fleet: DoctorInput) -> Iterator[Finding]:
     )
     for text in fleet.documents[:MAX_LISTED]:
         yield warning_finding("documents", text, advice)
+    if (more := len(fleet.documents) - MAX_LISTED) > 0:
+        yield warning_finding("documents", f"and {more} more", "fix these, then run doctor again")
 
 
 ADVICE_BY_DEVICE_STATE = {
@@ -485,6 +489,10 @@ def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
+    for name, why in sorted(fleet.lapsed_rollbacks.items()):
+        text = f"{name} rolled back to a revision that new devices reject: {why}"
+        risk = "a failover to one of them would start the failed revision"
+        yield problem_finding("deployments", f"{text}; {risk}", "deploy a working revision")
     if lapsed := fleet.lapsed_revisions:
         names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]
         advice = "deploy again, or renew an expired key: edgectl operator renew, deploy-key renew"

@@ -49,6 +49,15 @@ def _documents_in_use(ledger: Ledger) -> tuple[DeviceDocument, ...]:
     )
 
 
+def lapsed_rollback_target(data: bytes, ledger: Ledger, now: float) -> str:
+    """Return why a new device would reject an older revision because of its signers, or ""."""
+    new_device = replace(ledger, heads={}, releases={}, deployments={})
+    verdict = judge(data, new_device, now, is_held=True)
+    if isinstance(verdict, Refused) and verdict.reason in {"not-authorised", "expired"}:
+        return verdict.problem.partition(";")[0]
+    return ""
+
+
 def countersign(data: bytes, signer: Signer) -> bytes:
     """Add a signature to a join token. Its creator's stays; earlier countersignatures do not."""
     sealed = envelope.decode(data)

@@ -33,6 +33,16 @@ def check_lapsed_signers(snapshot: AlertInput) -> Iterator[DetectedProblem]:
                 text=f"new devices cannot run revision {revision.version} of {name}: {problem}",
                 advice=f"deploy {name} again as an operator",
             )
+    for name, state in sorted(snapshot.rollouts.items()):
+        number = state.spec.newest.fallback if state.step.memory.is_rollback else 0
+        old = snapshot.view.cache.history.revision(name, number)
+        if old and (why := succession.lapsed_rollback_target(old.envelope, ledger, snapshot.now)):
+            yield DetectedProblem(
+                kind="certificate-ending",
+                subject=f"rollback target of {name}",
+                text=f"new devices cannot run revision {number} of {name}: {why}",
+                advice=f"deploy a working revision of {name} as an operator",
+            )
     for name in sorted(succession.lapsed_documents(ledger, snapshot.now)):
         text, advice = health_rules.diagnose_lapsed_devices(name)
         yield DetectedProblem(

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.integration.test_handover import add_operator
+from tests.integration.test_handover import add_operator, set_secret
 from tests.support import labs, manual_node
 from tests.support.labs import wait
 
@@ -21,6 +21,7 @@ image = "REGISTRY/web:1"
 sites = ["b"]
 serves = [80]
 reach = "fleet"
+secrets = { pw = "/run/secrets/pw" }
 """
 
 
@@ -36,12 +37,16 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
         manual_node.end_daemon(lab, "n4")
         lab.edgectl("node", "revoke", "n4", "--yes")
         lab.edgectl("node", "label", "n1", "role=till")
+        set_secret(lab, "old")
         lab.edgectl("deploy", lab.manifest("shop", SHOP), "--yes")
         ids = {row["name"]: row["id"] for row in lab.rows("get", "nodes")}
         (lost,) = (row["name"] for row in lab.rows("operator", "list"))
         anna = add_operator(lab, "anna")
         lab.edgectl("operator", "remove", lost)
         assert f"operator countersign {lost}" in anna.edgectl("doctor", code=1).stdout
+        set_secret(anna, "new", code=1)
+        early = anna.edgectl("deploy", anna.manifest("shop", SHOP), "--yes", code=4)
+        assert "operator countersign" in early.stderr
 
         join = folder / "join.toml"
         join.write_text(anna.edgectl("token", "create", "--site", "a").stdout)
@@ -59,6 +64,8 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             anna.edgectl("operator", "countersign", lost, "--yes", given="y\n")
             wait(lambda: recognised() == {"n1", "n2", "n3", "n5"}, "the old devices of both sites")
             anna.edgectl("deploy", anna.manifest("shop", SHOP), "--yes")
+            read = ("exec", "shop/db.1", "--", "/bin/busybox", "cat", "/run/secrets/pw")
+            wait(lambda: anna.edgectl(*read, code=None).stdout == "new", "the new secret")
 
             lab.lab("kill", "hub")
             lab.lab("boot", "hub")

@@ -66,6 +66,9 @@ def assert_stops_at_canary(lab, heir, name, more, revision):
         "the rollback",
     )
     assert containers(lab, name) & before
+    assert f"{name} rolled back to" in heir.edgectl("doctor", code=ExitCode.FAILURE).stdout
+    subject = f"rollback target of {name}"
+    labs.wait(lambda: subject in heir.edgectl("alerts", "-o", "json").stdout, subject, within=180)
 
 
 @pytest.fixture(scope="module")

@@ -1,7 +1,7 @@
 """`edgectl doctor`: check the fleet for problems and suggest fixes."""
 
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from http import HTTPStatus
 
@@ -23,13 +23,14 @@ from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
+from edge.ctl.rollout import outcome
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.documents import SiteSettings
 from edge.errors import ConfigError, EdgeError, RequestError
 from edge.placement import left_behind
 from edge.text_utils import pluralise
-from edge.trust import Ledger, release_rules
+from edge.trust import Ledger, release_rules, succession
 
 MQTT_PORT = 8883
 
@@ -89,6 +90,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
     operator, ends_at = _operator(fleet)
+    rollouts = tuple(_rollouts(fleet))
     return DoctorInput(
         now=fleet.now(),
         operator=operator,
@@ -104,7 +106,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         nodes=rows.nodes,
         replicas=rows.replicas,
         deployments=fleet.ledger.deployments,
-        rollouts=tuple(_rollouts(fleet)),
+        rollouts=rollouts,
         upgrade=_upgrade(fleet),
         left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
         detached=left_behind.unused_image_volumes(
@@ -127,6 +129,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
             hub.list_signed_documents("deployment/"), fleet.ledger
         ),
         lapsed_operators=countersigning.lapsed_operators(fleet),
+        lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
         lapsed_revisions={
             name: problem
             for name, each in fleet.ledger.deployments.items()
@@ -143,6 +146,16 @@ def _rollouts(fleet: Fleet) -> Iterator[RolloutRow]:
         except RequestError as error:
             if error.status != HTTPStatus.NOT_FOUND:  # deleted since it was listed
                 raise
+
+
+def _lapsed_rollbacks(fleet: Fleet, rollouts: Iterable[RolloutRow]) -> Iterator[tuple[str, str]]:
+    for row in rollouts:
+        if row.fallback and row.phase in outcome.ROLLED_BACK_PHASES:
+            with suppress(RequestError):  # the hub has lost the revision
+                fleet.sync_restricted_keys()
+                data = fleet.hub.revision(row.name, row.fallback)
+                if why := succession.lapsed_rollback_target(data, fleet.ledger, fleet.now()):
+                    yield row.name, why
 
 
 def _alerts(fleet: Fleet) -> tuple[AlertRow, ...]:

@@ -8,7 +8,6 @@ import click
 
 from edge import files
 from edge.ctl.deploy import rotation_watch, watch
-from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet, open_fleet
 from edge.ctl.options import COMPLETE_DEPLOYMENTS, DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
@@ -66,14 +65,10 @@ def set_secret(  # noqa: PLR0913 - one for each option
     with open_fleet(opts.context) as fleet:
         distributor = prepare_secret_encryption(fleet, prefix=f"{name}/", yes=yes)
         deployment = fleet.ledger.deployments.get(owner)
-        devices: tuple[EnrolledDevice, ...] = ()
         if deployment is not None:
             distributor.holders.prompt_for_recipients(deployment, (short,))
-            devices = distributor.holders.devices_receiving_secret(deployment, short)
         scope = deployment.scope if deployment else fleet.local_operator.scope.name
-        streams = (f"secret/{name}/{key}" for key in distributor.recipient_keys(devices, scope))
-        version = max(fleet.store.next_document_version(stream) for stream in streams)
-        version = max(version, distribution.newest_version_on_devices(fleet, name) + 1)
+        version = fleet.store.next_secret_version(name)
         value = PlainSecret(
             fleet=fleet.context.fleet, name=name, version=version, content=content, scope=scope
         )

@@ -98,6 +98,17 @@ def unverified_document(stream: str, rejected: Rejections, ledger: Ledger) -> Do
     return None if head and head.counter >= rejection.document.counter else rejection.document
 
 
+def lapsed_enrolments(rejected: Rejections, ledger: Ledger) -> dict[str, Rejection]:
+    """Return device name → the rejection of its join token, if that needs a countersignature."""
+    return {
+        member.name: token
+        for each in rejected.values()
+        if isinstance(member := each.document, Member) and each.verdict.reason == "unknown-voucher"
+        if ledger.member_named(member.name) is None and member.voucher not in ledger.closed
+        if (token := rejected.get(f"voucher/{member.voucher}")) and token.is_lapsed
+    }
+
+
 def format_warning(rejection: Rejection, rejected: Rejections, ledger: Ledger, now: float) -> str:
     """Return the warning for a rejected document, or "" if it needs none."""
     verdict, document = rejection.verdict, rejection.document
@@ -121,6 +132,9 @@ def explain_rejection(rejection: Rejection) -> str:
     cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
     cause += ")" * (cause.count("(") - cause.count(")"))
     name = getattr(rejection.document, "name", "")
+    # Only registry logins have names that `edgectl secret set` does not accept.
+    if verdict.kind == "secret" and name.startswith("-"):
+        return f"{cause}; if it is still needed, repeat `edgectl registry login` or `mirror`"
     return f"{cause}; {REMEDY_BY_KIND[verdict.kind].format(name=name, operator=rejection.operator)}"
 
 

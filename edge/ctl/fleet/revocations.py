@@ -44,9 +44,10 @@ def _adopt_rejected_list(fleet: Fleet) -> None:
 def _confirm(fleet: Fleet, document: Revocation) -> None:
     """Ask even with `--yes`: a stolen key and a hostile hub could add or omit entries."""
     terminal.print_message("a key that is no longer trusted signed the hub's revocation list:")
+    listed = {row.id: f"the hub calls it {row.name}" for row in fleet.hub.nodes()}
     for device in document.devices:
         enrolled = fleet.ledger.members.get(device)
-        name = enrolled.member.name if enrolled else "name unknown"
+        name = enrolled.member.name if enrolled else listed.get(device, "name unknown")
         terminal.print_message(f"  device {device} ({name})")
     for token in document.vouchers:
         terminal.print_message(f"  join token {token}, and the devices that it admitted")
@@ -54,4 +55,4 @@ def _confirm(fleet: Fleet, document: Revocation) -> None:
         if click.confirm("Is this list correct and complete?", err=True):
             return
     advice = "run the command again in a terminal, and confirm the earlier revocations"
-    raise CommandExit(ExitCode.FAILURE, f"nothing was revoked; {advice}")
+    raise CommandExit(ExitCode.FAILURE, f"nothing was signed; {advice}")

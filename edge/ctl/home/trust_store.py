@@ -128,6 +128,12 @@ class TrustStore(Struct, kw_only=True):
         seen = head.counter[0] if head else 0
         return max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
 
+    def next_secret_version(self, name: str) -> int:
+        """Return a version above all copies of a secret, even those for unverified recipients."""
+        streams, prefix = (*self.ledger.heads, *self.signed, *self.used_versions), f"secret/{name}/"
+        copies = (each for each in streams if each.startswith(prefix))
+        return max(map(self.next_document_version, copies), default=1)
+
     def reserve_document_versions(self, *documents: Document) -> None:
         """Save documents' versions before they are sent, so that none is reused."""
         for document in documents:

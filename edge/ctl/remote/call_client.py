@@ -11,6 +11,7 @@ import msgspec
 
 from edge import audit
 from edge.api.nodes import ReplicaRow
+from edge.ctl.fleet import rejections
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote.stream import DeviceStream, HubFrameTransport
@@ -85,6 +86,8 @@ def verify_enrolment(fleet: Fleet, node: str) -> Member:
             fleet.fetch("voucher/", "revocation", f"member/{known}")
         fleet.print_warnings()
     enrolled = fleet.ledger.member_named(node)
+    if token := rejections.lapsed_enrolments(fleet.rejected, fleet.ledger).get(node):
+        raise not_found(f"cannot verify device {node!r}: {rejections.explain_rejection(token)}")
     if enrolled is None:
         raise not_found(f"cannot find a device {node!r}; see `edgectl get nodes`")
     if fleet.ledger.is_revoked(enrolled.member.device):

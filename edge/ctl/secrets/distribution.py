@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import trust
-from edge.ctl.fleet import approval
+from edge.ctl.fleet import approval, rejections
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
 from edge.ctl.secrets import recipients, sealed
@@ -69,6 +69,8 @@ class SecretDistributor(Struct, kw_only=True):
         """Return the device approvals and encrypted secret copies that a deployment still needs."""
         changes = SecretChanges(notes=list(recipients.self_reported_label_errors(deployment)))
         existing = self._existing(changes, deployment)
+        if existing:
+            _require_verified_hosts(self._opened, deployment.name)
         self.holders.prompt_for_recipients(deployment, existing)
         for name in existing:
             full = f"{deployment.name}/{name}"
@@ -80,7 +82,7 @@ class SecretDistributor(Struct, kw_only=True):
             newest = sealed.newest_secret_version(heads)
             lacking = sealed.recipients_missing_version(heads, newest, keys)
             self._approve(changes, devices, deployment.scope)
-            if (new := self._new_value(full, deployment.scope, keys)) is not None:
+            if (new := self._new_value(full, deployment.scope)) is not None:
                 self._seal(changes, new, keys)
             elif lacking:
                 value = self.decrypt_value(full, deployment.scope)
@@ -194,7 +196,7 @@ class SecretDistributor(Struct, kw_only=True):
         count = sum(not recipient.startswith(sealed.OPERATOR_PREFIX) for recipient in keys)
         changes.notes.append(f"sealed {title or value.name} for {pluralise(count, 'device')}")
 
-    def _new_value(self, name: str, scope: str, keys: Iterable[str]) -> PlainSecret | None:
+    def _new_value(self, name: str, scope: str) -> PlainSecret | None:
         """Return the secret value supplied with this deploy, None if the value is unchanged."""
         content = self.given.get(name.partition("/")[2])
         if content is None:
@@ -204,8 +206,7 @@ class SecretDistributor(Struct, kw_only=True):
             with suppress(TrustError):  # if it cannot be decrypted, set it again
                 if self.decrypt_value(name, scope).content == content:
                     return None
-        streams = (f"secret/{name}/{recipient}" for recipient in keys)
-        version = max(opened.store.next_document_version(stream) for stream in streams)
+        version = opened.store.next_secret_version(name)
         fleet, content = opened.context.fleet, sealed.check_secret_size(content)
         return PlainSecret(fleet=fleet, name=name, version=version, content=content, scope=scope)
 
@@ -219,6 +220,16 @@ class SecretDistributor(Struct, kw_only=True):
             raise TrustError("not-sealed-to-us", f"{problem}; {advice}")
         value = trust.open_secret(box, opened.operator_key.opener, opened.ledger)
         return PlainSecret(fleet=box.fleet, name=name, version=version, content=value, scope=scope)
+
+
+def _require_verified_hosts(opened: Fleet, deployment: str) -> None:
+    """Raise if a deployment's devices would silently keep old secrets for lack of verification."""
+    tokens = rejections.lapsed_enrolments(opened.rejected, opened.ledger)
+    for row in opened.hub.replicas(deployment) if tokens else ():
+        if token := tokens.get(row.node):
+            problem = f"cannot send the secrets of {deployment} to {row.node}"
+            why = f"its join token cannot be verified: {rejections.explain_rejection(token)}"
+            raise TrustError("unknown-voucher", f"{problem}, because {why}")
 
 
 def fetch_devices_and_secrets(opened: Fleet, *, secrets: str = "") -> None:

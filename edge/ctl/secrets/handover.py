@@ -173,11 +173,10 @@ def _reseal(
     content = distributor.given.get(name)
     if content is None:
         content = distributor.decrypt_value(full, _former_scope(opened, deployment)).content
-    keys = {*distributor.recipient_keys(devices, deployment.scope), *opened.ledger.secrets[full]}
     value = PlainSecret(
         fleet=deployment.fleet,
         name=full,
-        version=max(opened.store.next_document_version(f"secret/{full}/{key}") for key in keys),
+        version=opened.store.next_secret_version(full),
         content=sealed.check_secret_size(content),
         scope=deployment.scope,
     )

@@ -138,11 +138,10 @@ def replace_registry_login(
     wanted.update(holding)
     candidates = (each for each in distributor.holders.members.values() if each.id in wanted)
     devices = distributor.holders.devices_eligible_for_secrets(candidates, scope)
-    keys = distributor.recipient_keys(devices, scope)
-    versions = [opened.store.next_document_version(f"secret/{name}/{each}") for each in keys]
+    version = opened.store.next_secret_version(name)
     fleet = opened.context.fleet
     data = sealed.check_secret_size(access.encode_registry_access(login))
-    value = PlainSecret(fleet=fleet, name=name, version=max(versions), content=data, scope=scope)
+    value = PlainSecret(fleet=fleet, name=name, version=version, content=data, scope=scope)
     return distributor.share_with_missing_recipients(value, devices, _title(login))
 
 
