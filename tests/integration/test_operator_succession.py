@@ -68,6 +68,8 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             wait(lambda: anna.edgectl(*read, code=None).stdout == "new", "the new secret")
 
             lab.lab("kill", "hub")
+            new.end()
+            new.start()
             lab.lab("boot", "hub")
             wait(lambda: anna.rows_or_none("get", "nodes"), "the hub")
             wait(lambda: not needs_countersignature(anna), "the alert to end", within=180)
