@@ -25,6 +25,8 @@ TIMESTAMP_MAX = 1e11
 """The latest Unix time that a signed document can contain; a wrong clock may exceed it."""
 
 OPERATOR_REMOVED = "root removed the operator who signed"
+LAPSED_KEY_REASONS = frozenset({"not-authorised", "expired"})
+"""The rejection reasons that a removed or expired key causes."""
 
 
 def meets_signature_threshold(keys: KeySet, signers: frozenset[str]) -> bool:
@@ -113,7 +115,7 @@ def are_current_operators(ledger: Ledger, signers: Iterable[str]) -> bool:
 def are_all_signers_valid(ledger: Ledger, stream: str, now: float) -> bool:
     """Return whether no signer of an accepted document was removed or has expired.
 
-    A join token needs this to admit devices: its creator knows its key, whoever countersigned it.
+    A join token needs this to admit devices, because a removed creator may still have its key.
     """
     signers = ledger.signed.get(stream, frozenset())
     valid = verified_signing_operators(ledger, signers, now)

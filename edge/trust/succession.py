@@ -1,4 +1,4 @@
-"""Rules for taking over the devices of an operator who was removed or has expired.
+"""Rules for taking over the devices of an operator who was removed or has expired (lapsed).
 
 A new machine rejects what such an operator signed, and so does not recognise the older devices.
 Their approvals, voters and site settings can be signed again as new versions. A join token has only
@@ -53,7 +53,7 @@ def lapsed_rollback_target(data: bytes, ledger: Ledger, now: float) -> str:
     """Return why a new device would reject an older revision because of its signers, or ""."""
     new_device = replace(ledger, heads={}, releases={}, deployments={})
     verdict = judge(data, new_device, now, is_held=True)
-    if isinstance(verdict, Refused) and verdict.reason in {"not-authorised", "expired"}:
+    if isinstance(verdict, Refused) and verdict.reason in authority.LAPSED_KEY_REASONS:
         return verdict.problem.partition(";")[0]
     return ""
 

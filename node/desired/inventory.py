@@ -37,9 +37,10 @@ def is_document_for_this_device(stream: str, ledger: Ledger) -> bool:
 def has_failover_plan_documents(plan: Plan, ledger: Ledger, missing: AbstractSet[str]) -> bool:
     """Return whether all documents that the site's failover plan depends on are stored."""
     revisions = {deployment_of(each.slot): each.version for each in plan.slots}
+    gateways = (each.device for each in plan.doors)
     return (
         all(has_enrolment_records(each, ledger) for each in plan.members)
-        and all(e.device in ledger.members or ledger.is_revoked(e.device) for e in plan.doors)
+        and all(each in ledger.members or ledger.is_revoked(each) for each in gateways)
         and all(_is_known(name, version, ledger, missing) for name, version in revisions.items())
     )
 

@@ -22,7 +22,8 @@ from edge.documents import (
     Voucher,
 )
 from edge.errors import WireError
-from edge.trust import Accepted, Ledger, Refused
+from edge.registry.access import LOGIN_SECRET_PREFIX
+from edge.trust import Accepted, Ledger, Refused, authority
 
 EXPECTED_REJECTIONS = frozenset(
     {
@@ -35,7 +36,6 @@ EXPECTED_REJECTIONS = frozenset(
     }
 )
 """The (document kind, reason) pairs that cause no warning."""
-LAPSED_KEY_REASONS = frozenset({"not-authorised", "expired"})
 REMEDY_BY_KIND = {
     **dict.fromkeys(
         ("voucher", "node", "voters", "site"), "run `edgectl operator countersign {operator}`"
@@ -67,7 +67,7 @@ class Rejection(Struct, frozen=True, kw_only=True):
     @property
     def is_lapsed(self) -> bool:
         """Return whether it was rejected because a key was removed or has expired."""
-        return self.is_authentic and self.verdict.reason in LAPSED_KEY_REASONS
+        return self.is_authentic and self.verdict.reason in authority.LAPSED_KEY_REASONS
 
 
 Rejections = Mapping[str, Rejection]
@@ -132,8 +132,7 @@ def explain_rejection(rejection: Rejection) -> str:
     cause = verdict.problem.partition(";")[0]  # the rest is advice for the signer
     cause += ")" * (cause.count("(") - cause.count(")"))
     name = getattr(rejection.document, "name", "")
-    # Only registry logins have names that `edgectl secret set` does not accept.
-    if verdict.kind == "secret" and name.startswith("-"):
+    if verdict.kind == "secret" and name.startswith(LOGIN_SECRET_PREFIX):
         return f"{cause}; if it is still needed, repeat `edgectl registry login` or `mirror`"
     return f"{cause}; {REMEDY_BY_KIND[verdict.kind].format(name=name, operator=rejection.operator)}"
 
