@@ -28,6 +28,7 @@ from edge.names import FleetName, NodeName
 from edge.sealing import OpeningKey, SigningKey
 from edge.telemetry import messages
 from edge.trust.device_rules import device_id
+from node.failover.reporting.site_view import MAX_NEIGHBOURS_PER_REPORT
 from node.uplink.https import HubApi
 from tests.bench import hub
 from tests.bench.hub import LAN_PROFILE
@@ -146,7 +147,7 @@ class Device:
             facts=self._facts,
             replicas=self._replicas,
             held=tuple(held for _, held in sorted(self._held.items())),
-            neighbours=self.neighbours,
+            neighbours=self.neighbours[:MAX_NEIGHBOURS_PER_REPORT],
             schemas=CAPABILITIES,
         )
         self._tally["reports"] += self._line.is_up
