@@ -34,6 +34,7 @@ OFFLINE_HINT = (
 )
 DEFAULT_WATCH_TIMEOUT = 120.0
 """Seconds to watch a deploy that has no rollout waves. A rollout has its own deadline."""
+TIMEOUT_LINES_SHOWN = 10  # the status lists unhealthy replicas first
 HTTP_NOT_FOUND, HTTP_SERVER_ERROR = 404, 500
 
 T = TypeVar("T")
@@ -310,6 +311,6 @@ def _is_done(rollout: RolloutView, version: int) -> bool:
 
 def timed_out(subject: str, timeout: float, lines: tuple[str, ...]) -> CommandExit:
     """Return the timeout error, with the last status seen."""
-    last = f"; last seen: {'; '.join(lines)}" if lines else ""
+    last = f"; last seen: {join_truncated(lines, TIMEOUT_LINES_SHOWN, '; ')}" if lines else ""
     problem = f"timed out after {timeout:g} s waiting for {subject}"
     return CommandExit(ExitCode.TIMED_OUT, f"{problem}, which continues in the background{last}")

@@ -158,6 +158,12 @@ def test_timeout_exits_as_timed_out():
     assert "revision 2 of web" in problem
 
 
+def test_timeout_error_stays_short_in_a_large_fleet():
+    problem = str(watch.timed_out("web", 1.0, tuple(f"n{n}: waiting" for n in range(10_000))))
+    assert "n0: waiting" in problem
+    assert len(problem) < 500
+
+
 def test_terminal_is_redrawn_every_second():
     shown, hub = RecordingView(is_live=True), FakeHub(ROLLING, None, None, DONE)
     watch.watch_rollout(partial(hub.get_rollout_status, "web"), "web", 2, shown)
