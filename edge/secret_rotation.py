@@ -64,7 +64,7 @@ def deadline(deployment: Deployment | None) -> float:
 
 def services_with_secrets(deployment: Deployment) -> dict[str, Workload]:
     """Return the workloads that rotation affects, by name. A job reads its secrets at each run."""
-    workloads = map(secret_files.without_seeds, deployment.workloads)
+    workloads = (secret_files.without_seeds(each) for each in deployment.workloads if each.secrets)
     return {each.name: each for each in workloads if each.secrets and not each.run}
 
 

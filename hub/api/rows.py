@@ -328,10 +328,8 @@ def _replicas_on(
 
 def _runs_compatible_copy(view: FleetView, device: DeviceStatus, status: ReplicaStatus) -> bool:
     """Return whether a downgraded device runs a replica from its revision's copy for 0.2.0."""
-    if device.schema >= schemas.newest_schema():
-        return False
     revision = view.cache.history.deployment(status.deployment, status.version)
-    if revision is None or not revision.compatible:
+    if revision is None or not revision.compatible or device.schema >= schemas.newest_schema():
         return False
     return device.schema < schemas.required_schema(revision)[0]
 
