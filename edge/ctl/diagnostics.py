@@ -491,7 +491,7 @@ def _failed_moves(fleet: DoctorInput) -> Iterator[Finding]:
 def _deployments(fleet: DoctorInput) -> Iterator[Finding]:
     for name, why in sorted(fleet.lapsed_rollbacks.items()):
         text = f"{name} rolled back to a revision that new devices reject: {why}"
-        risk = "a failover to one of them would start the failed revision"
+        risk = "its replicas cannot fail over to them"
         yield problem_finding("deployments", f"{text}; {risk}", "deploy a working revision")
     if lapsed := fleet.lapsed_revisions:
         names, why = _list_names(sorted(lapsed)), lapsed[min(lapsed)]

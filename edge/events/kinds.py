@@ -71,7 +71,9 @@ EVENT_KINDS: Mapping[str, EventKind] = {
     ),
     "failing": EventKind("device", "A revision keeps exiting (crash loop)."),
     "heard": EventKind("hub", "A device is reporting again."),
-    "homeless": EventKind("device", "No device at the site can run a failed device's replica."),
+    "homeless": EventKind(
+        "device", "This device, or every device at the site, cannot run a failed device's replica."
+    ),
     "image": EventKind("device", "An image was removed."),
     "kept": EventKind(
         "device", "Two devices ran the same replica; this device's instance keeps running."

@@ -45,6 +45,7 @@ from node.lease.protocol import JobRunRecord, Lease, Voter
 from node.rollout import budget_messages
 from node.rollout.disruption_budget import PeerMessage
 from node.rollout.limits import ReplicaOwnership
+from node.rollout.revision_rules import missing_rollback_targets
 from node.rollout.update_permits import UpdatePermits
 
 if TYPE_CHECKING:
@@ -248,6 +249,8 @@ class FailoverLoop:
             # have acted, and it must not return with a higher term.
             self.failover.ownership = before
             return now + RETRY_DELAY
+        if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
+            self.request_report()  # the event with the reason reaches the hub only with a report
         self.outcome = outcome
         holders = map(self.failover.ownership.owner_device_id, outcome.standby)
         if takeover_order.is_any_peer_suspected_down(holders, view):
@@ -406,6 +409,9 @@ class FailoverLoop:
             listed=config.listed,
             planned=config.planned,
             versions=config.versions,
+            missing_revisions=missing_rollback_targets(
+                agent.ledger.deployments.values(), agent.revisions
+            ),
             has_plan=config.has_plan,
             assigned={slot: term for slot, term in offered.items() if slot in movable},
             local={slot: self._local_replica(slot) for slot in movable},

@@ -291,7 +291,7 @@ class FailoverStateMachine:
         self._orphans = {slot: self._orphans.get(slot, now) for slot in rankings}
         isolation = takeover_order.network_partition_state(inputs.view)
         events = self._isolation_events(inputs, isolation, bool(rankings))
-        self._unschedulable = {}
+        reported, self._unschedulable = self._unschedulable, {}
         rechecked_at = inputs.view.reconnected_at + takeover_order.RECONNECT_TAKEOVER_DELAY
         for slot, ranking in sorted(rankings.items()):
             since = max(self._orphans[slot], rechecked_at)
@@ -299,8 +299,21 @@ class FailoverStateMachine:
                 self._unschedulable[slot] = _unschedulable_reason(ranking)
                 events += self._unschedulable_events(inputs, slot, now)
             elif isolation != "held" and now >= since + self._takeover_delay(ranking, isolation):
-                events.append(self._take(inputs, slot, now))
+                if problem := self._missing_revision(inputs, slot):
+                    # The next device in the order acts when its delay ends.
+                    self._unschedulable[slot] = problem
+                    if reported.get(slot) != problem:
+                        events.append(FailoverEvent(kind="homeless", subject=slot, text=problem))
+                else:
+                    events.append(self._take(inputs, slot, now))
         return events
+
+    def _missing_revision(self, inputs: FailoverInput, slot: Slot) -> str:
+        """Return why this device cannot run the revision that a replica last ran, or ""."""
+        revision = self.ownership.last_revisions((slot,), inputs.versions).get(slot, 0)
+        if (inputs.movable[slot].deployment, revision) not in inputs.missing_revisions:
+            return ""
+        return f"this device cannot take over: it has no verified copy of revision {revision}"
 
     def _takeover_delay(self, ranking: TakeoverRanking, isolation: PartitionState) -> float:
         """Return how long this device waits to take a replica; infinite if it is not eligible."""

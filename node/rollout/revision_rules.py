@@ -17,7 +17,7 @@ Rules (docs/adr/0011-rollouts.md):
 - Everything else is refused.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct, field
 
@@ -114,21 +114,32 @@ def revision_for_failover(
 ) -> int:
     """Return the revision to run when taking over a replica from a neighbour.
 
-    It is the rollback target if the replica last ran that revision, or if the newest revision is
-    not allowed here yet. Otherwise, or if the rollback target is not stored, it is the newest
-    revision.
+    It is the rollback target if the replica last ran that revision, even if it is not stored: the
+    newest may have failed. It is also the rollback target if that is stored and the newest revision
+    is not allowed here yet. Otherwise it is the newest revision.
     """
-    can_go_back = (newest.name, newest.fallback) in revisions
-    if not can_go_back or newest.rollout is None:
+    if newest.rollout is None or not newest.fallback:
+        return newest.version
+    if last_revision == newest.fallback:
+        return newest.fallback
+    if (newest.name, newest.fallback) not in revisions:
         return newest.version
     has_failed = gates.proofs.any_device_reported_failure(newest.name, newest.version)
-    if last_revision == newest.fallback or (gates.is_ahead and has_failed):
+    if gates.is_ahead and has_failed:
         return newest.fallback
     admitted = {(deployment_of(slot), version) for slot, version in gates.admitted}
     if (newest.name, newest.version) in admitted and not gates.has_revision_failed(newest):
         return newest.version  # another replica runs it here, so this device's wave is open
     is_refused = check_update(newest, gates, node, is_running=False).problem
     return newest.fallback if is_refused else newest.version
+
+
+def missing_rollback_targets(
+    newest: Iterable[Deployment], revisions: SignedDeploymentRevisions
+) -> frozenset[tuple[str, int]]:
+    """Return the deployment name and revision of each rollback target that is not stored."""
+    targets = ((each.name, each.fallback) for each in newest if each.rollout and each.fallback)
+    return frozenset(each for each in targets if each not in revisions)
 
 
 def is_maintenance_window_open(window: Window, at: float | None, node: str) -> bool:

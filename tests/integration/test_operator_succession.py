@@ -23,6 +23,16 @@ serves = [80]
 reach = "fleet"
 secrets = { pw = "/run/secrets/pw" }
 """
+TILL = """
+name = "till"
+
+[workload.web]
+image = "REGISTRY/web:{tag}"
+health = {{ http = "http://:80/healthz", every = "1s" }}
+
+[rollout]
+healthy_for = "2s"
+"""
 
 
 def needs_countersignature(operator):
@@ -83,3 +93,37 @@ def test_new_device_and_operator_recognise_the_old_devices(tmp_path_factory):
             wait(lambda: anna.edgectl("doctor", code=None).returncode == 0, "a healthy fleet")
             lab.lab("kill", holder)
             wait(lambda: lab.containers("n4", "shop"), "the new device to take over", within=120)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("is_signer_removed", [False, True])
+def test_new_device_never_takes_over_with_a_failed_revision(tmp_path_factory, is_signer_removed):
+    folder = tmp_path_factory.mktemp("rollback-target")
+    with labs.lab(folder, "--nodes", "2") as lab:
+        manual_node.end_daemon(lab, "n2")
+        lab.edgectl("node", "revoke", "n2", "--yes")
+        anna = add_operator(lab, "anna")
+        anna.edgectl("deploy", anna.manifest("till", TILL.format(tag=1)), "--yes")
+        if is_signer_removed:
+            lab.edgectl("operator", "remove", "anna")
+        lab.edgectl("deploy", lab.manifest("till", TILL.format(tag="bad")), "--yes", code=6)
+
+        def running():
+            return [(e["node"], e["revision"]) for e in lab.rows("ps") if e["healthy"]]
+
+        wait(lambda: running() == [("n1", 1)], "the rollback")
+        join = folder / "join.toml"
+        join.write_text(lab.edgectl("token", "create", "--site", "lab").stdout)
+        with manual_node.manual_device(lab, "n2", "new", join) as new:
+            new.start()
+            wait((new.state / "documents/plan+lab.json").exists, "the failover plan")
+            lab.lab("kill", "n1")
+            if is_signer_removed:
+                wait(lambda: "homeless" in lab.edgectl("events", "-o", "json").stdout, "a refusal")
+                assert not lab.containers("n2", "till")
+                lab.edgectl("doctor", code=1)
+                fixed = TILL.format(tag=2).partition("[rollout]")[0]
+                lab.edgectl("deploy", lab.manifest("till", fixed), "--yes", code=None)
+            revision = 3 if is_signer_removed else 1
+            wait(lambda: ("new", revision) in running(), "the takeover", within=120)

@@ -31,6 +31,23 @@ def test_takeover_uses_the_planned_revision_without_a_claim() -> None:
     assert t.after(t.failover(), silent, 100.0, 110.0).versions == {}
 
 
+def test_takeover_waits_for_a_missing_rollback_target() -> None:
+    machine = t.failover()
+    dead = t.site_input(t.view("dead", "alive"), versions={t.SLOT: 1})
+    lacking = replace(dead, missing_revisions=frozenset({("web", 1)}))
+    outcomes = [machine.step(lacking, now) for now in (100.0, 110.0, 120.0)]
+    assert not any(each.owned or each.claims for each in outcomes)
+    assert [kind for each in outcomes for kind in t.kinds(each)] == ["homeless"]
+    assert t.SLOT in outcomes[-1].unschedulable
+    assert machine.step(dead, 121.0).owned == {t.SLOT: 2}
+
+
+def test_updated_replica_does_not_need_the_rollback_target() -> None:
+    missing = frozenset({("web", 1)})
+    dead = t.site_input(t.view("dead", "alive"), versions={t.SLOT: 2}, missing_revisions=missing)
+    assert t.after(t.failover(), dead, 100.0, 110.0).owned == {t.SLOT: 2}
+
+
 def test_standby_knows_the_claimed_revision() -> None:
     """It pulls that image in advance."""
     outcome = t.after(t.failover(), claimed(2), 100.0)

@@ -178,9 +178,12 @@ def test_takeover_uses_the_previous_revision_if_allowed(previous, node, gates, v
     assert revision_rules.revision_for_failover(NEWEST, previous, STORED, gates, node) == version
 
 
-def test_takeover_without_the_rollback_target_uses_the_newest():
+def test_takeover_without_the_rollback_target_keeps_the_revision():
     only = {("web", 3): NEWEST}
-    assert revision_rules.revision_for_failover(NEWEST, 2, only, RolloutGates(), LATECOMER) == 3
+    assert revision_rules.revision_for_failover(NEWEST, 3, only, RolloutGates(), LATECOMER) == 3
+    assert revision_rules.revision_for_failover(NEWEST, 2, only, RolloutGates(), CANARY) == 2
+    assert revision_rules.missing_rollback_targets([NEWEST], only) == {("web", 2)}
+    assert not revision_rules.missing_rollback_targets([NEWEST], STORED)
     plain = a.deployment(version=3)
     assert revision_rules.revision_for_failover(plain, 2, STORED, RolloutGates(), LATECOMER) == 3
 
