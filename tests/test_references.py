@@ -1,6 +1,8 @@
 """The reference pages match the code."""
 
+import multiprocessing
 import re
+from concurrent.futures import ProcessPoolExecutor
 from typing import get_args
 
 import pytest
@@ -16,11 +18,18 @@ def test_each_generator_has_one_place_in_the_manual():
     assert sorted(names) == sorted(references.GENERATORS)
 
 
+@pytest.fixture(scope="module")
+def new_process():
+    """Click caches a command's help option, which lacks `-h` if a test ran the command alone."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+        yield pool
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("name", TEXTS)
-def test_the_generated_parts_are_current(name):
+def test_the_generated_parts_are_current(name, new_process):
     """`./dev fmt` rewrites them."""
-    assert TEXTS[name] == references.regenerate(TEXTS[name])
+    assert TEXTS[name] == new_process.submit(references.regenerate, TEXTS[name]).result()
 
 
 def test_each_alert_kind_has_a_documented_condition():
