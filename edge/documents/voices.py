@@ -81,6 +81,8 @@ class Report(Document, frozen=True, tag="report"):
     """The running release and the progress of an upgrade; None if the device has no updater."""
     data: Annotated[tuple[DataStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX), Since(10)] = ()
     """The volumes that the device replicates, moves or has a copy of."""
+    missing_rollbacks: Annotated[tuple[Name, ...], Meta(max_length=2048), Since(10)] = ()
+    """The deployments in ``held`` whose rollback target the device does not have."""
 
     @property
     def stream(self) -> str:

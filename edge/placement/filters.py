@@ -153,6 +153,12 @@ def _can_run_containers(ask: Ask, node: NodeView, _load: Load) -> str | None:
     return None if ask.stays else node.trouble or None
 
 
+def _can_verify(ask: Ask, node: NodeView, _load: Load) -> str | None:
+    if ask.stays or ask.deployment not in node.unverifiable:
+        return None
+    return f"rejects a revision whose key was removed or has expired: deploy {ask.deployment} again"
+
+
 def _runs_image(ask: Ask, node: NodeView, _load: Load) -> str | None:
     image, disk = ask.workload.image, ask.workload.disk
     if disk is None:
@@ -262,6 +268,7 @@ _FILTERS: tuple[_Filter, ...] = (
     _scheduled,
     _is_reporting,
     _can_run_containers,
+    _can_verify,
     _runs_image,
     _has_cpus,
     _has_limits,

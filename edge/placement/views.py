@@ -59,6 +59,8 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Ports that something other than Tutti listens on."""
     sealed: frozenset[str] = frozenset()
     """The secrets that the device can decrypt, as ``deployment/name``."""
+    unverifiable: frozenset[str] = frozenset()
+    """The deployments that the device would reject for a removed or expired signing key."""
     schema: int = 0
     """The highest document schema version that the device supports; 0 if unknown."""
     volumes: tuple[VolumeStatus, ...] | None = None

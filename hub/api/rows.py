@@ -359,6 +359,10 @@ def _waiting_reason(view: FleetView, device: DeviceStatus, place: ReplicaPlace) 
     ):
         problem = f"the Tutti version on {device.name} cannot read revision {place.version}"
         return f"{problem}; upgrade the device, or deploy again"
+    assignment = view.cache.get(f"assignment/{device.device}")
+    held = device.latest.report.held if device.latest else ()
+    if assignment and any(each.digest == assignment.digest for each in held):
+        return "the device has received it but not started it; see `edgectl events`"
     return "scheduled; waiting for the device to report"
 
 
@@ -394,7 +398,10 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
     inputs = takeover_reasons.FailoverCheckInput(
-        deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
+        deployments=view.ledger.deployments,
+        assignments=view.assignments,
+        sealed=view.sealed,
+        lapsed=view.lapsed,
     )
     return {site: FailoverCandidates(neighbours, inputs) for site, neighbours in remaining.items()}
 

@@ -15,6 +15,7 @@ from edge.names import NodeName, Slot
 from edge.placement import Ask, Load, NodeView
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
+from hub.fleet.lapsed_revisions import LapsedRevisions
 from hub.placement import moves
 
 
@@ -26,6 +27,7 @@ class FailoverCheckInput(Struct, frozen=True, kw_only=True):
     """Device ID → the latest list of replicas assigned to that device."""
     sealed: Mapping[str, frozenset[str]]
     """Device ID → names of the secrets that are encrypted for that device."""
+    lapsed: LapsedRevisions | None = None
 
 
 class FailoverCandidates:
@@ -44,7 +46,8 @@ class FailoverCandidates:
         self._reasons: dict[tuple[str, str], dict[NodeName, str]] = {}
         for device in neighbours:
             held = _slots_on(device, inputs)
-            view = devices.to_scheduler_node(device, inputs.sealed.get(device.device, frozenset()))
+            secrets = inputs.sealed.get(device.device, frozenset())
+            view = devices.to_scheduler_node(device, secrets, lapsed=inputs.lapsed)
             self._held |= held
             self._held_undrained |= held if device.scheduling != "drained" else set()
             self._loads.append((view, _load(held, inputs)))

@@ -23,6 +23,7 @@ from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
 from edge.trust import Ledger
 from edge.units import HOUR
+from hub.fleet.lapsed_revisions import LapsedRevisions, unverifiable_deployments
 
 OFFLINE_TIMEOUT = 25 * HOUR
 """Seconds without a message until a device counts as offline.
@@ -261,9 +262,13 @@ def secret_names_by_device(ledger: Ledger) -> dict[str, frozenset[str]]:
 
 
 def to_scheduler_node(
-    status: DeviceStatus, secrets: frozenset[str], former_slots: Iterable[Slot] = ()
+    status: DeviceStatus,
+    secrets: frozenset[str],
+    former_slots: Iterable[Slot] = (),
+    lapsed: LapsedRevisions | None = None,
 ) -> NodeView:
     """Convert a device's status into the scheduler's input."""
+    report = status.latest.report if status.latest else None
     base = NodeView(
         name=status.name,
         site=status.site,
@@ -272,6 +277,7 @@ def to_scheduler_node(
         ready=status.is_approved,
         reporting=status.is_reporting,
         sealed=secrets,
+        unverifiable=unverifiable_deployments(report, lapsed or {}),
         schema=status.schema,
         volumes=status.volumes,
         data=status.data,

@@ -22,6 +22,7 @@ from edge.trust import Ledger
 from hub.autoscaling import autoscaler
 from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
+from hub.fleet.lapsed_revisions import find_lapsed_revisions
 from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges, CurrentPlacement, DesiredPlacement
 from hub.placement.colocation import TakenOverReplicas
@@ -265,7 +266,7 @@ def _schedule(
 ) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
     """Choose a device for every replica; also return the current and desired state to compare."""
     ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
-    placed, views = _place(state, snapshot, targets)
+    placed, views = _place(state, snapshot, targets, now)
     inputs = CurrentPlacement(
         fleet=ledger.fleet,
         statuses=snapshot.statuses,
@@ -301,15 +302,18 @@ def _schedule(
 
 
 def _place(
-    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule
+    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule, now: float
 ) -> tuple[Placement, dict[NodeName, NodeView]]:
+    lapsed = find_lapsed_revisions(targets.deployments, state.ledger, state.cache.history, now)
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
     current = placement.held(before, snapshot.holders)
     former = assignments.unassigned_replicas_by_device(state.slot_owners, current)
     views = [
-        devices.to_scheduler_node(each, sealed.get(each.device, frozenset()), former.get(name, ()))
+        devices.to_scheduler_node(
+            each, sealed.get(each.device, frozenset()), former.get(name, ()), lapsed
+        )
         for name, each in snapshot.statuses.items()
         if not each.is_revoked
     ]

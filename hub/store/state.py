@@ -22,6 +22,7 @@ from hub.autoscaling.autoscaler import AutoscalerStatuses
 from hub.fleet import devices, neighbours
 from hub.fleet.devices import DevicePresence, DeviceStatus, LivenessData, ReceivedReport
 from hub.fleet.document_cache import DocumentCache, failover_plan_dependencies
+from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
 from hub.fleet.neighbours import Connectivity, ForwardedHeartbeat
 from hub.keys import enrolment, viewers
 from hub.keys.enrolment import IssuedCertificate
@@ -85,6 +86,7 @@ class FleetView(Struct, frozen=True, kw_only=True):
     """The unassigned replicas that last ran on each device, by device name."""
     left_behind: Sequence[LeftBehindVolume] = ()
     """Volumes that stay on a device although their replica is assigned to another device."""
+    lapsed: LapsedRevisions = field(default_factory=dict)
 
 
 class HubState(Struct, kw_only=True):
@@ -217,6 +219,7 @@ class HubState(Struct, kw_only=True):
             rotations=self.rotations,
             former_slots=self.former_slots,
             left_behind=self.left_behind,
+            lapsed=find_lapsed_revisions(self.placed, self.ledger, self.cache.history, now),
         )
 
     def plan_upgrade(self, statuses: Mapping[NodeName, DeviceStatus], now: float) -> UpgradePlan:

@@ -11,6 +11,7 @@ from edge.upgrades import releases
 from node.desired import inventory
 from node.desired.agent import Agent
 from node.device import zstd_support
+from node.rollout.revision_rules import missing_rollback_targets
 
 
 def build_report(  # noqa: PLR0913 - each is a field of the report
@@ -30,6 +31,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()
     upgrades = (releases.FEATURE,) if upgrade else ()
     schema = min(schemas.newest_schema(), agent.intake.schema_limit or schemas.newest_schema())
+    missing = missing_rollback_targets(device.ledger.deployments.values(), agent.revisions)
     return Report(
         fleet=device.ledger.fleet,
         node=device.name,
@@ -47,4 +49,5 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         neighbours=tuple(neighbours),
         failures=agent.rollouts.failures(),
         upgrade=upgrade,
+        missing_rollbacks=tuple(sorted(name for name, _ in missing)),
     )

@@ -123,7 +123,30 @@ def test_new_device_never_takes_over_with_a_failed_revision(tmp_path_factory, is
                 wait(lambda: "homeless" in lab.edgectl("events", "-o", "json").stdout, "a refusal")
                 assert not lab.containers("n2", "till")
                 lab.edgectl("doctor", code=1)
+                assert "deploy till again" in lab.edgectl("ps").stdout
+                lab.edgectl("node", "revoke", "n1", "--yes")
+                wait(lambda: [e["node"] for e in lab.rows("ps")] == [""], "no assignment")
                 fixed = TILL.format(tag=2).partition("[rollout]")[0]
-                lab.edgectl("deploy", lab.manifest("till", fixed), "--yes", code=None)
+                lab.edgectl("deploy", lab.manifest("till", fixed), "--yes")
             revision = 3 if is_signer_removed else 1
             wait(lambda: ("new", revision) in running(), "the takeover", within=120)
+
+
+@pytest.mark.long
+def test_drain_avoids_a_device_that_would_reject_the_revision(tmp_path_factory):
+    with labs.lab(tmp_path_factory.mktemp("lapsed-drain"), "--nodes", "2") as lab:
+
+        def wait_until_on(node):
+            wait(lambda: [e["node"] for e in lab.rows("ps") if e["healthy"]] == [node], node)
+
+        text = TILL.format(tag=1).partition("[rollout]")[0] + 'failover = "none"'
+        anna = add_operator(lab, "anna")
+        anna.edgectl("deploy", anna.manifest("till", text), "--yes")
+        wait_until_on("n1")
+        lab.edgectl("operator", "remove", "anna")
+        assert "deploy till again" in lab.edgectl("node", "drain", "n1", "--wait").stderr
+        lab.edgectl("node", "uncordon", "n1")
+        wait_until_on("n1")
+        lab.edgectl("deploy", lab.manifest("till", text), "--yes")
+        assert "warning" not in lab.edgectl("node", "drain", "n1", "--wait").stderr
+        wait_until_on("n2")

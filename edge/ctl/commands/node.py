@@ -135,7 +135,8 @@ def drain(
     retry. On a timeout, --wait exits with 7.
 
     A replica without data follows its failover setting. With "available", it runs until its
-    replacement is healthy. Otherwise it stops before it starts elsewhere.
+    replacement is healthy. Otherwise it stops before it starts elsewhere. If it stops and no other
+    device can run it, --wait prints a warning.
     """
     with open_fleet(opts.context) as fleet:
         devices = _find(fleet, names)
@@ -161,6 +162,8 @@ def drain(
                 old_failures=move_progress.failed_moves(node_rows, names),
             )
             staying = watch.wait_until_moved(fleet.hub, tracker, f"the drain of {subject}", timeout)
+            for row in drain_status.unscheduled_after_drain(rows, fleet.hub.replicas(), names):
+                terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
     advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
         problem = f"{subject} still runs {move_progress.format_problems(staying)}"

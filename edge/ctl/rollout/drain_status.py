@@ -4,7 +4,7 @@ The hub and the devices do the work (`hub.placement.moves`, `node.failover.state
 this module only reports on it.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from types import MappingProxyType
 
 from msgspec.structs import replace
@@ -160,6 +160,14 @@ def remaining_replicas(rows: Iterable[ReplicaRow], names: frozenset[str]) -> tup
     return tuple(r for r in rows if r.node in names and (r.wanted or r.state != "unknown"))
 
 
+def unscheduled_after_drain(
+    before: Iterable[ReplicaRow], after: Iterable[ReplicaRow], names: Collection[str]
+) -> tuple[ReplicaRow, ...]:
+    """Return the replicas that have left the named devices and are assigned to no other."""
+    evicted = {row.slot for row in before if row.node in names and "@" not in row.slot}
+    return tuple(row for row in after if row.slot in evicted and not row.node)
+
+
 def rows_for_replicas(rows: Iterable[ReplicaRow], slots: Iterable[str]) -> tuple[ReplicaRow, ...]:
     """Return the status rows for these replica IDs on any device, including replacements."""
     wanted = set(slots)
@@ -210,4 +218,4 @@ def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> 
     for workload in deployment.workloads if deployment else ():
         if workload.name == row.workload:
             return DRAIN_MESSAGES[workload.failover]
-    return "stops here: its deployment was deleted"
+    return "leaves this device: its deployment was deleted, or cannot be verified here"

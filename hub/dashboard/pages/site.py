@@ -135,7 +135,10 @@ def _outlook(
     if not online or len(online) > FAILOVER_CHECK_DEVICES_MAX:
         return None
     inputs = FailoverCheckInput(
-        deployments=view.ledger.deployments, assignments=view.assignments, sealed=view.sealed
+        deployments=view.ledger.deployments,
+        assignments=view.assignments,
+        sealed=view.sealed,
+        lapsed=view.lapsed,
     )
     moving = {each.name: _movable_slots(each, inputs) for each in online}
     if not any(moving.values()):
