@@ -39,14 +39,19 @@ def firmware_without(name: str, *words: str) -> tuple[str]:
     return firmware_with(name, f"\"'{selection}'\"")
 
 
+def bare_debian(release: int) -> tuple[str]:
+    """Return the step that installs a fleet on one Debian release."""
+    return (f"{integration('bare_debian')[0]} -k {DEBIAN_SELECTIONS[release]}",)
+
+
 def stock(release: int, wanted: str) -> tuple[str]:
     """Return the step that runs some files of tests/stock on one Debian release."""
-    selection = {12: "bookworm", 13: "\"'not bookworm'\""}[release]
     others = (name for name in STOCK_FILES.split() if name not in wanted.split())
     ignored = (f"--ignore=tests/stock/test_{name}.py" for name in others)
-    return (f"stock -k {selection} {' '.join(ignored)}",)
+    return (f"stock -k {DEBIAN_SELECTIONS[release]} {' '.join(ignored)}",)
 
 
+DEBIAN_SELECTIONS = {12: "bookworm", 13: "\"'not bookworm'\""}
 STOCK_SYSTEM, STOCK_NETWORK = "apparmor compose hub sandbox uninstall", "firewalls tunnel"
 RANDOM_CUTS = "upgrade_random_cuts"
 STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} shipping soak"
@@ -205,9 +210,8 @@ PARTS = {
     "stock-13-shipping": Part(20, "the same on Debian 13", stock(13, "shipping")),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak")),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak")),
-    "debian-install": Part(
-        30, "docs/start/install.md on bare Debian machines", integration("bare_debian")
-    ),
+    "debian-install-12": Part(30, "docs/start/install.md on Debian 12", bare_debian(12)),
+    "debian-install-13": Part(30, "the same on Debian 13", bare_debian(13)),
     "image-build": Part(
         20,
         "building, flashing and booting a device image",
