@@ -104,6 +104,11 @@ def update_restart_record(
         return record
     if container.is_running:
         return _observe_running(record, container, now, unhealthy)
+    has_run = bool(record.process_key or record.is_started)
+    if has_run and container.state == "running" and container.process_key != record.process_key:
+        # A new process has already exited, so Podman's state is not stale. On a slow device, every
+        # observation of a crash loop can look like this.
+        record = _observe_running(record, container, now, "")
     return _observe_exited(record, container, now)
 
 

@@ -113,6 +113,16 @@ def test_lost_process_counts_only_after_a_grace_period():
     assert observe(record, lost, 103.0).failures == 1
 
 
+def test_processes_that_exit_before_they_are_seen_count_as_restarts():
+    record = observe(RestartRecord(), ALIVE, 100.0)
+    for now in (110, 120, 130):
+        ended = replace(ALIVE, pid=now, is_alive=False, exit_reason="out of memory")
+        record = observe(record, ended, now)
+        assert backoff.podman_restart_deadline(record, ended) > now
+    assert (record.consecutive_failures, record.problem) == (3, "out of memory")
+    assert backoff.podman_restart_deadline(observe(record, ended, 140.0), ended) is None
+
+
 def test_lost_state_does_not_overwrite_the_exit_reason():
     record = observe(crashes(2), replace(ALIVE, pid=9), 102.0)
     record = observe(record, replace(ALIVE, pid=9, is_alive=False), 102.1)
