@@ -126,6 +126,14 @@ def shop(
         yield Shop(hub, tuple(devices), person, switch.registry, packages)
 
 
+def test_runtime_tests_import_only_what_a_device_is_sent(tmp_path: Path) -> None:
+    """Finds a missing dependency without the long installation."""
+    remote_pytest.install_test_dependencies("{}.{}".format(*sys.version_info), tmp_path)
+    collect = (sys.executable, "-S", "-m", "pytest", "-p", "no:cacheprovider", "--collect-only")
+    environment = {"PYTHONPATH": str(tmp_path / "site")}
+    subprocess.run((*collect, *RUNTIME_TESTS), cwd=ROOT, env=environment, check=True)
+
+
 def test_installs_a_fleet_with_six_commands(shop: Shop) -> None:
     """Hub and operator on one machine, two devices, and a container that answers."""
     print(f"\n{len(shop.person.typed)} commands, {shop.person.seconds:.0f} s")

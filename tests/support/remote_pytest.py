@@ -12,7 +12,8 @@ from tests.support.labs import ROOT
 
 NEEDED = (
     ("tutti-edge", "node"),
-    *((name, "") for name in ("hypothesis", "pytest-asyncio", "pytest-timeout")),
+    ("tutti-edge", "cli"),  # for tests/integration/conftest.py
+    *((name, "") for name in ("hypothesis", "pytest-asyncio", "pytest-timeout", "pytest-xdist")),
 )
 PARTS = ("edge", "hub", "netmesh", "node", "tests", "pyproject.toml")
 HOME = "checkout"
@@ -23,7 +24,7 @@ def run(machine: Machine, *files: str) -> str:
     """Run test files on the machine as root; return pytest's output, or fail."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        _fetch(machine.type(VERSION).strip(), folder)
+        install_test_dependencies(machine.type(VERSION).strip(), folder)
         pack = ("tar", "-cz", "--exclude=__pycache__", "-C", ROOT, *PARTS)
         archive = subprocess.run(
             [*pack, "-C", folder, "site"], stdout=subprocess.PIPE, check=True
@@ -34,7 +35,7 @@ def run(machine: Machine, *files: str) -> str:
     return machine.type(f"{there} python3 -m pytest -p no:cacheprovider {' '.join(files)}")
 
 
-def _fetch(python: str, folder: Path) -> None:
+def install_test_dependencies(python: str, folder: Path) -> None:
     """Put what the tests import into ``folder``/site, for that version of Python."""
     names = {
         each
