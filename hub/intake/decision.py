@@ -22,7 +22,7 @@ from edge.trust import Ledger
 from hub.autoscaling import autoscaler
 from hub.autoscaling.autoscaler import AutoscalerInput, AutoscalerStatuses
 from hub.fleet import devices
-from hub.fleet.lapsed_revisions import find_lapsed_revisions
+from hub.fleet.lapsed_revisions import LapsedRevisions, find_lapsed_revisions
 from hub.placement import assignments, drains, offline_sites, site_plans, takeovers
 from hub.placement.assignments import AssignmentChanges, CurrentPlacement, DesiredPlacement
 from hub.placement.colocation import TakenOverReplicas
@@ -266,7 +266,9 @@ def _schedule(
 ) -> tuple[Placement, CurrentPlacement, DesiredPlacement]:
     """Choose a device for every replica; also return the current and desired state to compare."""
     ledger, targets = state.ledger, targets.with_replica_counts(snapshot.sizes)
-    placed, views = _place(state, snapshot, targets, now)
+    lapsed = find_lapsed_revisions(targets.deployments, ledger, state.cache.history, now)
+    placed, views = _place(state, snapshot, targets, lapsed)
+    drain_input = _drain_input(state, snapshot, targets, lapsed)
     inputs = CurrentPlacement(
         fleet=ledger.fleet,
         statuses=snapshot.statuses,
@@ -277,7 +279,7 @@ def _schedule(
         reported_terms=takeovers.highest_reported_terms(snapshot.reports),
         plans=ledger.plans,
         voters=ledger.voters,
-        handed_over=drains.replicas_drained_by_peers(_drain_input(state, snapshot, targets), now),
+        handed_over=drains.replicas_drained_by_peers(drain_input, now),
     )
     desired = DesiredPlacement(
         deployments=targets.deployments,
@@ -302,9 +304,11 @@ def _schedule(
 
 
 def _place(
-    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule, now: float
+    state: HubState,
+    snapshot: _FleetSnapshot,
+    targets: DeploymentsToSchedule,
+    lapsed: LapsedRevisions,
 ) -> tuple[Placement, dict[NodeName, NodeView]]:
-    lapsed = find_lapsed_revisions(targets.deployments, state.ledger, state.cache.history, now)
     sealed = devices.secret_names_by_device(state.ledger)
     sizes = snapshot.sizes
     before = (replica_counts.with_replica_counts(each, sizes) for each in state.placed.values())
@@ -355,7 +359,10 @@ def _stored_data(
 
 
 def _drain_input(
-    state: HubState, snapshot: _FleetSnapshot, targets: DeploymentsToSchedule
+    state: HubState,
+    snapshot: _FleetSnapshot,
+    targets: DeploymentsToSchedule,
+    lapsed: LapsedRevisions,
 ) -> drains.DrainInput:
     ledger = state.ledger
     return drains.DrainInput(
@@ -365,6 +372,7 @@ def _drain_input(
         sealed=devices.secret_names_by_device(ledger),
         plans=ledger.plans,
         drained_at={device: each.issued_at for device, each in ledger.nodes.items()},
+        lapsed=lapsed,
     )
 
 

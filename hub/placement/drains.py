@@ -18,6 +18,7 @@ from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, colocation, data_moves, volumes
 from hub.fleet import devices
 from hub.fleet.devices import DeviceStatus
+from hub.fleet.lapsed_revisions import LapsedRevisions
 from hub.placement import moves
 
 REPLICA_HANDOVER_TIMEOUT = 120.0
@@ -36,6 +37,7 @@ class DrainInput(Struct, frozen=True, kw_only=True):
     """The latest failover plan of each site."""
     drained_at: Mapping[str, float]
     """When each device's settings, such as a drain, were last signed; Unix time by device ID."""
+    lapsed: LapsedRevisions
 
 
 def replicas_drained_by_peers(inputs: DrainInput, now: float) -> frozenset[Slot]:
@@ -83,7 +85,7 @@ def _has_successor(
         return False
     for neighbour in _neighbours(inputs, holder):
         secrets = inputs.sealed.get(neighbour.device, frozenset())
-        view = devices.to_scheduler_node(neighbour, secrets)
+        view = devices.to_scheduler_node(neighbour, secrets, lapsed=inputs.lapsed)
         if placement.reason(ask, view, loads.get(neighbour.name, Load())) is None:
             return True
     return False

@@ -38,6 +38,7 @@ def drain_input(*envelopes: bytes, planned: tuple[Device, ...] = (N2, N3)) -> Dr
         sealed=devices.secret_names_by_device(ledger),
         plans={plan.site: plan},
         drained_at={N1.id: NOW},
+        lapsed={},
     )
 
 
@@ -85,6 +86,12 @@ def test_cordoned_revoked_or_remote_neighbours_do_not_count() -> None:
     assert drains.replicas_drained_by_peers(drain_input(*two_more), NOW) == set()
     away = (signed(builders.node(each, site="away")) for each in (N2, N3))
     assert drains.replicas_drained_by_peers(drain_input(*away), NOW) == set()
+
+
+def test_neighbour_that_lacks_a_revision_of_a_removed_key_does_not_count() -> None:
+    inputs = drain_input()
+    assert drains.replicas_drained_by_peers(replace(inputs, lapsed={"db": 1}), NOW) == {SLOT}
+    assert drains.replicas_drained_by_peers(replace(inputs, lapsed={"web": 1}), NOW) == set()
 
 
 def test_neighbour_without_capacity_does_not_count() -> None:
