@@ -161,3 +161,10 @@ class RolloutRow(Struct, frozen=True, kw_only=True):
         ),
     ] = ()
     units: tuple[UnitRow, ...] = ()
+
+    @property
+    def nodes_not_rolled_back(self) -> list[str]:
+        """Return the devices that last reported the revision of a failed or aborted rollout."""
+        if self.phase not in {"failed", "aborted"} or not self.fallback:
+            return []
+        return sorted({each.node for each in self.units if each.version == self.version})

@@ -151,7 +151,9 @@ def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
         elif memory.phase == "promotable":
             text, after = (f"{what} is waiting to be promoted{why}", PROMOTION_ALERT_DELAY)
         elif memory.phase == "failed":
-            text = f"{what} failed and was rolled back{why}"
+            remaining = join_truncated(rollout.scope.nodes_on_new_revision)
+            exception = f", except on {remaining}" if remaining else ""
+            text = f"{what} failed and was rolled back{exception}{why}"
         elif stranded:
             text = f"{what} is stuck on {join_truncated(stranded)}: no valid health report remains"
         if text:

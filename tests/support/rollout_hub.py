@@ -157,3 +157,15 @@ def failed() -> Hub:
     hub.fail(2, N3)
     hub.decide()
     return hub
+
+
+def partly_rolled_back() -> Hub:
+    """Revision 2 failed on n3 and was rolled back, but n2 went offline with it."""
+    hub = past_canary()
+    hub.run(2, N2)
+    hub.away(N2)
+    hub.fail(2, N3)
+    hub.decide()
+    hub.run(1, N1)
+    hub.decide()
+    return hub

@@ -3,8 +3,8 @@
 - Done: the hub reports it as done. Offline devices update when they reconnect. The hub never
   reopens a rollout, so it counts as in progress while all of its replicas are starting again.
 - Ready: both revisions of a blue-green rollout run, until the operator promotes.
-- Failed: it was rolled back or aborted, and all online devices run the previous
-  revision, if there is one. While they are rolling back it is still in progress.
+- Failed: it was rolled back or aborted, and all online devices run the previous revision, if
+  there is one, or have timed out. While they are rolling back it is still in progress.
 - Stalled: it paused by itself, because a device failed under ``on_failure = "pause"``
   or the deadline passed. A pause by an operator counts as in progress. A finished rollout is
   stalled too if devices reject the revision for lack of valid health reports.
@@ -164,6 +164,8 @@ def _failure_message(rollout: RolloutView) -> str:
     subject = f"cannot deploy revision {rollout.version} of {rollout.name}"
     otherwise = "an operator aborted it" if rollout.phase == "aborted" else DEFAULT_FAILURE_REASON
     back = f"; rolled back to revision {rollout.fallback}" if rollout.fallback else ""
+    if remaining := rollout.nodes_not_rolled_back:
+        back += f", except on {join_truncated(remaining)}"
     return f"{subject}: {_why(rollout, otherwise)}{back}"
 
 

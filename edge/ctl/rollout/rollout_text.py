@@ -17,6 +17,7 @@ from edge.ctl.rollout import control
 from edge.ctl.rollout.outcome import failed_replicas, is_paused_by_operator
 from edge.names import Slot, replica_of
 from edge.rollout import strategies
+from edge.text_utils import join_truncated
 
 MAX_LOGS_SHOWN = 3  # other failed devices are only named
 MAX_LOG_LINES = 20
@@ -216,6 +217,8 @@ def _phase(rollout: RolloutView) -> str:
         return f"rolling back to revision {rollout.fallback}"
     if rollout.phase == "failed" and not rollout.fallback:
         return "failed"
+    if remaining := rollout.nodes_not_rolled_back:
+        return f"{rollout.phase}, but is still on {join_truncated(remaining)}"
     if rollout.phase == "done" and not all(each.node for each in rollout.units):
         return "has unscheduled replicas"
     return PHASE_LABELS.get(rollout.phase, rollout.phase)

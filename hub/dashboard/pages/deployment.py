@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from edge.api.deployments import Revision, RolloutRow, UnitRow
 from edge.names import replica_of
-from edge.text_utils import pluralise
+from edge.text_utils import join_truncated, pluralise
 from hub.api import rollout_rows
 from hub.dashboard.model import jobs
 from hub.dashboard.model.badges import WORST_FIRST, Badge
@@ -129,6 +129,8 @@ def _title(
     if not is_staged:
         behind = any(each.row.revision != row.version for each in replicas)
         phase = "idle" if behind else "done"
+    elif remaining := join_truncated(row.nodes_not_rolled_back):
+        return f"Revision {row.version} of {row.name} is not rolled back on {remaining}."
     updated, left = waves.count_updated_replicas(row)
     opens = f" It opens at {clock.short_time(row.deadline)}." if row.deadline else ""
     return ROLLOUT_HEADLINES[phase].format(

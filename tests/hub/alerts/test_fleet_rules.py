@@ -78,6 +78,12 @@ def test_finds_a_failed_rollout_with_its_reason() -> None:
     assert text.startswith("revision 2 of web failed and was rolled back: web/web@n3")
 
 
+def test_failed_rollout_names_the_devices_that_have_not_rolled_back() -> None:
+    (text,) = stuck(rollout_hub.partly_rolled_back())
+    assert "n2" in text
+    assert "n1" not in text
+
+
 def test_rollout_paused_by_an_operator_is_not_stuck() -> None:
     fleet = rollout_hub.past_canary()
     fleet.take(builders.control(target=2))

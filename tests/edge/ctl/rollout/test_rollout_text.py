@@ -3,7 +3,7 @@
 import pytest
 
 from edge.api.deployments import Revision
-from edge.ctl.rollout import rollout_text
+from edge.ctl.rollout import outcome, rollout_text
 from tests.support import builders as a
 from tests.support.rollout_samples import bad, control_row, proved, rollout_view, unit
 
@@ -77,6 +77,16 @@ def test_operator_pause_omits_the_reason():
 def test_every_phase_has_a_label(changes, fragment):
     """An unknown phase from a newer hub is shown unchanged."""
     assert fragment in rollout_text.format_summary(rollout_view(**changes))
+
+
+@pytest.mark.parametrize("phase", ["failed", "aborted"])
+@pytest.mark.parametrize("online", [True, False])
+def test_incomplete_rollback_names_the_devices_that_keep_the_new_revision(phase, online):
+    behind, restored = unit(1, version=2, online=online), unit(2)
+    view = rollout_view(behind, restored, phase=phase)
+    for text in (rollout_text.format_summary(view), outcome.classify_rollout(view, 2).problem):
+        assert behind.node in text
+        assert restored.node not in text
 
 
 def test_wave_line_counts_replicas_by_state():

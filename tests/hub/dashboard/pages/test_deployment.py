@@ -66,6 +66,11 @@ def test_failed_rollout_names_the_device() -> None:
     assert "n3" in page(rollout_hub.failed()).text
 
 
+def test_title_names_the_devices_that_have_not_rolled_back() -> None:
+    title = page(rollout_hub.partly_rolled_back()).title
+    assert [name for name in ("n1", "n2", "n3") if name in title] == ["n2"]
+
+
 def test_lists_revisions_newest_first() -> None:
     labels = [(row.version, state) for row, _, state in page(rollout_hub.rolling()).revisions]
     assert labels == [(2, "rolling out"), (1, "rollback target")]
