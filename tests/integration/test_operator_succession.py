@@ -121,6 +121,8 @@ def test_new_device_never_takes_over_with_a_failed_revision(tmp_path_factory, is
             lab.lab("kill", "n1")
             if is_signer_removed:
                 wait(lambda: "homeless" in lab.edgectl("events", "-o", "json").stdout, "a refusal")
+                # The event can precede the hub's own detection, which takes up to 25 s.
+                wait(lambda: not running(), "the hub to notice the failure", within=35)
                 assert not lab.containers("n2", "till")
                 lab.edgectl("doctor", code=1)
                 assert "deploy till again" in lab.edgectl("ps").stdout
