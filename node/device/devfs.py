@@ -28,7 +28,8 @@ DeviceNumbers = dict[str, int]
 
 def host_dev_folder() -> Path:
     """Return the path at which this process sees the host's /dev."""
-    return HOST_DEV_MOUNT if HOST_DEV_MOUNT.is_dir() else Path(DEV_FOLDER)
+    # Outside the unit, the mount point is an empty folder until the next boot.
+    return HOST_DEV_MOUNT if (HOST_DEV_MOUNT / "null").exists() else Path(DEV_FOLDER)
 
 
 def list_devices(root: Path) -> DeviceNumbers:

@@ -89,3 +89,10 @@ def test_renumbered_device_is_a_change(dev):
 def test_missing_dev_folder_has_no_devices(tmp_path):
     assert devfs.list_devices(tmp_path / "none") == {}
     assert not devfs.HotplugWatcher(tmp_path / "none").has_changed()
+
+
+def test_ignores_the_empty_mount_point_that_the_systemd_unit_leaves(tmp_path, monkeypatch):
+    monkeypatch.setattr(devfs, "HOST_DEV_MOUNT", tmp_path)
+    assert devfs.resolve_devices(["/dev/zero"])["/dev/zero"] is not None
+    add(tmp_path, "null", os.makedev(1, 3))
+    assert devfs.host_dev_folder() == tmp_path
