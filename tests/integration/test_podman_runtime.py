@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from edge.errors import RuntimeFailure, TrustError, Unreachable
+from edge.lab.podman import find_oci_runtime
 from edge.model import Image, PlatformImage, Volume, Workload
 from node.containers import container_spec
 from node.containers.actions import Create, Pull
@@ -122,7 +123,9 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
 async def test_hung_exec_blocks_further_execs(device, web):
     container = await device.running(replica(web, command=SLEEP))
     with pytest.raises(Unreachable, match="timed out"):
-        await device.runtime.execute(container.id, ["sleep", "60"], within=0.5)
+        await device.runtime.execute(container.id, ["sleep", "600"], within=0.5)
+    # On an emulated machine, Podman takes longer than that to start the command.
+    await until(lambda: "sleep 600" in device.box.podman("top", container.id, "args"))
     with pytest.raises(RuntimeFailure, match="still running"):
         await device.runtime.execute(container.id, ["true"], within=5)
 
@@ -231,7 +234,7 @@ async def test_two_creations_of_one_name_make_one_container(device, web):
     assert len((await device.look(wanted)).containers) == 1
 
 
-async def test_recreates_a_container_whose_masked_folder_is_gone(device, web):
+async def test_starts_a_container_whose_masked_folder_is_gone(device, web):
     """A power cut empties /run, and a container that mounts the host must still start."""
     shown, own = device.box.folder / "shown", device.box.folder / "shown/own"
     own.mkdir(parents=True)
@@ -245,10 +248,14 @@ async def test_recreates_a_container_whose_masked_folder_is_gone(device, web):
     device.box.podman("stop", "--time=0", first.id)
     (own / "key").unlink()
     own.rmdir()
-    with pytest.raises(RuntimeFailure):
-        await device.settle(wanted)
-    second = await device.running(wanted)
-    assert second.id != first.id
+    if find_oci_runtime().name == "crun":  # it creates the missing mount point on the host
+        assert (await device.running(wanted)).id == first.id
+        (own / "key").write_text("secret")
+        assert device.box.podman("exec", first.id, "ls", "-A", "/host/own") == ""
+    else:
+        with pytest.raises(RuntimeFailure):
+            await device.settle(wanted)
+        assert (await device.running(wanted)).id != first.id
 
 
 async def test_retries_a_creation_interrupted_by_a_power_cut(device, web):

@@ -84,7 +84,7 @@ async def test_secret_variable_reaches_only_the_program_and_its_probe(device, bo
     assert b"TOKEN=" + value in environment.split(b"\0")
     disk = run("grep", "-rlF", value.decode(), *map(str, stored(device.box)), ok=(1,))
     assert disk == ""
-    health = Health(command=("sh", "-c", 'test -n "$TOKEN"'))
+    health = Health(command=("sh", "-c", 'test -n "$TOKEN"'), timeout=30)
     asked = msgspec.structs.replace(workload, health=health)
     assert await Prober(device.runtime).probe(container, asked) == ""
 
