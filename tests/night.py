@@ -39,9 +39,9 @@ def firmware_without(name: str, *words: str) -> tuple[str]:
     return firmware_with(name, f"\"'{selection}'\"")
 
 
-def bare_debian(release: int) -> tuple[str]:
-    """Return the step that installs a fleet on one Debian release."""
-    return (f"{integration('bare_debian')[0]} -k {DEBIAN_SELECTIONS[release]}",)
+def on_debian(release: int, name: str) -> tuple[str]:
+    """Return the step that runs a file of tests/integration on one Debian release."""
+    return (f"{integration(name)[0]} -k {DEBIAN_SELECTIONS[release]}",)
 
 
 def stock(release: int, wanted: str) -> tuple[str]:
@@ -210,8 +210,10 @@ PARTS = {
     "stock-13-shipping": Part(20, "the same on Debian 13", stock(13, "shipping")),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak")),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak")),
-    "debian-install-12": Part(30, "docs/start/install.md on Debian 12", bare_debian(12)),
-    "debian-install-13": Part(30, "the same on Debian 13", bare_debian(13)),
+    "debian-install-12": Part(30, "docs/start/install.md on Debian 12", on_debian(12, "bare_debian")),
+    "debian-install-13": Part(30, "the same on Debian 13", on_debian(13, "bare_debian")),
+    "debian-runtime-12": Part(30, "Podman and crun of Debian 12", on_debian(12, "debian_runtime")),
+    "debian-runtime-13": Part(30, "the same on Debian 13", on_debian(13, "debian_runtime")),
     "image-build": Part(
         20,
         "building, flashing and booting a device image",

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import debian, first_setup, remote_pytest
+from tests.support import debian, first_setup
 from tests.support.debian import Machine, machines
 from tests.support.firmware import wait_for_answer
 from tests.support.first_setup import PORT, CommandCounter
@@ -66,12 +66,6 @@ busybox wget -q -O /dev/null http://db/ && busybox nslookup -type=a db.talk.inte
 '''], every = "2s", timeout = "20s", start_period = "60s" }
 """
 """A caller is healthy if it reaches db by name."""
-TOOLS = ("busybox-static", "docker-registry")
-"""Debian's packages for the tests that run on a device itself."""
-RUNTIME_TESTS = tuple(
-    f"tests/integration/test_{name}.py"
-    for name in ("hardening", "podman_runtime", "secret_files", "crash_repair")
-)
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(7200)]
 
@@ -118,20 +112,12 @@ def shop(
 ) -> Iterator[Shop]:
     """A fleet installed on three machines as a new user would do it."""
     folder = tmp_path_factory.mktemp(request.param)
-    disk = debian.install(folder, request.param, packages, *TOOLS)
+    disk = debian.install(folder, request.param, packages)
     with machines(switch, disk, "hub", "till-1", "till-2") as (hub, *devices):
         for name in ("hub", "edgectl"):
             hub.put(next(packages.glob(f"tutti-{name}_*_amd64.deb")))
         person = first_setup.tutti(switch.registry, hub, *devices)
         yield Shop(hub, tuple(devices), person, switch.registry, packages)
-
-
-def test_runtime_tests_import_only_what_a_device_is_sent(tmp_path: Path) -> None:
-    """Finds a missing dependency without the long installation."""
-    remote_pytest.install_test_dependencies("{}.{}".format(*sys.version_info), tmp_path)
-    collect = (sys.executable, "-S", "-m", "pytest", "-p", "no:cacheprovider", "--collect-only")
-    environment = {"PYTHONPATH": str(tmp_path / "site")}
-    subprocess.run((*collect, *RUNTIME_TESTS), cwd=ROOT, env=environment, check=True)
 
 
 def test_installs_a_fleet_with_six_commands(shop: Shop) -> None:
@@ -162,13 +148,6 @@ def test_device_restarts_its_containers_after_a_power_cut(shop: Shop) -> None:
     device.cut_power()
     device.start()
     wait_for_answer(f"http://{device.address}:{PORT}/")
-
-
-def test_runtime_tests_pass_with_debian_podman(shop: Shop) -> None:
-    device = shop.devices[1]
-    device.wait()
-    device.type(f"apt-get install -qy --no-install-recommends {' '.join(TOOLS)}")
-    print(remote_pytest.run(device, *RUNTIME_TESTS))
 
 
 def test_upgrade_keeps_containers_and_purge_removes_everything(shop: Shop) -> None:
