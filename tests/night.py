@@ -210,7 +210,7 @@ PARTS = {
     "stock-13-shipping": Part(20, "the same on Debian 13", stock(13, "shipping")),
     "stock-12-events": Part(25, "soak events on Debian 12", stock(12, "soak")),
     "stock-13-events": Part(25, "the same on Debian 13", stock(13, "soak")),
-    "debian-install-12": Part(30, "docs/start/install.md on Debian 12", on_debian(12, "bare_debian")),
+    "debian-install-12": Part(30, "the install guide on Debian 12", on_debian(12, "bare_debian")),
     "debian-install-13": Part(30, "the same on Debian 13", on_debian(13, "bare_debian")),
     "debian-runtime-12": Part(30, "Podman and crun of Debian 12", on_debian(12, "debian_runtime")),
     "debian-runtime-13": Part(30, "the same on Debian 13", on_debian(13, "debian_runtime")),
