@@ -36,6 +36,13 @@ PROCESSOR = ("-cpu", "qemu64,cx16=off")
 
 An emulated Debian 13 kernel panicked with corrupt flags right after a cmpxchg16b
 (QEMU 7.2). Debian does not need that instruction."""
+NO_ASLR = (
+    "-smbios",
+    "type=11,value=io.systemd.credential:sysctl.extra=kernel.randomize_va_space=0",
+)
+"""Makes the guest's systemd turn off address randomisation, without a change to its disk.
+
+With random addresses, a short program takes three times as long under QEMU 7.2."""
 KEEPALIVE = ("-o", "ServerAliveInterval=30", "-o", "ServerAliveCountMax=6")
 """A command fails after three minutes if its guest has crashed."""
 MULTIPLEX = ("-o", "ControlMaster=auto", "-o", "ControlPersist=600")
@@ -224,7 +231,7 @@ def machines(lab: Lab, disk: Disk, *names: str, first: int = 1) -> Iterator[tupl
             tap=port.tap,
             memory=MEMORY,
             accelerators=_accelerators(),
-            extra_args=(*disk.boot(name), *PROCESSOR),
+            extra_args=(*disk.boot(name), *PROCESSOR, *NO_ASLR),
         )
         folder = lab.folder / f"guest-{name}"
         guest = QemuGuest(disk.folder / "disk.img", folder, hardware, port.nsenter_prefix)

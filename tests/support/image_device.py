@@ -140,7 +140,11 @@ def plug_in(lab: Lab, image: Path, key: Path, folder: Path | None = None) -> Ima
     """
     port = guests.attach_vm_to_switch(lab.layout, 1)
     hardware = VmHardware(
-        architecture="amd64", serial="S1", mac=port.mac, tap=port.tap, extra_args=debian.PROCESSOR
+        architecture="amd64",
+        serial="S1",
+        mac=port.mac,
+        tap=port.tap,
+        extra_args=(*debian.PROCESSOR, *debian.NO_ASLR),
     )
     guest = QemuGuest(image, folder or lab.folder / "guest", hardware, port.nsenter_prefix)
     return ImageDevice(lab, Machine("S1", guest, port.address, key, lab.layout.run / "ssh-1"))
