@@ -260,7 +260,9 @@ async def test_starts_a_container_whose_masked_folder_is_gone(device, web):
 
 async def test_retries_a_creation_interrupted_by_a_power_cut(device, web):
     """Podman wrote the container's files but not its database entry."""
-    (database,) = device.box.folder.glob("root/libpod/*.db")
+    root = device.box.folder / "root"
+    bolt, sqlite = root / "libpod/bolt_state.db", root / "db.sql"  # of Podman 4.3 and 5
+    (database,) = filter(Path.exists, (bolt, sqlite))
     before = database.read_bytes()
     wanted = replica(web, command=SLEEP)
     await device.runtime.create(wanted)
