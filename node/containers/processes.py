@@ -42,6 +42,31 @@ def is_alive(pid: int, container_id: str) -> bool:
         os.close(descriptor)
 
 
+def has_exited(pid: int) -> bool:
+    """Return whether a process is known to have exited, even if it has not been reaped."""
+    try:
+        descriptor = _open_pidfd(pid)
+    except OSError:  # out of file descriptors, or the PID now belongs to a thread
+        return False
+    if descriptor is None:
+        return True
+    try:
+        return _has_ended(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+async def wait_for_exit(pid: int) -> None:
+    """Wait until a process has exited. It need not be a child."""
+    exited = asyncio.Event()
+    watcher = ExitWatcher(exited.set)
+    try:
+        watcher.set_watched_pids([pid])
+        await exited.wait()
+    finally:
+        watcher.set_watched_pids(())
+
+
 def process_start_time(pid: int) -> float | None:
     """Return a process's start time in CLOCK_BOOTTIME seconds, or None if it is gone.
 
@@ -148,7 +173,7 @@ def _open_pidfd(pid: int) -> int | None:
     """Return a pidfd, None when there is no such process."""
     if pid <= 0:
         return None
-    with suppress(ProcessLookupError):
+    with suppress(ProcessLookupError, OverflowError):
         return os.pidfd_open(pid)
     return None
 

@@ -128,6 +128,7 @@ class FailoverService:
         """Run failover, peer discovery and the relay of mesh traffic via MQTT, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self.failover_loop.run())
+            group.create_task(self.failover_loop.leases.supervise(seconds_since_boot))
             group.create_task(self._drain_outbox(link))
             group.create_task(self._peer_discovery().run())
 

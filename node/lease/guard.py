@@ -19,6 +19,7 @@ from msgspec import Struct
 from edge import files
 from edge.errors import StoreError
 from edge.names import Slot
+from node.containers import processes
 
 WATCHDOG_SCRIPT = Path(__file__).with_name("guard.sh")
 LEASE_FOLDER = "leases"
@@ -60,6 +61,7 @@ class LeaseGuard:
         """Set up the paths under ``run``, the daemon's tmpfs folder; write nothing yet."""
         self.folder = run / LEASE_FOLDER
         self._is_unit = is_unit
+        self._needs_supervision = asyncio.Event()
 
     def write(self, slot: Slot, deadline: float, pidfile: Path, container: str) -> None:
         """Write a lease file, so that a replica's container is killed at ``deadline``.
@@ -82,9 +84,10 @@ class LeaseGuard:
         return {slot: lease for slot, lease in read.items() if lease is not None}
 
     def is_guarded(self, now: float) -> bool:
-        """Return whether the lease watchdog (guard) has a recent heartbeat."""
+        """Return whether the lease watchdog (guard) is running and has a recent heartbeat."""
         heartbeat = self._read_heartbeat()
-        if heartbeat is None:
+        # systemd restarts a guard that has exited, whatever happens to the daemon.
+        if heartbeat is None or (not self._is_unit and processes.has_exited(heartbeat[1])):
             return False
         return -HEARTBEAT_CLOCK_SKEW_TOLERANCE <= now - heartbeat[0] <= HEARTBEAT_MAX_AGE
 
@@ -94,10 +97,33 @@ class LeaseGuard:
         Raises `StoreError` if the folder cannot be created or the shell cannot start.
         """
         files.make_folder(self.folder)
-        if self._is_unit or self.is_guarded(now):
+        if self._is_unit:
             return
-        self._kill()
-        _start(watchdog_command(self.folder.parent))
+        self._needs_supervision.set()
+        if not self.is_guarded(now):
+            self._kill()
+            _start(watchdog_command(self.folder.parent))
+
+    async def supervise(self, clock: Callable[[], float]) -> None:
+        """Restart the guard as soon as it exits while there are leases; run until cancelled.
+
+        The next renewal would be too late: if the daemon hangs first, nothing enforces the leases.
+        """
+        while True:
+            await self._needs_supervision.wait()
+            # The timeout also paces the restarts of a guard that cannot run.
+            await wait_until(clock, lambda: self.is_guarded(clock()))
+            with suppress(StoreError, OSError):  # the next renewal retries, and reports the error
+                await self._restart_after_exit(clock)
+
+    async def _restart_after_exit(self, clock: Callable[[], float]) -> None:
+        try:
+            if heartbeat := self._read_heartbeat():
+                await processes.wait_for_exit(heartbeat[1])
+        finally:
+            self._needs_supervision.clear()
+        if self.read_all():
+            self.ensure_running(clock())
 
     def has_seen(self, since: float) -> bool:
         """Return whether the watchdog has read the leases after ``since``; if not, wake it."""

@@ -69,14 +69,14 @@ strike() {
     done
 }
 
-# Whether another guard is running in this folder.
+# Whether another guard is running in this folder. A zombie has no working directory.
 taken() {
     beat= other=
     [ -r guard ] && read -r beat other <guard
     case $other in
     '' | "$$" | *[!0-9]*) return 1 ;;
     esac
-    [ -d "/proc/$other" ] && count "$beat" && [ $((now - hundredths)) -lt $fresh ]
+    [ -d "/proc/$other/cwd" ] && count "$beat" && [ $((now - hundredths)) -lt $fresh ]
 }
 
 round=0

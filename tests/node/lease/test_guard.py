@@ -1,5 +1,6 @@
 """Starting and replacing the guard; tests/integration/test_guard.py tests its kills."""
 
+import asyncio
 import os
 import signal
 import subprocess
@@ -130,6 +131,29 @@ def test_hung_guard_is_replaced(guarded):
     assert pid not in guards_of(guarded)
 
 
+@pytest.mark.parametrize("is_reaped", [False, True])
+def test_killed_guard_is_replaced_despite_its_recent_heartbeat(leases, is_reaped):
+    leases.folder.mkdir()
+    with subprocess.Popen(guard.watchdog_command(leases.folder.parent)) as killed:
+        until(lambda: leases.is_guarded(now()))
+        killed.kill()
+        os.waitid(os.P_PID, killed.pid, os.WEXITED | (0 if is_reaped else os.WNOWAIT))
+        assert not leases.is_guarded(heartbeat_time(leases))
+        leases.ensure_running(heartbeat_time(leases))
+        until(lambda: leases.is_guarded(now()))
+
+
+async def test_supervised_guard_is_restarted_without_a_renewal(guarded):
+    guarded.write(SLOT, now() + HOUR, Path("/a"), CONTAINER)
+    supervisor = asyncio.create_task(guarded.supervise(now))
+    for _ in range(3):
+        pid = heartbeat_pid(guarded)
+        os.kill(pid, signal.SIGKILL)
+        await asyncio.to_thread(until, lambda pid=pid: heartbeat_pid(guarded) != pid)
+        assert guarded.is_guarded(now())
+    supervisor.cancel()
+
+
 def test_second_guard_exits(guarded):
     second = subprocess.Popen(guard.watchdog_command(guarded.folder.parent))
     assert second.wait(timeout=5) == 0
@@ -198,3 +222,7 @@ def test_no_lease_file_makes_the_guard_kill_an_unrelated_process(guarded, tmp_pa
 
 def heartbeat_time(leases: LeaseGuard) -> float:
     return float((leases.folder / "guard").read_text().split()[0])
+
+
+def heartbeat_pid(leases: LeaseGuard) -> int:
+    return int((leases.folder / "guard").read_text().split()[1])
