@@ -16,6 +16,7 @@ import re
 import shutil
 import sys
 import warnings
+from collections import deque
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Thread
@@ -87,6 +88,8 @@ class PodmanRequest(NamedTuple):
     within: float = REPLY_TIMEOUT
     is_docker: bool = False
     """Whether the request is for the Docker-compatible API instead."""
+    discards_output: bool = False
+    """Whether the body of a successful response is read but not kept, and so has no size limit."""
 
     def __str__(self) -> str:
         """Describe the request for the debug log, omitting all of the body but name and image."""
@@ -205,6 +208,9 @@ class PodmanApi:
         )
         debug("podman", "%s: %s", request, reply.status_code)
         try:
+            if request.discards_output and reply.status_code < HTTP_BAD_REQUEST:
+                deque(reply.iter_content(CHUNK_BYTES), maxlen=0)
+                return PodmanReply(reply.status_code, b"")
             path_stat = reply.headers.get("X-Docker-Container-Path-Stat", "")
             return PodmanReply(reply.status_code, _read(reply), path_stat)
         finally:

@@ -21,7 +21,7 @@ import msgspec
 
 from edge import image_keys
 from edge.documents import Deployment
-from edge.errors import EdgeError, RuntimeFailure
+from edge.errors import EdgeError, RuntimeFailure, Unreachable
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
 from node.containers import (
     container_spec,
@@ -68,6 +68,8 @@ LAYER_SIZE_TIMEOUT = 600.0
 """Seconds to wait for Podman to measure a container's size, which is slow on an SD card."""
 ACTIVATION_PING_INTERVAL = 3.0
 """Minimum seconds between pings that start Podman's service, which stays up at least as long."""
+EXEC_READ_TIMEOUT = 86400.0
+"""Seconds without output after which the connection to a hung command is closed."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
 LOG_FRAME_HEADER_BYTES = 8
@@ -314,7 +316,15 @@ class PodmanRuntime:
         reply = await self._call(PodmanRequest("POST", f"/containers/{container}/exec", body=body))
         session = str(reply.json()["Id"])
         self._running_commands[container] = session
-        await self._call(PodmanRequest("POST", f"/exec/{session}/start", body={}, within=within))
+        path = f"/exec/{session}/start"
+        start = PodmanRequest("POST", path, body={}, within=EXEC_READ_TIMEOUT, discards_output=True)
+        try:
+            # The request's thread stays connected after the timeout. If Podman cannot write to
+            # its client, it records the command as ended although it still runs.
+            async with asyncio.timeout(within):
+                await self._call(start)
+        except TimeoutError as error:
+            raise Unreachable(f"the health command timed out after {within:g} s") from error
         finished = await self._call(PodmanRequest("GET", f"/exec/{session}/json"))
         del self._running_commands[container]
         return int(finished.json()["ExitCode"])

@@ -130,6 +130,19 @@ async def test_hung_exec_blocks_further_execs(device, web):
         await device.runtime.execute(container.id, ["true"], within=5)
 
 
+async def test_exec_that_prints_after_its_timeout_blocks_others_until_it_ends(device, web):
+    container = await device.running(replica(web, command=SLEEP))
+    # Podman needs 5 s to give up on a command whose output it cannot deliver.
+    script = "sleep 1; echo a; sleep 0.5; head -c 20000000 /dev/zero; sleep 6; exec sleep 600"
+    with pytest.raises(Unreachable, match="timed out"):
+        await device.runtime.execute(container.id, ["sh", "-c", script], within=0.01)
+    await until(lambda: "\nsleep 600" in device.box.podman("top", container.id, "args"))
+    with pytest.raises(RuntimeFailure, match="still running"):
+        await device.runtime.execute(container.id, ["true"], within=30)
+    device.box.podman("restart", "--time=0", container.id)
+    assert await device.runtime.execute(container.id, ["true"], within=30) == 0
+
+
 async def test_podman_service_exits_when_idle(device, web):
     """No connection stays open, so an idle device saves the service's 40 MB."""
     await device.settle(replica(web))
