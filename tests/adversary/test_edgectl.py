@@ -14,7 +14,7 @@ from typing import Any, cast
 import pytest
 
 from edge import sealing
-from edge.api.nodes import NodeRow
+from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import Fleet as Opened
 from edge.ctl.home import trust_store
@@ -103,6 +103,20 @@ class MaliciousHub:
 
     def revisions(self, _: str) -> tuple[()]:
         return ()
+
+    def replicas(self, deployment: str) -> tuple[ReplicaRow, ...]:
+        """Report a replica on any device, genuine or not."""
+        row = ReplicaRow(
+            deployment=deployment,
+            workload="web",
+            replica="1",
+            revision=1,
+            node=self.enemy.rng.choice(sorted({*ROGUES, "n1", "n2", "n3"})),
+            site="home",
+            state="running",
+            healthy=True,
+        )
+        return (row,)
 
     def submit_signed_documents(self, sealed: list[bytes]) -> tuple[()]:
         """Accept everything."""
