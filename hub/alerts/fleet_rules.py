@@ -154,6 +154,8 @@ def check_stuck_rollouts(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             remaining = join_truncated(rollout.scope.nodes_on_new_revision)
             exception = f", except on {remaining}" if remaining else ""
             text = f"{what} failed and was rolled back{exception}{why}"
+        elif memory.phase == "aborted" and (nodes := rollout.scope.nodes_on_new_revision):
+            text = f"{what} was aborted, but is still on {join_truncated(nodes)}"
         elif stranded:
             text = f"{what} is stuck on {join_truncated(stranded)}: no valid health report remains"
         if text:

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from edge.units import DAY
 from hub.alerts import fleet_rules
 from hub.fleet.devices import DevicePresence
@@ -82,6 +84,19 @@ def test_failed_rollout_names_the_devices_that_have_not_rolled_back() -> None:
     (text,) = stuck(rollout_hub.partly_rolled_back())
     assert "n2" in text
     assert "n1" not in text
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+def test_aborted_rollout_is_stuck_only_if_a_device_has_not_rolled_back(is_offline) -> None:
+    fleet = rollout_hub.past_canary()
+    fleet.run(2, N2)
+    if is_offline:
+        fleet.away(N2)
+    fleet.take(builders.control(action="abort", target=2))
+    fleet.decide()
+    fleet.run(1, N1, *(() if is_offline else (N2,)))
+    assert fleet.decide().rollout_states["web"].step.memory.phase == "aborted"
+    assert ["n2" in text for text in stuck(fleet)] == ([True] if is_offline else [])
 
 
 def test_rollout_paused_by_an_operator_is_not_stuck() -> None:
