@@ -50,7 +50,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
-    "rollout-stuck": ("rollouts are stuck", "edgectl doctor"),
+    "rollout-stuck": ("rollouts are stuck", "edgectl status"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),
     "workload-down": ("workloads have no healthy replica", "edgectl ps"),
     "replica-unhealthy": ("replicas fail their health check", "edgectl ps"),

@@ -220,6 +220,8 @@ def _rollout(
         return Item(name=row.name, state="rolling", ok=True, detail=detail) if outdated else None
     if row.wave:
         detail += f", wave {row.wave}/{row.waves}"
+    if remaining := row.nodes_not_rolled_back:
+        detail += f", still on {join_truncated(remaining)}"
     if row.reason:
         detail += f"; {row.reason}"
     state = "rolling back" if row.phase == "going-back" else row.phase

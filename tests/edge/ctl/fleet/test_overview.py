@@ -2,7 +2,7 @@ import pytest
 from msgspec.structs import replace
 
 from edge.api.alerts import AlertRow
-from edge.api.deployments import DeploymentRow, RolloutRow
+from edge.api.deployments import DeploymentRow, RolloutRow, UnitRow
 from edge.api.hub import Event
 from edge.api.nodes import NODE_STATES, JobRow, NodeRow, ReplicaRow
 from edge.ctl import diagnostics
@@ -138,3 +138,11 @@ def test_a_large_fleet_fits_one_screen_with_its_problems_first(state):
     assert sum(-(-len(line) // 80) for line in text.splitlines()) <= 24
     assert "app99" in text
     assert "200 dead" in text
+
+
+def test_aborted_rollout_names_the_devices_that_have_not_rolled_back():
+    units = tuple(UnitRow(slot=f"web/web.{n}", node=f"n{n}", version=n) for n in (1, 2))
+    row = RolloutRow(name="web", version=2, fallback=1, phase="aborted", units=units)
+    (item,) = summarise(rollouts=[row]).rollouts
+    assert "n2" in item.detail
+    assert "n1" not in item.detail
