@@ -21,7 +21,7 @@ import msgspec
 
 from edge import image_keys
 from edge.documents import Deployment
-from edge.errors import EdgeError, RuntimeFailure, Unreachable
+from edge.errors import EdgeError, RuntimeFailure
 from edge.model import Image, PlatformImage, Port, Protocol, Tmpfs
 from node.containers import (
     container_spec,
@@ -48,6 +48,7 @@ from node.containers.network.ipv6 import Ipv6Network
 from node.containers.network.veth_manager import VethManager
 from node.containers.podman_api import PodmanApi, PodmanReply, PodmanRequest, run_in_thread
 from node.containers.private_folders import PrivateFolders
+from node.containers.probe_commands import ProbeCommands
 from node.containers.replica import Container, DecryptNamedSecrets, Replica, RuntimeSnapshot
 from node.containers.runtime import ProxyPull
 from node.containers.secret_setup import SecretSetup
@@ -68,8 +69,6 @@ LAYER_SIZE_TIMEOUT = 600.0
 """Seconds to wait for Podman to measure a container's size, which is slow on an SD card."""
 ACTIVATION_PING_INTERVAL = 3.0
 """Minimum seconds between pings that start Podman's service, which stays up at least as long."""
-EXEC_READ_TIMEOUT = 86400.0
-"""Seconds without output after which the connection to a hung command is closed."""
 LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
 LOG_FRAME_HEADER_BYTES = 8
@@ -122,7 +121,7 @@ class PodmanRuntime:
         self._creations = CreationTracker()
         self._secrets = SecretSetup(self._api, host)
         self._decrypt, self._seed_lock = decrypt, Lock()
-        self._running_commands: dict[str, str] = {}
+        self._probe_commands = ProbeCommands(self._api)
         self._woken_at = float("-inf")
 
     async def preload_client_library(self) -> None:
@@ -306,28 +305,8 @@ class PodmanRuntime:
         return str(details["Id"]), Path(details["PidFile"])
 
     async def execute(self, container: str, command: Iterable[str], *, within: float) -> int:
-        """Run a command in a container and return its exit code.
-
-        Fails while the previous command still runs: the API cannot kill commands, and
-        they would pile up until the workload fails.
-        """
-        await self._check_finished(container)
-        body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
-        reply = await self._call(PodmanRequest("POST", f"/containers/{container}/exec", body=body))
-        session = str(reply.json()["Id"])
-        self._running_commands[container] = session
-        path = f"/exec/{session}/start"
-        start = PodmanRequest("POST", path, body={}, within=EXEC_READ_TIMEOUT, discards_output=True)
-        try:
-            # The request's thread stays connected after the timeout. If Podman cannot write to
-            # its client, it records the command as ended although it still runs.
-            async with asyncio.timeout(within):
-                await self._call(start)
-        except TimeoutError as error:
-            raise Unreachable(f"the health command timed out after {within:g} s") from error
-        finished = await self._call(PodmanRequest("GET", f"/exec/{session}/json"))
-        del self._running_commands[container]
-        return int(finished.json()["ExitCode"])
+        """Run a command in a container and return its exit code; kill it on a timeout."""
+        return await self._probe_commands.run(container, command, within=within)
 
     async def log(self, container: str, *, lines: int) -> bytes:
         """Return the last lines a container wrote, running or not."""
@@ -561,16 +540,6 @@ class PodmanRuntime:
         answer = self._api.send_request(request, missing_is_fine=True)
         is_missing = answer.status == podman_api.HTTP_NOT_FOUND
         return "" if is_missing else user_ids.extract_single_file(answer.body)
-
-    async def _check_finished(self, container: str) -> None:
-        session = self._running_commands.get(container)
-        if session is None:
-            return
-        request = PodmanRequest("GET", f"/exec/{session}/json")
-        reply = await self._call(request, missing_is_fine=True)
-        if reply.status != podman_api.HTTP_NOT_FOUND and reply.json()["Running"]:
-            problem = "cannot run the health command: the previous one is still running"
-            raise RuntimeFailure(problem)
 
 
 def _ports(entries: Iterable[Mapping[str, Any]]) -> Iterable[Port]:

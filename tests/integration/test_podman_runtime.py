@@ -12,7 +12,7 @@ import pytest
 from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.lab.podman import find_oci_runtime
 from edge.model import Image, PlatformImage, Volume, Workload
-from node.containers import container_spec
+from node.containers import container_spec, processes
 from node.containers.actions import Create, Pull
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
@@ -120,27 +120,57 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
     assert set(log.decode().splitlines()) == {"line 49", "line 50", "boom"}
 
 
-async def test_hung_exec_blocks_further_execs(device, web):
-    container = await device.running(replica(web, command=SLEEP))
-    with pytest.raises(Unreachable, match="timed out"):
-        await device.runtime.execute(container.id, ["sleep", "600"], within=0.5)
-    # On an emulated machine, Podman takes longer than that to start the command.
-    await until(lambda: "sleep 600" in device.box.podman("top", container.id, "args"))
-    with pytest.raises(RuntimeFailure, match="still running"):
-        await device.runtime.execute(container.id, ["true"], within=5)
+async def until_command_is(device, container, *, running):
+    """Wait until `sleep 600` is or is not running, without blocking the event loop."""
+
+    def has_happened():
+        script = "cat /proc/[0-9]*/cmdline; true"
+        output = device.box.podman("exec", container.id, "sh", "-c", script)
+        return ("sleep\x00600" in output) == running
+
+    await asyncio.to_thread(lambda: asyncio.run(until(has_happened)))
 
 
-async def test_exec_that_prints_after_its_timeout_blocks_others_until_it_ends(device, web):
+@pytest.mark.parametrize("script", ["sleep 600; true", "sleep 600 & yes"])
+async def test_exec_is_killed_with_its_children_after_its_timeout(device, web, script):
     container = await device.running(replica(web, command=SLEEP))
-    # Podman needs 5 s to give up on a command whose output it cannot deliver.
-    script = "sleep 1; echo a; sleep 0.5; head -c 20000000 /dev/zero; sleep 6; exec sleep 600"
+    for within in (0.01, 1):  # before and after Podman has started the command
+        with pytest.raises(Unreachable, match="timed out"):
+            await device.runtime.execute(container.id, ["sh", "-c", script], within=within)
+        assert await device.runtime.execute(container.id, ["true"], within=120) == 0
+        await until_command_is(device, container, running=False)
+
+
+async def test_exec_is_killed_even_if_its_caller_is_cancelled(device, web, monkeypatch):
+    container = await device.running(replica(web, command=SLEEP))
+    with monkeypatch.context() as patch:
+        patch.setattr(processes, "signal_group", lambda *_: None)  # until it is seen running
+        probe = device.runtime.execute(container.id, ["sleep", "600"], within=3)
+        caller = asyncio.create_task(probe)
+        await until_command_is(device, container, running=True)
+        caller.cancel()
+        await asyncio.gather(caller, return_exceptions=True)
+    await until_command_is(device, container, running=False)
+
+
+async def test_exec_that_survives_being_killed_blocks_further_execs(device, web, monkeypatch):
+    monkeypatch.setattr(processes, "signal_group", lambda *_: None)
+    container = await device.running(replica(web, command=SLEEP))
+    script = "head -c 20000000 /dev/zero; exec sleep 600"
     with pytest.raises(Unreachable, match="timed out"):
         await device.runtime.execute(container.id, ["sh", "-c", script], within=0.01)
-    await until(lambda: "\nsleep 600" in device.box.podman("top", container.id, "args"))
+    await until_command_is(device, container, running=True)
     with pytest.raises(RuntimeFailure, match="still running"):
-        await device.runtime.execute(container.id, ["true"], within=30)
+        await device.runtime.execute(container.id, ["true"], within=1)
     device.box.podman("restart", "--time=0", container.id)
-    assert await device.runtime.execute(container.id, ["true"], within=30) == 0
+    assert await device.runtime.execute(container.id, ["true"], within=120) == 0
+
+
+async def test_health_check_and_busy_probe_can_run_at_once(device, web):
+    container = await device.running(replica(web, command=SLEEP))
+    scripts = ("until [ -e /dev/shm/go ]; do sleep 0.1; done; exit 3", "touch /dev/shm/go")
+    probes = (device.runtime.execute(container.id, ["sh", "-c", s], within=60) for s in scripts)
+    assert await asyncio.gather(*probes) == [3, 0]
 
 
 async def test_podman_service_exits_when_idle(device, web):

@@ -5,7 +5,6 @@ each chunk of output has an eight-byte header with the stream and the length.
 """
 
 import asyncio
-import os
 import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
@@ -14,7 +13,7 @@ from pathlib import Path
 from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
-from node.containers import podman_api
+from node.containers import podman_api, processes
 from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.podman import pause_lock, podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
@@ -152,21 +151,12 @@ class ExecSession:
 
 
 async def _hang_up(leader: int, *, kill: bool) -> None:
-    _signal_group(leader, signal.SIGHUP)
+    processes.signal_group(leader, signal.SIGHUP)
     if kill:
         try:
             await asyncio.sleep(KILL_DELAY)
         finally:
-            _signal_group(leader, signal.SIGKILL)
-
-
-def _signal_group(leader: int, number: signal.Signals) -> None:
-    """Signal a command and its children. Another user's processes need ``CAP_KILL``."""
-    try:
-        os.killpg(leader, number)
-    except ProcessLookupError:  # it has ended, or the runtime has not made it a group leader
-        with suppress(ProcessLookupError):
-            os.kill(leader, number)
+            processes.signal_group(leader, signal.SIGKILL)
 
 
 async def create_session(podman: str, container: str, execute: ExecRequest) -> ExecSession:

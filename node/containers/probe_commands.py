@@ -1,0 +1,84 @@
+"""Runs the commands of probes in containers, and kills those that exceed their timeout.
+
+Podman's API cannot kill a command, so the daemon signals its process group. The connection to the
+command stays open until it has ended: if Podman cannot write to its client, it records the command
+as ended and forgets its PID.
+"""
+
+import asyncio
+import signal
+from collections.abc import Iterable
+from contextlib import suppress
+from threading import Event, Thread
+
+from edge.errors import RuntimeFailure, Unreachable
+from node.containers import processes
+from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest, run_in_thread
+
+READ_TIMEOUT = 86400.0
+"""Seconds without output after which the connection to an unkillable command is closed."""
+MIN_KILL_INTERVAL, MAX_KILL_INTERVAL = 0.2, 30.0
+"""Seconds between attempts to kill a command. Podman may not have started it yet."""
+
+
+class ProbeCommands:
+    """Runs probe commands through Podman's exec sessions."""
+
+    def __init__(self, api: PodmanApi) -> None:
+        self._api = api
+        self._overdue: dict[Event, str] = {}
+        """For each command that is being killed, the event of its end and its container."""
+
+    async def run(self, container: str, command: Iterable[str], *, within: float) -> int:
+        """Return a command's exit code; kill it after ``within`` seconds, even if cancelled.
+
+        Times out while an earlier command survives being killed, for example on a dead network
+        mount. Such commands would pile up until the workload fails.
+        """
+        self._overdue = {ended: name for ended, name in self._overdue.items() if not ended.is_set()}
+        for ended, name in tuple(self._overdue.items()):
+            if name == container and not await run_in_thread(ended.wait, within):
+                raise RuntimeFailure("an earlier health command timed out and is still running")
+        body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
+        create = PodmanRequest("POST", f"/containers/{container}/exec", body=body)
+        session = str((await run_in_thread(self._api.send_request, create)).json()["Id"])
+        ended, loop = Event(), asyncio.get_running_loop()
+        timer = loop.call_later(within, self._on_timeout, container, session, ended)
+        try:
+            async with asyncio.timeout(within):
+                await run_in_thread(self._attach, session, ended)
+        except TimeoutError as error:
+            raise Unreachable(f"the health command timed out after {within:g} s") from error
+        timer.cancel()
+        return int((await run_in_thread(self._api.get, f"/exec/{session}/json"))["ExitCode"])
+
+    def _attach(self, session: str, ended: Event) -> None:
+        """Start a command, and block until it has ended."""
+        path = f"/exec/{session}/start"
+        start = PodmanRequest("POST", path, body={}, within=READ_TIMEOUT, discards_output=True)
+        try:
+            self._api.send_request(start)
+        finally:
+            ended.set()
+
+    def _on_timeout(self, container: str, session: str, ended: Event) -> None:
+        if not ended.is_set():
+            self._overdue[ended] = container
+            Thread(target=self._kill_until_ended, args=(session, ended), daemon=True).start()
+
+    def _kill_until_ended(self, session: str, ended: Event) -> None:
+        interval = MIN_KILL_INTERVAL
+        while self._kill(session) and not ended.wait(interval):
+            interval = min(2 * interval, MAX_KILL_INTERVAL)
+        ended.set()
+
+    def _kill(self, session: str) -> bool:
+        """Kill a command and its children; return False if Podman says that it has ended."""
+        with suppress(RuntimeFailure, Unreachable, OSError):
+            request = PodmanRequest("GET", f"/exec/{session}/json")
+            reply = self._api.send_request(request, missing_is_fine=True)
+            if reply.status == HTTP_NOT_FOUND or (state := reply.json())["CanRemove"]:
+                return False
+            if processes.is_alive(state["Pid"], state["ContainerID"]):
+                processes.signal_group(state["Pid"], signal.SIGKILL)
+        return True
