@@ -19,6 +19,7 @@ from edge.documents import Document, Member, Node
 from edge.errors import StoreError, TrustError, WireError
 from edge.model import Value
 from edge.trust import Accepted, Approval, Head, Known, Ledger, Refused, ReleaseHead, Word, grants
+from edge.trust.versions import VERSION_JUMP_MAX
 from edge.units import MIB
 
 TRUST_CHAIN_FILE = "trust.jsonl"
@@ -126,7 +127,10 @@ class TrustStore(Struct, kw_only=True):
         """Return a document's next version number, above any seen or signed on this machine."""
         head = self.ledger.head(stream)
         seen = head.counter[0] if head else 0
-        return max(seen, self.signed.get(stream, 0), self.used_versions.get(stream, 0)) + 1
+        used = self.used_versions.get(stream, 0)
+        if used >= seen + VERSION_JUMP_MAX:  # its successor would be refused as too large a jump
+            used = 0
+        return max(seen, self.signed.get(stream, 0), used) + 1
 
     def next_secret_version(self, name: str) -> int:
         """Return a version above all copies of a secret, even those for unverified recipients."""

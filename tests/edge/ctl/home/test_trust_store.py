@@ -10,6 +10,7 @@ from edge.documents import KeySet, Scope
 from edge.errors import StoreError, TrustError
 from edge.trust import Accepted, Known, Refused
 from edge.trust.ledger import root_fingerprint
+from edge.trust.versions import VERSION_JUMP_MAX
 from tests.support import builders as a
 
 ANCHOR = root_fingerprint(KeySet(keys=(a.ROOT.public,)))
@@ -209,6 +210,15 @@ def test_skips_a_version_that_a_removed_operator_used(tmp_path):
         a.signed(a.secret("till/card", N1, version=9), a.signing_key("eve"))
     )
     assert store.next_document_version(document.stream) == 5
+
+
+@pytest.mark.parametrize("version", [VERSION_JUMP_MAX - 1, VERSION_JUMP_MAX, 2**53 - 1])
+def test_removed_operator_cannot_exhaust_the_versions_of_a_document(tmp_path, version):
+    both = (a.operator(), a.operator("anna"))
+    store = store_with(tmp_path, a.signed(a.trusted(1, operators=both)), a.signed(a.trusted(2)))
+    store.record_rejected_document(a.signed(a.revocation(version), a.signing_key("anna")))
+    ours = a.signed(a.revocation(store.next_document_version("revocation"), devices=(N1.id,)))
+    assert isinstance(store.verify_and_store_document(ours, a.NOW), Accepted)
 
 
 def test_store_of_version_0_1_0_gains_approvals(tmp_path):
