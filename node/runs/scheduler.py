@@ -15,7 +15,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from edge import files
-from edge.errors import ConfigError, StoreError, WireError
+from edge.errors import ConfigError, RuntimeFailure, StoreError, WireError
 from edge.events.details import DeviceEventFields
 from edge.names import Slot, deployment_of
 from edge.runs import dependencies
@@ -95,6 +95,8 @@ class JobScheduler(Struct, kw_only=True):
     """The jobs whose run history could not be written to disk."""
     _gone: dict[str, float] = field(default_factory=dict)
     """Replica ID → since when its process has been gone while Podman reports it running."""
+    _cancelled: AbstractSet[str] = frozenset()
+    """The jobs that were unassigned, even briefly, during their current container actions."""
 
     def advance(
         self,
@@ -110,6 +112,7 @@ class JobScheduler(Struct, kw_only=True):
         """
         desired = tuple(replicas)
         jobs = {each.slot: each for each in desired if each.workload.run}
+        self._cancelled = busy & {*self._cancelled, *(self._jobs.keys() - jobs.keys())}
         if not jobs and not self._jobs:
             return desired
         self._jobs = dict(self._job_configs(jobs.values()))
@@ -134,8 +137,9 @@ class JobScheduler(Struct, kw_only=True):
     def mark_started(self, slot: Slot, version: int) -> None:
         """Save that a job's process is starting.
 
-        Raises `StoreError` if that fails; the job must then not be started.
+        Raises `StoreError` or `RuntimeFailure` if that fails; the job must then not be started.
         """
+        self._raise_if_cancelled(slot)
         if slot in self._jobs:
             if self._has_consumers(slot) and self._attempt_boot_id(slot) != self.boot:
                 files.write(Path(f"{self._path(slot)}{BOOT_ID_FILE_SUFFIX}"), self.boot.encode())
@@ -144,9 +148,15 @@ class JobScheduler(Struct, kw_only=True):
 
     def attempt_record_for_quorum(self, slot: Slot) -> str:
         """Return the text that the lease quorum stores before an at-most-once job starts."""
+        self._raise_if_cancelled(slot)
         job = self._jobs.get(slot)
         run = self.history(slot).unfinished_run if job and job.is_strict else None
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
+
+    def _raise_if_cancelled(self, slot: Slot) -> None:
+        """The attempt would go unrecorded, or another device may have run it meanwhile."""
+        if slot in self._cancelled:
+            raise RuntimeFailure(f"cannot start {slot}: the job was unassigned during its start")
 
     def trigger_job_run(self, slot: Slot, message: TriggerMessage | None = None) -> str:
         """Start a job now, optionally with a message; return the run's name.

@@ -27,6 +27,7 @@ REGRESSIONS = (
     ("strict", 2001),  # a machine was suspended during a container's start
     # The voters changed twice, and a holder had missed the first change.
     ("strict", 2041416663),
+    ("jobs", 232490711),  # a job was briefly unassigned during its start, and started twice
 )
 """Seeds that once violated an invariant or crashed the simulator."""
 SIMILAR_REGRESSIONS = (

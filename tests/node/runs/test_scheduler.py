@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from edge.errors import ConfigError, StoreError
+from edge.errors import ConfigError, RuntimeFailure, StoreError
 from edge.model import MESSAGE_MAX, Run
 from node.containers.replica import TriggerMessage
 from node.runs.scheduler import JobScheduler
@@ -269,3 +269,27 @@ def test_response_is_kept_until_its_caller_has_it(runs, is_awaited):
     runs.inbox(SLOT).put("", b"next")
     advance(runs, Run(http=8095))
     assert response.exists() == is_awaited
+
+
+@pytest.mark.parametrize("has_returned", [False, True])
+def test_start_is_cancelled_if_the_job_was_unassigned_meanwhile(runs, has_returned):
+    job = advance(runs)
+    runs.advance([], (), {SLOT}, {})
+    runs.advance([job] if has_returned else [], (), {SLOT}, {})
+    with pytest.raises(RuntimeFailure):
+        runs.attempt_record_for_quorum(SLOT)
+    with pytest.raises(RuntimeFailure):
+        runs.mark_started(SLOT, 1)
+    assert advance(runs).attempt.number == 1
+    runs.mark_started(SLOT, 1)
+    assert runs.history(SLOT).unfinished_run.attempts == 1
+
+
+def test_service_that_replaces_a_starting_job_can_start(runs):
+    advance(runs)
+    runs.advance([a_replica()], (), {SLOT}, {})
+    with pytest.raises(RuntimeFailure):
+        runs.mark_started(SLOT, 1)
+    runs.advance([a_replica()], (), frozenset(), {})
+    runs.mark_started(SLOT, 2)
+    assert runs.history(SLOT).unfinished_run.attempts == 0
