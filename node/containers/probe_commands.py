@@ -50,7 +50,11 @@ class ProbeCommands:
         except TimeoutError as error:
             raise Unreachable(f"the health command timed out after {within:g} s") from error
         timer.cancel()
-        return int((await run_in_thread(self._api.get, f"/exec/{session}/json"))["ExitCode"])
+        state = await run_in_thread(self._api.get, f"/exec/{session}/json")
+        if state["Running"]:  # Podman's service died; the exit code is still its default of 0
+            await run_in_thread(self._kill, session)
+            raise Unreachable("Podman closed the connection before the health command ended")
+        return int(state["ExitCode"])
 
     def _attach(self, session: str, ended: Event) -> None:
         """Start a command, and block until it has ended."""

@@ -166,6 +166,17 @@ async def test_exec_that_survives_being_killed_blocks_further_execs(device, web,
     assert await device.runtime.execute(container.id, ["true"], within=120) == 0
 
 
+async def test_hung_exec_fails_and_is_killed_if_the_podman_service_dies(device, web):
+    container = await device.running(replica(web, command=SLEEP))
+    probe = asyncio.create_task(device.runtime.execute(container.id, ["sleep", "600"], within=120))
+    await until_command_is(device, container, running=True)
+    device.box.kill_service()
+    with pytest.raises(Unreachable):
+        await probe
+    await until_command_is(device, container, running=False)
+    assert await device.runtime.execute(container.id, ["true"], within=120) == 0
+
+
 async def test_health_check_and_busy_probe_can_run_at_once(device, web):
     container = await device.running(replica(web, command=SLEEP))
     scripts = ("until [ -e /dev/shm/go ]; do sleep 0.1; done; exit 3", "touch /dev/shm/go")

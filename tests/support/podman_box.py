@@ -96,6 +96,11 @@ class PodmanBox:
         """Return whether the API service runs at this moment."""
         return self._service is not None and self._service.poll() is None
 
+    def kill_service(self) -> None:
+        """Kill the API service. The next connection starts it again."""
+        assert self._service is not None
+        self._service.kill()
+
     @property
     def environment(self) -> dict[str, str]:
         """Return the environment Podman runs with here."""
