@@ -81,9 +81,16 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 @pytest.fixture(scope="session")
-def postgresql(tmp_path_factory: pytest.TempPathFactory):
+def postgresql_server(tmp_path_factory: pytest.TempPathFactory):
     """One PostgreSQL server for the session."""
     from tests.support import postgres  # noqa: PLC0415 - most tests do not need it
 
     with postgres.server(tmp_path_factory.mktemp("postgresql")) as made:
         yield made
+
+
+@pytest.fixture
+def postgresql(postgresql_server):
+    """The session's server. Deleting all databases at the end could exceed a test's timeout."""
+    yield postgresql_server
+    postgresql_server.drop_databases()

@@ -6,7 +6,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +27,7 @@ class Server:
     folder: Path
     port: int
     address: str = HERE
+    databases: list[str] = field(default_factory=list)
 
     def url(self, name: str = "postgres") -> str:
         """Return the administrator's URL for a database."""
@@ -36,7 +37,13 @@ class Server:
         """Create an empty database; return the URL for its unprivileged owner."""
         name = f"d{secrets.token_hex(6)}"
         execute_sql(self.url(), f"CREATE DATABASE {name} OWNER {USER} {more}")
+        self.databases.append(name)
         return postgresql.database_url(self.folder, self.address, self.port, name)
+
+    def drop_databases(self) -> None:
+        """Drop the databases that `fresh` has created."""
+        while self.databases:
+            execute_sql(self.url(), f"DROP DATABASE {self.databases.pop()} WITH (FORCE)")
 
 
 def execute_sql(url: str, *statements: str) -> list[tuple[Any, ...]]:
