@@ -29,7 +29,8 @@ mkdir up work root
 mount -t overlay -o lowerdir=/,upperdir="$0/up",workdir="$0/work" overlay root
 for each in proc sys dev; do mount --rbind /$each root/$each; done
 for each in run tmp var/lib/containers; do mount -t tmpfs tutti-test root/$each; done
-mkdir root/run/netns
+mkdir -p root/run/netns root/var/lib/tutti/labs
+mount -t tmpfs -o mode=755 tutti-test root/var/lib/tutti/labs  # hide the host's labs
 ip link set lo up
 echo ready
 exec cat
