@@ -97,6 +97,7 @@ class Start(Struct, frozen=True, kw_only=True):
     container: str
     version: int
     reason: str
+    is_job: bool = False
 
     def describe(self) -> str:
         """Describe the action in one line, for the event log."""

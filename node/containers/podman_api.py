@@ -58,6 +58,10 @@ UNUSED_HTTP_MODULES = (
 HTTP_BAD_REQUEST, HTTP_NOT_FOUND = 400, 404
 
 
+class ConnectionLost(Unreachable):
+    """Podman closed the connection, and may or may not have carried out the request."""
+
+
 class PodmanReply(NamedTuple):
     """The HTTP status and body of a Podman API response."""
 
@@ -90,6 +94,8 @@ class PodmanRequest(NamedTuple):
     """Whether the request is for the Docker-compatible API instead."""
     discards_output: bool = False
     """Whether the body of a successful response is read but not kept, and so has no size limit."""
+    is_idempotent: bool = True
+    """Whether the request may be sent again after Podman closed the connection."""
 
     def __str__(self) -> str:
         """Describe the request for the debug log, omitting all of the body but name and image."""
@@ -178,8 +184,9 @@ class PodmanApi:
             if isinstance(cause, TimeoutError):
                 problem = f"cannot get Podman's {request.path}: timed out after "
                 raise Unreachable(f"{problem}{request.within:g} s") from error
-        # Podman closed the connection while exiting; its socket starts it again. All
-        # our requests are safe to repeat.
+            if not request.is_idempotent:
+                raise ConnectionLost(f"Podman's service exited during {request}") from error
+        # Podman closed the connection while exiting; its socket starts it again.
         try:
             return self._send(request)
         except OSError as error:

@@ -73,6 +73,7 @@ LOG_TIMEOUT = 5.0
 """Seconds to wait for a log, so that a missing log does not delay a rollback."""
 LOG_FRAME_HEADER_BYTES = 8
 """Each log frame starts with its stream ID, three zero bytes and its length."""
+NEVER_STARTED_YEAR = "0001"  # Go's zero time
 INSPECT_IP_ADDRESS_FIELDS = ("IPAddress", "GlobalIPv6Address")  # in order of preference
 
 
@@ -156,7 +157,7 @@ class PodmanRuntime:
             case Reload():
                 await self.reload_container_config(action)
             case Start():
-                await self.start(action.container)
+                await self.start(action.container, is_job=action.is_job)
             case Stop():
                 await self.stop(action.container, is_immediate=action.is_immediate)
             case Remove():
@@ -221,15 +222,25 @@ class PodmanRuntime:
         if texts:
             await asyncio.to_thread(self._files.mark_loaded_by_container, action.name, texts)
 
-    async def start(self, container: str) -> None:
+    async def start(self, container: str, *, is_job: bool = False) -> None:
         """Start a container, which also resets Podman's restart counter.
 
         A container that can never start is removed, so that the next reconcile recreates it. That
         happens if a host folder that it masks no longer exists (as in /run after a power cut), or
         if its network is unsupported.
+
+        A job's start is never sent twice, because its process may have run and exited in between.
         """
+        if is_job:  # resets the idle timer, so that the service does not exit during the start
+            await self._call(PodmanRequest("GET", "/_ping"))
+        path = f"/containers/{container}/start"
         try:
-            await self._call(PodmanRequest("POST", f"/containers/{container}/start"))
+            await self._call(PodmanRequest("POST", path, is_idempotent=not is_job))
+        except podman_api.ConnectionLost:
+            details = await run_in_thread(self._api.inspect, container)
+            if details and details["State"]["StartedAt"].startswith(NEVER_STARTED_YEAR):
+                await self.remove(container)  # its process may run without Podman's knowledge
+            raise
         except RuntimeFailure as error:
             if await run_in_thread(self._can_never_start, container, str(error)):
                 await self.remove(container)

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Event, Thread
 
-from edge.errors import RuntimeFailure, Unreachable
+from edge.errors import EdgeError, RuntimeFailure, Unreachable
 from node.containers import processes
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest, run_in_thread
 
@@ -42,6 +42,13 @@ class ProbeCommands:
         body = {"Cmd": list(command), "AttachStdout": True, "AttachStderr": True}
         create = PodmanRequest("POST", f"/containers/{container}/exec", body=body)
         session = str((await run_in_thread(self._api.send_request, create)).json()["Id"])
+        try:
+            return await self._run_session(container, session, within)
+        except EdgeError:
+            Thread(target=_kill_through_conmon, args=(session,), daemon=True).start()
+            raise
+
+    async def _run_session(self, container: str, session: str, within: float) -> int:
         ended, loop = Event(), asyncio.get_running_loop()
         timer = loop.call_later(within, self._on_timeout, container, session, ended)
         try:
@@ -51,15 +58,16 @@ class ProbeCommands:
             raise Unreachable(f"the health command timed out after {within:g} s") from error
         timer.cancel()
         state = await run_in_thread(self._api.get, f"/exec/{session}/json")
-        if state["Running"]:  # Podman's service died; the exit code is still its default of 0
-            await run_in_thread(self._kill, session)
+        if not state["CanRemove"]:  # Podman's service died; the exit code is its default of 0
             raise Unreachable("Podman closed the connection before the health command ended")
         return int(state["ExitCode"])
 
     def _attach(self, session: str, ended: Event) -> None:
-        """Start a command, and block until it has ended."""
+        """Start a command, and block until it has ended or Podman's service has died."""
         path = f"/exec/{session}/start"
-        start = PodmanRequest("POST", path, body={}, within=READ_TIMEOUT, discards_output=True)
+        start = PodmanRequest(
+            "POST", path, body={}, within=READ_TIMEOUT, discards_output=True, is_idempotent=False
+        )
         try:
             self._api.send_request(start)
         finally:
@@ -86,3 +94,10 @@ class ProbeCommands:
             if processes.is_alive(state["Pid"], state["ContainerID"]):
                 processes.signal_group(state["Pid"], signal.SIGKILL)
         return True
+
+
+def _kill_through_conmon(session: str) -> None:
+    """Kill what is left of a failed command. Podman lacks its PID if it died while starting it."""
+    interval = MIN_KILL_INTERVAL
+    while interval < MAX_KILL_INTERVAL and processes.kill_exec_session(session, within=interval):
+        interval *= 2

@@ -187,10 +187,10 @@ def _open_pidfd(pid: int) -> int | None:
     return None
 
 
-def _has_ended(descriptor: int) -> bool:
+def _has_ended(descriptor: int, within: float = 0.0) -> bool:
     poll = select.poll()
     poll.register(descriptor, select.POLLIN)
-    return bool(poll.poll(0))
+    return bool(poll.poll(within * 1000))
 
 
 def _is_in_container(pid: int, container_id: str) -> bool:
@@ -202,7 +202,7 @@ def _is_in_container(pid: int, container_id: str) -> bool:
 
 PROC = Path("/proc")
 CONMON_COMMAND = "conmon"
-CONMON_ID_OPTION, CONMON_NAME_OPTION = b"-c", b"-n"
+CONMON_ID_OPTION, CONMON_NAME_OPTION, CONMON_SESSION_OPTION = b"-c", b"-n", b"-u"
 COMMAND_LINE_MAX = 64 * 1024  # bytes; conmon's is about 2 KiB
 
 
@@ -212,6 +212,8 @@ class Conmon(Struct, frozen=True, kw_only=True):
     pid: int
     container: str
     name: str
+    session: str = ""
+    """The ID of the exec session that it monitors, or else the container's ID."""
 
 
 def find_conmons(prefix: str, proc: Path = PROC) -> tuple[Conmon, ...]:
@@ -245,6 +247,24 @@ def kill_orphaned_container(monitor: Conmon, proc: Path = PROC) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
+def kill_exec_session(session: str, *, within: float) -> bool:
+    """Kill an exec's command without asking Podman, and wait ``within`` seconds for its conmon.
+
+    Returns False if there was no conmon. Otherwise the command may not have started yet.
+    """
+    conmons = [e for e in map(_read_conmon, PROC.glob("[0-9]*")) if e and e.session == session]
+    for conmon in conmons:
+        for pid in _children(conmon.pid, PROC):
+            # Spare the OCI runtime and Podman's cleanup, which are in libpod-conmon-ID.
+            with suppress(OSError):
+                if f"/libpod-{conmon.container}" in (PROC / f"{pid}/cgroup").read_text():
+                    signal_group(pid, signal.SIGKILL)
+        if (descriptor := _open_pidfd(conmon.pid)) is not None:
+            _has_ended(descriptor, within)
+            os.close(descriptor)
+    return bool(conmons)
+
+
 def _read_conmon(folder: Path) -> Conmon | None:
     try:
         if (folder / "comm").read_text().strip() != CONMON_COMMAND:
@@ -255,7 +275,8 @@ def _read_conmon(folder: Path) -> Conmon | None:
         return None
     container = _option_value(arguments, CONMON_ID_OPTION)
     name = _option_value(arguments, CONMON_NAME_OPTION)
-    return Conmon(pid=int(folder.name), container=container, name=name)
+    session = _option_value(arguments, CONMON_SESSION_OPTION)
+    return Conmon(pid=int(folder.name), container=container, name=name, session=session)
 
 
 def _option_value(arguments: list[bytes], option: bytes) -> str:

@@ -322,7 +322,13 @@ def start_actions(inputs: ReplicaStepInput) -> Actions:
         *_stops(rest, reason),
         *_secret_actions(inputs, is_new=bool(creation)),
         *_reload_actions(inputs),
-        Start(slot=replica.slot, container=container, version=replica.version, reason=reason),
+        Start(
+            slot=replica.slot,
+            container=container,
+            version=replica.version,
+            reason=reason,
+            is_job=replica.attempt is not None,
+        ),
         *_removals(rest, reason, inputs.secret_digests),
     )
 

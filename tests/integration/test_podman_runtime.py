@@ -11,7 +11,7 @@ import pytest
 
 from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.lab.podman import find_oci_runtime
-from edge.model import Image, PlatformImage, Volume, Workload
+from edge.model import Image, PlatformImage, Run, Volume, Workload
 from node.containers import container_spec, processes
 from node.containers.actions import Create, Pull
 from node.containers.container_spec import HostSettings
@@ -175,6 +175,29 @@ async def test_hung_exec_fails_and_is_killed_if_the_podman_service_dies(device, 
         await probe
     await until_command_is(device, container, running=False)
     assert await device.runtime.execute(container.id, ["true"], within=120) == 0
+
+
+async def test_exec_fails_and_is_killed_if_the_podman_service_dies_at_its_start(device, web):
+    container = await device.running(replica(web, command=SLEEP))
+    with device.box.service_killed_during("exec"), pytest.raises(Unreachable):
+        await device.runtime.execute(container.id, ["sleep", "600"], within=120)
+    await until_command_is(device, container, running=False)
+    assert await device.runtime.execute(container.id, ["true"], within=120) == 0
+
+
+@pytest.mark.parametrize("rest", ["true", "while sleep 0.1; do touch /out/alive; done"])
+async def test_job_starts_once_if_the_podman_service_dies_at_its_start(device, web, tmp_path, rest):
+    tmp_path.chmod(0o777)
+    command = ("sh", "-c", f"echo started >> /out/log; {rest}")
+    volumes = (Volume(source=str(tmp_path), target="/out"),)
+    job = replica(web, command=command, volumes=volumes, run=Run())
+    await device.runtime.create(job)
+    with device.box.service_killed_during("start"), pytest.raises(Unreachable):
+        await device.runtime.start(container_spec.container_name(job), is_job=True)
+    (tmp_path / "alive").unlink(missing_ok=True)
+    await asyncio.sleep(0.5)
+    assert not (tmp_path / "alive").exists()
+    assert (tmp_path / "log").read_text() == "started\n"
 
 
 async def test_health_check_and_busy_probe_can_run_at_once(device, web):

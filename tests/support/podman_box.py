@@ -101,6 +101,27 @@ class PodmanBox:
         assert self._service is not None
         self._service.kill()
 
+    @contextmanager
+    def service_killed_during(self, verb: str) -> Iterator[None]:
+        """Kill the API service after the OCI runtime's ``verb``, before it learns the result."""
+        wrapper, armed = self.folder / "runtime", self.folder / "armed"
+        original = wrapper.read_text()
+        armed.touch()
+        kill = f'rm {armed} 2>/dev/null && sleep 1 && kill -9 "$(cat {self.folder}/service.pid)"'
+        hook = f'status=$?\ncase " $* " in *" {verb} "*) {kill} ;; esac\nexit $status\n'
+        self._replace_runtime(original.replace("exec ", "", 1) + hook)
+        try:
+            yield
+        finally:
+            self._replace_runtime(original)
+        assert not armed.exists()
+
+    def _replace_runtime(self, script: str) -> None:
+        new = self.folder / "runtime.new"
+        new.write_text(script)
+        new.chmod(0o755)
+        new.replace(self.folder / "runtime")
+
     @property
     def environment(self) -> dict[str, str]:
         """Return the environment Podman runs with here."""
@@ -233,6 +254,7 @@ class PodmanBox:
                 stderr=log,
                 stdout=log,
             )
+            (self.folder / "service.pid").write_text(str(self._service.pid))
             self._service.wait()
 
 

@@ -115,12 +115,15 @@ class ExecSession:
 
         Podman drops a session soon after its command ends.
         """
-        async with asyncio.timeout(EXIT_CODE_TIMEOUT):
-            while True:
-                state = await self._inspect()
-                if not state["Running"]:
-                    return int(state["ExitCode"])
-                await asyncio.sleep(POLL_INTERVAL)
+        try:
+            async with asyncio.timeout(EXIT_CODE_TIMEOUT):
+                while True:
+                    state = await self._inspect()
+                    if state["CanRemove"]:  # "Running" is also false before the start
+                        return int(state["ExitCode"])
+                    await asyncio.sleep(POLL_INTERVAL)
+        except TimeoutError as error:
+            raise Unreachable("Podman closed the connection before the command ended") from error
 
     async def aclose(self, *, kill: bool = False) -> str:
         """End the command if it is still running; return why that failed, or "".
