@@ -214,6 +214,9 @@ class FunctionTriggers(Struct, kw_only=True):
         while run is None or run.is_running_or_due:
             await asyncio.sleep(RESULT_POLL_INTERVAL)
             run = self.runs.find_run(function.slot, name)
+            if function.slot in self.runs.unassigned and (run is None or run.is_running_or_due):
+                text = f"{name} has not finished: the function was stopped or moved\n"
+                return HTTPStatus.SERVICE_UNAVAILABLE, text.encode()
         if run.state != "done":
             text = f"{name} {run.state}: {run.reason}\n"
             return HTTPStatus.INTERNAL_SERVER_ERROR, text.encode()

@@ -17,6 +17,7 @@ from node.logs.sources import LogCatalog, LogReader
 from node.remote.call import RemoteCall
 from node.remote.stream import CallStream
 from node.runs.record import JobRun
+from node.runs.state_machine import UNASSIGNED_REASON
 
 POLL_INTERVAL = 0.1
 EVENT_POLLS_MAX = 20
@@ -41,15 +42,15 @@ async def serve_job_run(call: RemoteCall, stream: CallStream) -> None:
     output = _Output(call, name, await call.context.runtime.image_folder())
     try:
         while (run := runs.find_run(slot, name)) is not None:
-            is_over = not run.is_running_or_due  # its remaining output is still read
-            for piece in output.read():
+            is_over = not run.is_running_or_due or slot in runs.unassigned
+            for piece in output.read():  # includes the remaining output of a run that is over
                 await stream.send(piece)
             if is_over:
                 await _wait_until_events_are_sent(call.context.agent.journal)
                 await _send_exit_code(run, stream)
                 return
             await asyncio.sleep(POLL_INTERVAL)
-        raise RuntimeFailure(f"{name} was cancelled before it started")
+        raise RuntimeFailure(f"{name} was cancelled: its job was deleted or replaced")
     finally:
         output.close()
 
@@ -76,9 +77,15 @@ async def _wait_until_events_are_sent(journal: Journal) -> None:
 async def _send_exit_code(run: JobRun, stream: CallStream) -> None:
     is_done = run.state == "done"
     if not is_done:
-        await stream.send(exec_stream.STDERR + f"{run.state}: {run.reason}\n".encode())
+        await stream.send(exec_stream.STDERR + f"{_describe_failure(run)}\n".encode())
     code = 0 if is_done else max(run.code, DEFAULT_FAILURE_EXIT_CODE)
     await stream.send(exec_stream.encode_exit_code(code))
+
+
+def _describe_failure(run: JobRun) -> str:
+    if run.is_running_or_due:
+        return f"interrupted: {UNASSIGNED_REASON}; the run may still be retried"
+    return run.state if run.reason == run.state else f"{run.state}: {run.reason}"
 
 
 class _Output:

@@ -18,6 +18,7 @@ EXIT_POLL_INTERVAL = 0.25
 """Seconds between queries to Podman while waiting for a job's exit status."""
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
+AWAITS_VOTERS_REASON = "waiting for the lease quorum"
 DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
 STATUS_BY_STEP_STATE = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 IdleJobStatus = tuple[ReplicaState, bool, str]
@@ -93,7 +94,9 @@ def _state(
         is_gone = now.container is None or not now.container.is_running
         # Checked here too, because a full disk may prevent saving the job's record.
         is_flooding = now.output_bytes > MAX_JOB_OUTPUT_BYTES
-        awaits_voters = job.is_strict and job.note is None
+        # Another device may hold the lease, and the hub would count "running" as a takeover.
+        awaits_voters = is_gone and job.is_strict and job.note is None
+        progress = tries if run.attempts > 1 else ""
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
         elif not (is_gone or run.reason):  # otherwise it is already being stopped
@@ -103,9 +106,9 @@ def _state(
             has_started=True,
             stop_reason=state_machine.OUTPUT_TOO_LARGE_REASON if is_flooding else run.reason,
             is_immediate=is_flooding,
-            state="running",
-            is_healthy=not job.runs_once_per_revision,
-            reason=tries if run.attempts > 1 else "",
+            state="waiting" if awaits_voters else "running",
+            is_healthy=not (awaits_voters or job.runs_once_per_revision),
+            reason=AWAITS_VOTERS_REASON if awaits_voters else progress,
             ended=ended,
             wake_at=min(wakes, default=None),
         )
@@ -161,7 +164,7 @@ def _idle_status(
 def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:
     """Return the status of a job that is waiting for a precondition, or None."""
     awaits_voters = job.is_strict and job.note is None
-    if awaited := job.trouble or ("waiting for the lease quorum" if awaits_voters else ""):
+    if awaited := job.trouble or (AWAITS_VOTERS_REASON if awaits_voters else ""):
         return "waiting", False, awaited
     if job.run.at and not now.has_clock:
         return "waiting", True, "waiting for clock sync"

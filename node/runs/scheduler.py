@@ -84,7 +84,11 @@ class JobScheduler(Struct, kw_only=True):
     outputs: JobOutputs = field(default_factory=JobOutputs)
     boot: str = field(default_factory=lambda: files.read_small_file_or_empty(BOOT_ID_PATH))
     """The kernel's ID of the current boot."""
+    unassigned: set[Slot] = field(default_factory=set)
+    """The jobs that have left this device; nobody should wait for their runs."""
     _jobs: dict[Slot, JobConfig] = field(default_factory=dict)
+    _stopping: dict[Slot, JobConfig] = field(default_factory=dict)
+    """The jobs that are no longer assigned here, but may still be running."""
     _needed: frozenset[str] = frozenset()
     """The names of the jobs whose output a later workflow step reads."""
     _swept_for: set[str] | None = None
@@ -113,11 +117,12 @@ class JobScheduler(Struct, kw_only=True):
         desired = tuple(replicas)
         jobs = {each.slot: each for each in desired if each.workload.run}
         self._cancelled = busy & {*self._cancelled, *(self._jobs.keys() - jobs.keys())}
+        existing = list(containers)
+        self._unassign_jobs(jobs.keys(), existing, busy)
         if not jobs and not self._jobs:
             return desired
         self._jobs = dict(self._job_configs(jobs.values()))
         self._needed = frozenset(f"{e.deployment}/{name}" for e in desired for name in e.inputs)
-        existing = list(containers)
         self.states = {}
         for slot, job in self._jobs.items():
             attempted = [each for each in existing if each.slot == slot and each.attempt]
@@ -133,6 +138,31 @@ class JobScheduler(Struct, kw_only=True):
             self.states[slot] = state
         self.outputs.set_monitored_folders(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in desired)
+
+    def _unassign_jobs(
+        self, assigned: AbstractSet[Slot], containers: list[Container], busy: AbstractSet[str]
+    ) -> None:
+        """Report the unfinished runs of jobs that have left this device, once they have stopped."""
+        self.unassigned.difference_update(assigned)
+        known = self._stopping | self._jobs
+        self._stopping = {slot: job for slot, job in known.items() if slot not in assigned}
+        for slot, job in tuple(self._stopping.items()):
+            own = [each for each in containers if each.slot == slot and each.attempt]
+            if slot in busy or any(each.is_running for each in own):
+                continue
+            last = max(own, key=lambda each: each.started_at, default=None)
+            # A step whose output is not yet synced to disk has not succeeded.
+            observed = replace(self.now(), container=None if job.has_pending_steps else last)
+            result = state_machine.unassign_job(self.history(slot), job, observed)
+            try:
+                if result.record != self.history(slot):
+                    self._write(slot, result.record)
+            except StoreError as error:
+                self.emit_event("failed", "store", str(error))
+            for event in result.events:
+                self.emit_event("run", slot, event.text, **event.parts)
+            del self._stopping[slot]
+            self.unassigned.add(slot)
 
     def mark_started(self, slot: Slot, version: int) -> None:
         """Save that a job's process is starting.
@@ -154,7 +184,7 @@ class JobScheduler(Struct, kw_only=True):
         return voter_notes.encode_attempt_started(run.name, run.attempts + 1) if run else ""
 
     def _raise_if_cancelled(self, slot: Slot) -> None:
-        """The attempt would go unrecorded, or another device may have run it meanwhile."""
+        """Refuse a start that would go unrecorded, or that another device may have made."""
         if slot in self._cancelled:
             raise RuntimeFailure(f"cannot start {slot}: the job was unassigned during its start")
 
@@ -213,6 +243,8 @@ class JobScheduler(Struct, kw_only=True):
             with suppress(StoreError):  # the next pass tries again
                 files.remove(path)
         self._swept_for = None if obsolete else active
+        if not self.awaited_runs:
+            self.unassigned = {each for each in self.unassigned if deployment_of(each) in active}
         for slot in {*self._records, *self._inboxes}:
             if deployment_of(slot) not in active:
                 self._records.pop(slot, None)

@@ -45,6 +45,7 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 """Seconds that a function waits after one message before it processes the next."""
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
+UNASSIGNED_REASON = "the job was stopped, moved or lost its lease"
 OUTPUT_TOO_LARGE_REASON = (
     f"the job's output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
 )
@@ -140,6 +141,14 @@ def advance_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTr
         machine.open_message()
     elif job.runs_once_per_revision and not job.has_pending_steps:
         machine.run_once()
+    return JobTransition(record=machine.record, events=tuple(machine.events))
+
+
+def unassign_job(record: JobRecord, job: JobConfig, now: JobObservation) -> JobTransition:
+    """Report the unfinished run of a job that has left this device and no longer runs."""
+    machine = _StateMachine(record=record, job=job, now=now)
+    if (run := record.unfinished_run) is not None:
+        machine.unassign(run)
     return JobTransition(record=machine.record, events=tuple(machine.events))
 
 
@@ -305,6 +314,20 @@ class _StateMachine(Struct, kw_only=True):
         elif not container.is_running_without_process or self.now.gone_for >= EXIT_REPORT_TIMEOUT:
             self._end(run, container)
 
+    def unassign(self, run: JobRun) -> None:
+        """End a manual run that no other device knows of. Any other run stays open for a retry."""
+        job, container = self.job, self.now.container
+        was_running = run.state == "running"
+        if was_running and container is not None and _has_succeeded(run, container):
+            self._end(run, container)
+            return
+        is_manual = job.step is None and _is_manual(run, job)
+        is_final = is_manual and not (job.is_strict and run.attempts)
+        if was_running or is_final:
+            self._emit_result(run, "interrupted", f"was interrupted: {UNASSIGNED_REASON}")
+        if is_final:
+            self._close(replace(run, state="interrupted", reason=UNASSIGNED_REASON))
+
     def run_once(self) -> None:
         """Create the single run of a run-once job, unless this revision already had one."""
         job = self.job
@@ -433,10 +456,18 @@ def counts_for_revision(run: JobRun, job: JobConfig) -> bool:
     """Return whether a run is its revision's single run, or a manual repeat of that run."""
     if run.name == revision_run_name(job.name, run.version):
         return True
-    is_of_other_revision = run.name.startswith(f"{job.name}@r")
-    is_manual = not (is_of_other_revision or run.due_at or run.letter)
     # A run that is only known from the voters has no start time, and its revision is a guess.
-    return job.runs_once_per_revision and is_manual and run.began_at > 0
+    return job.runs_once_per_revision and _is_manual(run, job) and run.began_at > 0
+
+
+def _is_manual(run: JobRun, job: JobConfig) -> bool:
+    return not (run.name.startswith(f"{job.name}@r") or run.due_at or run.letter)
+
+
+def _has_succeeded(run: JobRun, container: Container) -> bool:
+    is_current = container.attempt == JobAttempt(run=run.name, number=run.attempts)
+    has_exited = container.has_exited and container.state in EXITED_STATES
+    return is_current and has_exited and container.exit_code == 0 and not run.reason
 
 
 def revision_run_name(job: str, version: int) -> str:

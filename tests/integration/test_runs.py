@@ -1,6 +1,7 @@
 """Jobs: once per revision, on a schedule and on demand."""
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 
 import pytest
@@ -105,6 +106,37 @@ def test_run_command_returns_job_output_and_exit_status(lab: Lab) -> None:
         assert "failed" in lab.edgectl("ps", "called").stdout.splitlines()[1].split()[:5]
     assert "failed" in lab.edgectl("runs").stdout
     lab.edgectl("delete", "called")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cause", ["stop", "drain"])
+def test_interrupted_manual_run_fails_its_command_and_is_listed(lab: Lab, cause: str) -> None:
+    more = 'run = { called = true, retries = 1 }\nstop_after = "1s"'
+    lab.edgectl("deploy", job(lab, cause, "busybox sleep 1000", more))
+    node = lab.rows("ps", cause)[0]["node"]
+    with ThreadPoolExecutor(1) as pool:
+        command = pool.submit(lab.edgectl, "run", cause, code=6)
+        wait(lambda: lab.rows("ps", cause)[0]["state"] == "running", "the attempt to start")
+        lab.edgectl(*(("stop", cause) if cause == "stop" else ("node", "drain", node, "--wait")))
+        command.result()
+    (row,) = wait(lambda: lab.rows("runs", cause, "--failed"), "the run to be listed")
+    assert (row["node"], row["outcome"], row["attempts"]) == (node, "interrupted", 1)
+    lab.edgectl("node", "uncordon", node)
+    lab.edgectl("delete", cause)
+
+
+@pytest.mark.long
+def test_caller_of_a_stopped_function_gets_an_error(lab: Lab) -> None:
+    more = 'run = { http = 8095 }\nports = ["8095:8095"]\nstop_after = "1s"'
+    lab.edgectl("deploy", job(lab, "slow", "busybox sleep 1000", more))
+    url = f"http://{lab.address(lab.rows('ps', 'slow')[0]['node'])}:8095/"
+    post = f"curl -s -m 60 -o /dev/null -w '%{{http_code}}' -d x {url}"
+    with ThreadPoolExecutor(1) as pool:
+        status = pool.submit(lab.run, "hub", post)
+        wait(lambda: lab.rows("ps", "slow")[0]["state"] == "running", "the attempt to start")
+        lab.edgectl("stop", "slow")
+        assert status.result() == "503"
+    lab.edgectl("delete", "slow")
 
 
 EVENING = """

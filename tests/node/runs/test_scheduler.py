@@ -293,3 +293,43 @@ def test_service_that_replaces_a_starting_job_can_start(runs):
     runs.advance([a_replica()], (), frozenset(), {})
     runs.mark_started(SLOT, 2)
     assert runs.history(SLOT).unfinished_run.attempts == 0
+
+
+def start_attempt(runs, run):
+    """Start a job's first attempt; return its container, and a list of later outcomes."""
+    outcomes = []
+    runs.emit_event = lambda *_, **parts: outcomes.append(parts["outcome"])
+    advance(runs, run)
+    if run.called:
+        runs.trigger_job_run(SLOT)
+    job = advance(runs, run)
+    runs.mark_started(SLOT, 1)
+    return a_container(job, attempt=job.attempt, started_at=10), outcomes
+
+
+@pytest.mark.parametrize("is_manual", [False, True])
+def test_attempt_of_an_unassigned_job_is_reported_once_it_has_stopped(runs, is_manual):
+    run = Run(called=is_manual, retries=1)
+    container, outcomes = start_attempt(runs, run)
+    runs.advance([], [container], frozenset(), {})
+    runs.advance([], [exited(container, 0, exited_at=12)], {SLOT}, {})  # it obeyed SIGTERM
+    assert (outcomes, runs.unassigned) == ([], set())
+    for _ in range(2):
+        runs.advance([], [], frozenset(), {})
+    assert (outcomes, runs.unassigned) == (["interrupted"], {SLOT})
+    advance(runs, run)
+    assert not runs.unassigned
+    assert runs.history(SLOT).runs[-1].state == ("interrupted" if is_manual else "due")
+
+
+def test_attempt_that_succeeds_as_its_job_is_unassigned_counts(runs):
+    container, outcomes = start_attempt(runs, Run())
+    runs.advance([], [exited(container, 0, exited_at=12)], frozenset(), {})
+    assert outcomes == ["done"]
+    assert advance(runs).attempt is None
+
+
+def test_strict_job_without_lease_or_container_is_not_reported_as_running(runs):
+    start_attempt(runs, Run(called=True))
+    advance(runs, Run(called=True), failover="strict")
+    assert (runs.states[SLOT].state, runs.states[SLOT].is_healthy) == ("waiting", False)
