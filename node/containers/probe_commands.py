@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from threading import Event, Thread
 
+from edge import files
 from edge.errors import EdgeError, RuntimeFailure, Unreachable
 from node.containers import processes
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest, run_in_thread
@@ -30,7 +31,7 @@ class ProbeCommands:
         """For each command that is being killed, the event of its end and its container."""
 
     async def run(self, container: str, command: Iterable[str], *, within: float) -> int:
-        """Return a command's exit code; kill it after ``within`` seconds, even if cancelled.
+        """Return a command's exit code; kill it after ``within`` seconds, or if cancelled.
 
         Times out while an earlier command survives being killed, for example on a dead network
         mount. Such commands would pile up until the workload fails.
@@ -44,8 +45,8 @@ class ProbeCommands:
         session = str((await run_in_thread(self._api.send_request, create)).json()["Id"])
         try:
             return await self._run_session(container, session, within)
-        except EdgeError:
-            Thread(target=_kill_through_conmon, args=(session,), daemon=True).start()
+        except (EdgeError, asyncio.CancelledError):
+            Thread(target=self._kill_by_pid_file, args=(container, session), daemon=True).start()
             raise
 
     async def _run_session(self, container: str, session: str, within: float) -> int:
@@ -95,9 +96,18 @@ class ProbeCommands:
                 processes.signal_group(state["Pid"], signal.SIGKILL)
         return True
 
+    def _kill_by_pid_file(self, container: str, session: str) -> None:
+        """Kill what is left of a command. Podman lacks its PID if it died while starting it.
 
-def _kill_through_conmon(session: str) -> None:
-    """Kill what is left of a failed command. Podman lacks its PID if it died while starting it."""
-    interval = MIN_KILL_INTERVAL
-    while interval < MAX_KILL_INTERVAL and processes.kill_exec_session(session, within=interval):
-        interval *= 2
+        The OCI runtime may write the PID file at any time until the command's conmon has exited.
+        """
+        with suppress(EdgeError, OSError):
+            details = self._api.inspect(container)
+            interval, is_final = MIN_KILL_INTERVAL, not details
+            while not is_final and interval < MAX_KILL_INTERVAL:
+                is_final = processes.wait_for_exec_conmon(session, within=interval)
+                path = f"{details['StaticDir']}/{session}/exec_pid"
+                pid = files.read_small_file_or_empty(path).strip()
+                if pid.isdecimal() and processes.is_alive(int(pid), details["Id"]):
+                    processes.signal_group(int(pid), signal.SIGKILL)
+                interval *= 2

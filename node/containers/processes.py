@@ -247,22 +247,18 @@ def kill_orphaned_container(monitor: Conmon, proc: Path = PROC) -> None:
             os.kill(pid, signal.SIGKILL)
 
 
-def kill_exec_session(session: str, *, within: float) -> bool:
-    """Kill an exec's command without asking Podman, and wait ``within`` seconds for its conmon.
-
-    Returns False if there was no conmon. Otherwise the command may not have started yet.
-    """
-    conmons = [e for e in map(_read_conmon, PROC.glob("[0-9]*")) if e and e.session == session]
-    for conmon in conmons:
-        for pid in _children(conmon.pid, PROC):
-            # Spare the OCI runtime and Podman's cleanup, which are in libpod-conmon-ID.
-            with suppress(OSError):
-                if f"/libpod-{conmon.container}" in (PROC / f"{pid}/cgroup").read_text():
-                    signal_group(pid, signal.SIGKILL)
+def wait_for_exec_conmon(session: str, *, within: float) -> bool:
+    """Block until the conmon of an exec session has exited; return False on a timeout."""
+    for conmon in map(_read_conmon, PROC.glob("[0-9]*")):
+        if conmon is None or conmon.session != session:
+            continue
         if (descriptor := _open_pidfd(conmon.pid)) is not None:
-            _has_ended(descriptor, within)
-            os.close(descriptor)
-    return bool(conmons)
+            try:
+                if not _has_ended(descriptor, within):
+                    return False
+            finally:
+                os.close(descriptor)
+    return True
 
 
 def _read_conmon(folder: Path) -> Conmon | None:
