@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from msgspec import Struct, field
 
 from edge.documents import Deployment
-from edge.model import ReplicaPlace, Workload
+from edge.model import ReplicaPlace, ReplicaStatus, Workload
 from edge.names import FACT_PREFIX, Slot, deployment_of
 from edge.placement import (
     colocation,
@@ -180,6 +180,11 @@ def _is_healthy(successor: DeviceStatus, slot: str, version: int) -> bool:
     if successor.latest is None or not successor.is_reporting:
         return False
     return any(
-        each.slot == slot and each.version >= version and each.healthy
+        each.slot == slot and each.version >= version and (each.healthy or _has_failed_run(each))
         for each in successor.latest.report.replicas
     )
+
+
+def _has_failed_run(replica: ReplicaStatus) -> bool:
+    """Return whether a job is idle after a failed run. Waiting would not make it healthy."""
+    return replica.state == "failed" and replica.job is not None and bool(replica.job.outcome)

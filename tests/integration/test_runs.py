@@ -122,6 +122,9 @@ def test_interrupted_manual_run_fails_its_command_and_is_listed(lab: Lab, cause:
     (row,) = wait(lambda: lab.rows("runs", cause, "--failed"), "the run to be listed")
     assert (row["node"], row["outcome"], row["attempts"]) == (node, "interrupted", 1)
     lab.edgectl("node", "uncordon", node)
+    others = [each for each in NODES if each != node]
+    lab.edgectl("node", "drain", *others, "--wait")  # the failed run must not block its return
+    lab.edgectl("node", "uncordon", *others)
     lab.edgectl("delete", cause)
 
 
