@@ -141,6 +141,16 @@ async def test_exec_is_killed_with_its_children_after_its_timeout(device, web, s
         await until_command_is(device, container, running=False)
 
 
+async def test_exec_is_killed_if_its_caller_is_cancelled_as_the_podman_service_dies(device, web):
+    container = await device.running(replica(web, command=SLEEP))
+    caller = asyncio.create_task(device.runtime.execute(container.id, ["sleep", "600"], within=120))
+    await until_command_is(device, container, running=True)
+    device.box.kill_service()
+    caller.cancel()
+    await asyncio.gather(caller, return_exceptions=True)
+    await until_command_is(device, container, running=False)
+
+
 async def test_exec_is_killed_even_if_its_caller_is_cancelled(device, web, monkeypatch):
     container = await device.running(replica(web, command=SLEEP))
     with monkeypatch.context() as patch:
