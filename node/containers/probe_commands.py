@@ -13,7 +13,7 @@ from threading import Event, Thread
 
 from edge import files
 from edge.errors import EdgeError, RuntimeFailure, Unreachable
-from node.containers import processes
+from node.containers import exec_signals, processes
 from node.containers.podman_api import HTTP_NOT_FOUND, PodmanApi, PodmanRequest, run_in_thread
 
 READ_TIMEOUT = 86400.0
@@ -92,8 +92,7 @@ class ProbeCommands:
             reply = self._api.send_request(request, missing_is_fine=True)
             if reply.status == HTTP_NOT_FOUND or (state := reply.json())["CanRemove"]:
                 return False
-            if processes.is_alive(state["Pid"], state["ContainerID"]):
-                processes.signal_group(state["Pid"], signal.SIGKILL)
+            _kill_if_alive(state["Pid"], state["ContainerID"])
         return True
 
     def _kill_by_pid_file(self, container: str, session: str) -> None:
@@ -108,6 +107,11 @@ class ProbeCommands:
                 is_final = processes.wait_for_exec_conmon(session, within=interval)
                 path = f"{details['StaticDir']}/{session}/exec_pid"
                 pid = files.read_small_file_or_empty(path).strip()
-                if pid.isdecimal() and processes.is_alive(int(pid), details["Id"]):
-                    processes.signal_group(int(pid), signal.SIGKILL)
+                if pid.isdecimal():
+                    _kill_if_alive(int(pid), details["Id"])
                 interval *= 2
+
+
+def _kill_if_alive(pid: int, container_id: str) -> None:
+    if processes.is_alive(pid, container_id):
+        exec_signals.signal_group(exec_signals.find_group(pid), signal.SIGKILL)

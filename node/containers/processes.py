@@ -67,15 +67,6 @@ async def wait_for_exit(pid: int) -> None:
         watcher.set_watched_pids(())
 
 
-def signal_group(leader: int, number: signal.Signals) -> None:
-    """Signal a command and its children. Another user's processes need ``CAP_KILL``."""
-    try:
-        os.killpg(leader, number)
-    except ProcessLookupError:  # it has ended, or the runtime has not made it a group leader
-        with suppress(ProcessLookupError):
-            os.kill(leader, number)
-
-
 def process_start_time(pid: int) -> float | None:
     """Return a process's start time in CLOCK_BOOTTIME seconds, or None if it is gone.
 

@@ -12,7 +12,7 @@ import pytest
 from edge.errors import RuntimeFailure, TrustError, Unreachable
 from edge.lab.podman import find_oci_runtime
 from edge.model import Image, PlatformImage, Run, Volume, Workload
-from node.containers import container_spec, processes
+from node.containers import container_spec, exec_signals
 from node.containers.actions import Create, Pull
 from node.containers.container_spec import HostSettings
 from node.containers.log_config import LogLocations
@@ -22,7 +22,15 @@ from node.device import facts
 from node.reconcile import perform
 from node.telemetry.endpoint import SOCKET_NAME, CustomMetricsServer
 from node.telemetry.workloads import ReplicaHealthStats, WorkloadSampler
-from tests.support.podman_device import SLEEP, Device, replica, signed, until, words
+from tests.support.podman_device import (
+    SLEEP,
+    Device,
+    replica,
+    signed,
+    until,
+    until_command_is,
+    words,
+)
 from tests.support.replicas import a_replica
 
 
@@ -120,17 +128,6 @@ async def test_the_last_lines_of_both_streams_are_read(device, web):
     assert set(log.decode().splitlines()) == {"line 49", "line 50", "boom"}
 
 
-async def until_command_is(device, container, *, running):
-    """Wait until `sleep 600` is or is not running, without blocking the event loop."""
-
-    def has_happened():
-        script = "cat /proc/[0-9]*/cmdline; true"
-        output = device.box.podman("exec", container.id, "sh", "-c", script)
-        return ("sleep\x00600" in output) == running
-
-    await asyncio.to_thread(lambda: asyncio.run(until(has_happened)))
-
-
 @pytest.mark.parametrize("script", ["sleep 600; true", "sleep 600 & yes"])
 async def test_exec_is_killed_with_its_children_after_its_timeout(device, web, script):
     container = await device.running(replica(web, command=SLEEP))
@@ -154,7 +151,7 @@ async def test_exec_is_killed_if_its_caller_is_cancelled_as_the_podman_service_d
 async def test_exec_is_killed_even_if_its_caller_is_cancelled(device, web, monkeypatch):
     container = await device.running(replica(web, command=SLEEP))
     with monkeypatch.context() as patch:
-        patch.setattr(processes, "signal_group", lambda *_: None)  # until it is seen running
+        patch.setattr(exec_signals, "signal_group", lambda *_: None)  # until it is seen running
         probe = device.runtime.execute(container.id, ["sleep", "600"], within=3)
         caller = asyncio.create_task(probe)
         await until_command_is(device, container, running=True)
@@ -164,7 +161,7 @@ async def test_exec_is_killed_even_if_its_caller_is_cancelled(device, web, monke
 
 
 async def test_exec_that_survives_being_killed_blocks_further_execs(device, web, monkeypatch):
-    monkeypatch.setattr(processes, "signal_group", lambda *_: None)
+    monkeypatch.setattr(exec_signals, "signal_group", lambda *_: None)
     container = await device.running(replica(web, command=SLEEP))
     script = "head -c 20000000 /dev/zero; exec sleep 600"
     with pytest.raises(Unreachable, match="timed out"):

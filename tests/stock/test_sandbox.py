@@ -110,7 +110,9 @@ def test_udev_keeps_the_mac_address_of_a_veth(device: Device) -> None:
 
 
 def test_a_command_of_another_user_ends_when_its_operator_leaves(device: Device, app: str) -> None:
-    words = (sys.executable, "-m", "edge.ctl.main", "exec", "app", "--", "sleep", "4321")
+    """`sleep` is the command's child, which the daemon must find in /proc on Debian 12."""
+    script = ("sh", "-c", "sleep 4321; true")
+    words = (sys.executable, "-m", "edge.ctl.main", "exec", "app", "--", *script)
 
     def is_running() -> bool:
         return device.succeeds("grep -qa '^sleep.432[1]' /proc/[0-9]*/cmdline")

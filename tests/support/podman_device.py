@@ -1,5 +1,6 @@
 """A minimal reconcile loop on a real Podman."""
 
+import asyncio
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -117,6 +118,17 @@ class Device:
     def conmon(self, container: Container) -> int:
         shown = self.box.podman("inspect", "--format={{.State.ConmonPid}}", container.id)
         return int(shown)
+
+
+async def until_command_is(device, container, *, running):
+    """Wait until `sleep 600` is or is not running, without blocking the event loop."""
+
+    def has_happened():
+        script = "cat /proc/[0-9]*/cmdline; true"
+        output = device.box.podman("exec", container.id, "sh", "-c", script)
+        return ("sleep\x00600" in output) == running
+
+    await asyncio.to_thread(lambda: asyncio.run(until(has_happened)))
 
 
 @contextmanager

@@ -13,7 +13,7 @@ from pathlib import Path
 from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
-from node.containers import podman_api, processes
+from node.containers import exec_signals, podman_api
 from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.podman import pause_lock, podman_stream
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
@@ -153,13 +153,14 @@ class ExecSession:
         return await podman_api.run_in_thread(self._api.send_request, request)
 
 
-async def _hang_up(leader: int, *, kill: bool) -> None:
-    processes.signal_group(leader, signal.SIGHUP)
+async def _hang_up(pid: int, *, kill: bool) -> None:
+    group = exec_signals.find_group(pid)
+    exec_signals.signal_group(group, signal.SIGHUP)
     if kill:
         try:
             await asyncio.sleep(KILL_DELAY)
         finally:
-            processes.signal_group(leader, signal.SIGKILL)
+            exec_signals.signal_group(group, signal.SIGKILL)
 
 
 async def create_session(podman: str, container: str, execute: ExecRequest) -> ExecSession:
