@@ -108,8 +108,8 @@ class SnapshotTaker(Struct, kw_only=True):
     def _read_into_memory(self, deadline: float) -> list[Operation]:
         def check() -> None:
             if time.monotonic() >= deadline:
-                limit = f"its changing files cannot be read in {freezer.MAX_PAUSE:.0f} s"
-                raise TemporaryError(f"{TOO_FAST}: {limit}")
+                limit = f"the final scan did not finish in {freezer.MAX_PAUSE:.0f} s"
+                raise TemporaryError(f"{TOO_FAST}, or has too many files for this device: {limit}")
 
         changes, size, scan = [], 0, self._frozen_pass(check)
         for operation in scan.changes(self.volumes):
