@@ -15,7 +15,14 @@ from tests.support.labs import ROOT, lab
 PACKAGES = (*NODE_PACKAGE.depends, "crun", "python3", "busybox-static", "curl", "docker-registry")
 RUNTIME_TESTS = tuple(
     f"tests/integration/test_{name}.py"
-    for name in ("hardening", "podman_runtime", "exec_signals", "secret_files", "crash_repair")
+    for name in (
+        "hardening",
+        "podman_runtime",
+        "exec_signals",
+        "exec_output",
+        "secret_files",
+        "crash_repair",
+    )
 )
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(7200)]

@@ -13,9 +13,10 @@ from pathlib import Path
 from edge.errors import RuntimeFailure, Unreachable
 from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
-from node.containers import exec_signals, podman_api
+from node.containers import exec_signals, podman_api, processes
 from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.podman import pause_lock, podman_stream
+from node.remote.podman.output_buffer import OutputBuffer
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 DETACH_KEYS = ",".join(["ctrl-_"] * 16)
@@ -32,6 +33,7 @@ KILL_DELAY = 1.0
 """Seconds between SIGHUP and SIGKILL, in which a shell passes SIGHUP on to its jobs."""
 RESIZE_ATTEMPTS = 1000
 """How often to retry a terminal resize, which Podman rejects until the command has started."""
+UNKNOWN_RESULT = "the command may have succeeded, so check its effect before you repeat it"
 
 
 class ExecSession:
@@ -44,6 +46,7 @@ class ExecSession:
         self._name = name
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
+        self._reading: asyncio.Task[int] | None = None
 
     async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
         """Start the command between two snapshots, and return the reader for its output."""
@@ -54,20 +57,36 @@ class ExecSession:
             self._stream = await podman_stream.send_request(self._podman, request)
             await self._stream.read_status("start a command")
             if is_held:  # Podman answers before it calls the runtime
-                await self._wait_until_started()
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(START_TIMEOUT):
+                        await self._wait_until_started()
         return self._stream.reader
 
-    async def _wait_until_started(self) -> None:
-        with suppress(TimeoutError, RuntimeFailure):  # Podman drops a session that has ended
-            async with asyncio.timeout(START_TIMEOUT):
-                while True:
-                    state = await self._inspect()
-                    if state["Running"] or state.get("CanRemove"):
-                        return
-                    await asyncio.sleep(POLL_INTERVAL)
+    async def _wait_until_started(self) -> int:
+        """Return the command's PID, or 0 if it has already ended."""
+        with suppress(RuntimeFailure):  # Podman drops a session that has ended
+            while not (state := await self._inspect()).get("CanRemove"):
+                if state["Running"]:
+                    return state.get("Pid", 0)
+                await asyncio.sleep(POLL_INTERVAL)
+        return 0
+
+    async def _wait_until_exited(self) -> None:
+        with suppress(Unreachable, OSError):
+            await processes.wait_for_exit(await self._wait_until_started())
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""
+        buffer = OutputBuffer(self._wait_until_exited)
+        self._reading = asyncio.create_task(self._read_to_exit_code(reader, buffer))
+        while chunk := await buffer.get():
+            yield chunk
+
+    async def _read_to_exit_code(self, reader: asyncio.StreamReader, buffer: OutputBuffer) -> int:
+        await buffer.fill(self._read_chunks(reader))
+        return await self._poll_exit_code()
+
+    async def _read_chunks(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         if self._terminal is not None:
             while content := await reader.read(exec_stream.CHUNK_CONTENT_MAX):
                 yield exec_stream.STDOUT + content
@@ -111,10 +130,11 @@ class ExecSession:
             await asyncio.sleep(POLL_INTERVAL)
 
     async def exit_code(self) -> int:
-        """Return the command's exit code; raise if Podman already dropped the session.
+        """Return the command's exit code after `output`; raise if the code is unknown."""
+        assert self._reading is not None  # noqa: S101 - the output was read
+        return await self._reading
 
-        Podman drops a session soon after its command ends.
-        """
+    async def _poll_exit_code(self) -> int:
         try:
             async with asyncio.timeout(EXIT_CODE_TIMEOUT):
                 while True:
@@ -123,13 +143,17 @@ class ExecSession:
                         return int(state["ExitCode"])
                     await asyncio.sleep(POLL_INTERVAL)
         except TimeoutError as error:
-            raise Unreachable("Podman closed the connection before the command ended") from error
+            raise Unreachable(f"Podman reported no exit code; {UNKNOWN_RESULT}") from error
+        except RuntimeFailure as error:
+            raise RuntimeFailure(f"Podman lost the exit code; {UNKNOWN_RESULT}") from error
 
     async def aclose(self, *, kill: bool = False) -> str:
         """End the command if it is still running; return why that failed, or "".
 
         Its process group gets SIGHUP, as from a closed terminal. With ``kill``, SIGKILL follows.
         """
+        if self._reading is not None:
+            self._reading.cancel()
         if self._stream is not None:
             self._stream.close()
         try:
