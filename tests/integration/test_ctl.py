@@ -304,6 +304,7 @@ def test_drain_moves_replicas_off_a_device(scenario):
     output = scenario.ec("node", "drain", "n1", "--wait").stderr
     assert "on n1 keeps running until its replacement is healthy" in output
     assert "n1: drained" in output
+    assert "cannot place" not in output
 
     def is_left():
         rows = scenario.rows("ps", "web")
@@ -312,6 +313,17 @@ def test_drain_moves_replicas_off_a_device(scenario):
 
     scenario.site.until("web left n1", is_left)
     scenario.ec("node", "uncordon", "n1")
+
+
+def test_drain_explains_why_no_device_can_take_a_replica(scenario):
+    scenario.ec("node", "cordon", "n1", "n3")
+    try:
+        output = scenario.ec("node", "drain", "n2").stderr
+    finally:
+        scenario.ec("node", "uncordon", "n2")
+        scenario.ec("node", "uncordon", "n1", "n3")
+    (warning,) = (line for line in output.splitlines() if "cannot place web/" in line)
+    assert "cordoned (n1, n3)" in warning
 
 
 def test_plan_explains_failover(scenario):

@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 
 import click
 
-from edge import trust
+from edge import placement, trust
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import evictions, watch
 from edge.ctl.fleet import approval
@@ -283,6 +283,8 @@ def _describe_drain(
     deployments = fleet.ledger.deployments
     for line in drain_status.describe_drain(rows, frozenset(modes), deployments, data, outcomes):
         terminal.print_message(f"  {line}")
+    for unplaced in plan.unplaced:
+        terminal.print_message(f"  warning: {placement.explain(unplaced)}")
     for node_view in (fleet.nodes[name] for name in modes if name in fleet.nodes):
         if kept := drain_status.volumes_of_stopped_workloads(node_view, deployments):
             problem = (

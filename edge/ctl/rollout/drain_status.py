@@ -117,21 +117,27 @@ def volumes_by_replica(
     }
 
 
-def replicas_staying_after_drain(
+def placement_after_drain(
     nodes: Iterable[NodeView],
     current: Mapping[Slot, Held],
     deployments: Mapping[str, Deployment],
     names: frozenset[str],
-) -> tuple[Slot, ...]:
-    """Return the replicas that stay on drained devices for as long as their data is there."""
+) -> placement.Placement:
+    """Schedule the replicas of drained devices. A replica stays while its data is there."""
     on_drained = {slot: held for slot, held in current.items() if held.node in names}
     counts = replica_counts.count_replicas(current)
     sized = [
         replica_counts.with_replica_counts(deployments[name], counts)
         for name in set(map(deployment_of, on_drained))
     ]
-    places = placement.assign(sized, nodes, current).places
-    return tuple(slot for slot in sorted(on_drained) if places.get(slot) in names)
+    result = placement.assign(sized, nodes, current)
+    unplaced = (each for each in result.unplaced if each.slot in on_drained)
+    return placement.Placement(
+        places={slot: node for slot, node in result.places.items() if slot in on_drained},
+        unplaced=tuple(
+            each for each in unplaced if not slot_kinds.is_per_device(current[each.slot].workload)
+        ),
+    )
 
 
 def eviction_warnings(

@@ -38,7 +38,7 @@ class PlacementSnapshot(Struct, frozen=True, kw_only=True):
 
 
 class DrainPlan(Struct, frozen=True, kw_only=True):
-    """What a drain is expected to do with the replicas that have data."""
+    """What a drain is expected to do with the replicas that have data or nowhere to go."""
 
     moving: frozenset[str] = frozenset()
     """The replicas that move with their data."""
@@ -46,6 +46,8 @@ class DrainPlan(Struct, frozen=True, kw_only=True):
     """Replica ID → why it stays on its device."""
     unconfirmed: frozenset[str] = frozenset()
     """The staying replicas whose device will try a move, and report its own reason."""
+    unplaced: tuple[placement.Unplaced, ...] = ()
+    """The other replicas for which no device qualifies."""
 
 
 def take_snapshot(
@@ -78,7 +80,8 @@ def plan_drain(
     views = drain_status.simulate_drain(fleet.nodes.values(), modes, leave_data=leave_data)
     fleet = replace(fleet, nodes={view.name: view for view in views})
     deployments, drained = fleet.ledger.deployments, frozenset(modes)
-    tied = drain_status.replicas_staying_after_drain(views, fleet.current, deployments, drained)
+    after = drain_status.placement_after_drain(views, fleet.current, deployments, drained)
+    tied = [slot for slot, node in after.places.items() if node in drained]
     staying, unconfirmed = {}, set()
     for slot in tied:
         source, unit = fleet.nodes[fleet.current[slot].node], replicas_sharing_data(fleet, slot)
@@ -91,7 +94,9 @@ def plan_drain(
     reported = (e for name in modes if name in fleet.nodes for e in fleet.nodes[name].data or ())
     handed_over = {slot for each in reported if each.hand_to for slot in each.slots}
     moving = frozenset({*tied, *handed_over} - staying.keys())
-    return DrainPlan(moving=moving, staying=staying, unconfirmed=frozenset(unconfirmed))
+    return DrainPlan(
+        moving=moving, staying=staying, unconfirmed=frozenset(unconfirmed), unplaced=after.unplaced
+    )
 
 
 def replicas_moving_with(fleet: PlacementSnapshot, slot: Slot) -> tuple[Slot, ...]:
