@@ -7,6 +7,7 @@ from edge.remote import exec_stream
 from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import secret_mounts
 from node.remote.call import RemoteCall, workload_to_authorize_container
+from node.remote.exec_output import forward_output
 from node.remote.podman import exec_session
 from node.remote.podman.exec_session import ExecSession
 from node.remote.stream import CallStream, run_in_background
@@ -23,9 +24,8 @@ async def serve(call: RemoteCall, stream: CallStream) -> None:
     try:
         reader = await session.start(call.context.pause_folder)
         async with run_in_background(_forward_input(session, stream, request.terminal)):
-            async for piece in session.output(reader):
-                await stream.send(piece)
-        await stream.send(exec_stream.encode_exit_code(await session.exit_code()))
+            code = await forward_output(session, reader, stream.send)
+        await stream.send(exec_stream.encode_exit_code(code))
     finally:
         if problem := await session.aclose(kill=call.access_error() is not None):
             call.context.agent.emit_event("failed", container.slot, problem)

@@ -6,6 +6,7 @@ from contextlib import aclosing
 import pytest
 
 from edge.remote.bodies import ExecRequest, TerminalSize
+from node.remote.exec_output import forward_output
 from node.remote.podman import exec_session
 from tests.support.podman_device import SLEEP, replica
 
@@ -23,9 +24,12 @@ async def test_exit_code_survives_a_slow_reader(device, web, size, seconds, term
     command = ("sh", "-c", f"head -c {size} /dev/zero; exit 7")
     request = ExecRequest(slot=container.slot, command=command, terminal=terminal)
     session = await exec_session.create_session(device.box.url, container.id, request)
+    received = bytearray()
+
+    async def send_slowly(chunk):
+        await asyncio.sleep(seconds * (len(chunk) - 1) / size)
+        received.extend(chunk[1:])
+
     async with aclosing(session):
-        received = 0
-        async for chunk in session.output(await session.start()):
-            received += len(chunk) - 1
-            await asyncio.sleep(seconds * (len(chunk) - 1) / size)
-        assert (received, await session.exit_code()) == (size, 7)
+        code = await forward_output(session, await session.start(), send_slowly)
+    assert (len(received), code) == (size, 7)

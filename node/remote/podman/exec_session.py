@@ -16,7 +16,6 @@ from edge.remote.bodies import ExecRequest, TerminalSize
 from node.containers import exec_signals, podman_api, processes
 from node.containers.podman_api import PodmanApi, PodmanRequest
 from node.remote.podman import pause_lock, podman_stream
-from node.remote.podman.output_buffer import OutputBuffer
 from node.remote.podman.podman_stream import PodmanStream, StreamingRequest
 
 DETACH_KEYS = ",".join(["ctrl-_"] * 16)
@@ -46,7 +45,6 @@ class ExecSession:
         self._name = name
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
-        self._reading: asyncio.Task[int] | None = None
 
     async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
         """Start the command between two snapshots, and return the reader for its output."""
@@ -71,22 +69,13 @@ class ExecSession:
                 await asyncio.sleep(POLL_INTERVAL)
         return 0
 
-    async def _wait_until_exited(self) -> None:
+    async def wait_until_exited(self) -> None:
+        """Wait until the command's process has exited, even if its output is unread."""
         with suppress(Unreachable, OSError):
             await processes.wait_for_exit(await self._wait_until_started())
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""
-        buffer = OutputBuffer(self._wait_until_exited)
-        self._reading = asyncio.create_task(self._read_to_exit_code(reader, buffer))
-        while chunk := await buffer.get():
-            yield chunk
-
-    async def _read_to_exit_code(self, reader: asyncio.StreamReader, buffer: OutputBuffer) -> int:
-        await buffer.fill(self._read_chunks(reader))
-        return await self._poll_exit_code()
-
-    async def _read_chunks(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         if self._terminal is not None:
             while content := await reader.read(exec_stream.CHUNK_CONTENT_MAX):
                 yield exec_stream.STDOUT + content
@@ -130,11 +119,7 @@ class ExecSession:
             await asyncio.sleep(POLL_INTERVAL)
 
     async def exit_code(self) -> int:
-        """Return the command's exit code after `output`; raise if the code is unknown."""
-        assert self._reading is not None  # noqa: S101 - the output was read
-        return await self._reading
-
-    async def _poll_exit_code(self) -> int:
+        """Return the command's exit code. Call it right after `output`: Podman soon drops it."""
         try:
             async with asyncio.timeout(EXIT_CODE_TIMEOUT):
                 while True:
@@ -152,8 +137,6 @@ class ExecSession:
 
         Its process group gets SIGHUP, as from a closed terminal. With ``kill``, SIGKILL follows.
         """
-        if self._reading is not None:
-            self._reading.cancel()
         if self._stream is not None:
             self._stream.close()
         try:
