@@ -36,6 +36,8 @@ async def forward_output(
             await buffer.flush()
             raise
         await buffer.flush()
+    if code == 0:
+        session.require_complete_output()
     return code
 
 

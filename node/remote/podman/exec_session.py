@@ -5,6 +5,7 @@ each chunk of output has an eight-byte header with the stream and the length.
 """
 
 import asyncio
+import re
 import signal
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
@@ -33,6 +34,13 @@ KILL_DELAY = 1.0
 RESIZE_ATTEMPTS = 1000
 """How often to retry a terminal resize, which Podman rejects until the command has started."""
 UNKNOWN_RESULT = "the command may have succeeded, so check its effect before you repeat it"
+ATTACH_ERROR = re.compile(rb"Error: .*unixpacket .*/attach: .*\n\Z")
+"""What Podman appends to the output if its connection to conmon breaks. It gives no other sign."""
+OUTPUT_TAIL_BYTES = 512
+
+
+class IncompleteOutputError(RuntimeFailure):
+    """A command succeeded, but Podman may have dropped the end of its output."""
 
 
 class ExecSession:
@@ -45,6 +53,7 @@ class ExecSession:
         self._name = name
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
+        self._output_tail = b""
 
     async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
         """Start the command between two snapshots, and return the reader for its output."""
@@ -76,6 +85,17 @@ class ExecSession:
 
     async def output(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         """Yield chunks of output, each prefixed with the byte that names its stream."""
+        async for chunk in self._read_chunks(reader):
+            self._output_tail = (self._output_tail + chunk[1:])[-OUTPUT_TAIL_BYTES:]
+            yield chunk
+
+    def require_complete_output(self) -> None:
+        """Raise if Podman may have dropped output, as when a command leaves input unread."""
+        if ATTACH_ERROR.search(self._output_tail):
+            problem = "the command succeeded, but the end of its output may be missing"
+            raise IncompleteOutputError(f"{problem}; make it read all its input, or omit -i and -t")
+
+    async def _read_chunks(self, reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
         if self._terminal is not None:
             while content := await reader.read(exec_stream.CHUNK_CONTENT_MAX):
                 yield exec_stream.STDOUT + content
@@ -96,8 +116,7 @@ class ExecSession:
         """Write to the command's stdin."""
         assert self._stream is not None  # noqa: S101 - it was started
         with suppress(ConnectionError):  # it may end without having read all
-            self._stream.writer.write(content)
-            await self._stream.writer.drain()
+            await self._stream.write_input(content)
 
     def close_stdin(self) -> None:
         assert self._stream is not None  # noqa: S101 - it was started

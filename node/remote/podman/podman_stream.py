@@ -84,6 +84,15 @@ class PodmanStream:
         self.writer.write(b"%x\r\n%b\r\n" % (len(content), content))
         await self.writer.drain()
 
+    async def write_input(self, content: bytes) -> None:
+        """Write to an upgraded connection.
+
+        This bypasses the transport, which would discard unread output after a failed write.
+        """
+        if not self.writer.is_closing():
+            with self.writer.get_extra_info("socket").dup() as duplicate:
+                await asyncio.get_running_loop().sock_sendall(duplicate, content)
+
     def close(self) -> None:
         """Close the connection."""
         self.writer.close()
