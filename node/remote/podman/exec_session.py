@@ -54,6 +54,7 @@ class ExecSession:
         self._terminal = request.terminal
         self._stream: PodmanStream | None = None
         self._output_tail = b""
+        self._pid: int | None = None
 
     async def start(self, pause_folder: Path | None = None) -> asyncio.StreamReader:
         """Start the command between two snapshots, and return the reader for its output."""
@@ -113,8 +114,15 @@ class ExecSession:
                     yield (kind or exec_stream.STDOUT) + content
 
     async def write(self, content: bytes) -> None:
-        """Write to the command's stdin."""
+        """Write to the command's stdin, if it is running.
+
+        Input that conmon has not read when the command exits makes Podman drop the output.
+        """
         assert self._stream is not None  # noqa: S101 - it was started
+        if self._pid is None:
+            self._pid = await self._wait_until_started()
+        if self._pid and processes.has_exited(self._pid):
+            return
         with suppress(ConnectionError):  # it may end without having read all
             await self._stream.write_input(content)
 
