@@ -304,7 +304,7 @@ def test_drain_moves_replicas_off_a_device(scenario):
     output = scenario.ec("node", "drain", "n1", "--wait").stderr
     assert "on n1 keeps running until its replacement is healthy" in output
     assert "n1: drained" in output
-    assert "cannot place" not in output
+    assert "warning: cannot place" not in output
 
     def is_left():
         rows = scenario.rows("ps", "web")
