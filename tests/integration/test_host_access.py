@@ -240,7 +240,7 @@ def test_scoped_operator_cannot_access_other_volumes(fleet, bob):
 def test_interactive_exec_passes_size_keys_and_exit_code(fleet):
     with remote_access.terminal(fleet, "exec", "-it", "till", "--", "sh") as shell:
         shell.hear("# ")
-        shell.type("stty size; sleep 999\n")
+        shell.type("(stty size; exec sleep 999)\n")  # one job, so Ctrl-C cannot fall between two
         shell.hear(f"{remote_access.ROWS} {remote_access.COLUMNS}")
         shell.type("\x03")
         shell.hear("# ")
