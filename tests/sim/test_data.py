@@ -241,6 +241,20 @@ def test_replicated_data_moves_even_if_a_drain_may_leave_data(failover, monkeypa
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
 
 
+@pytest.mark.parametrize(("at", "move"), [(40.0, "copying"), (80.0, "failed")])
+def test_replica_runs_until_replaced_if_a_second_drain_leaves_its_data(at, move, monkeypatch):
+    drains = ("n2@20s-120s", "n3@20s", "n1@30s", f"n1@{at + 1}s")
+    simulation = simulate(*(fault("drain", each) for each in drains), replicate=None, until=at)
+    (status,) = simulation.nodes["n1"].daemon.driver.coordinator.statuses()
+    assert status.move == move
+    monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
+    assert running(simulation.run(119.0)) == ["n1"]
+    assert running(simulation.run(160.0)) == ["n2"]
+    old, new = simulation.container_runs
+    assert new.began_at < old.ended_at
+    assert db_data(simulation).devices["n1"].volume
+
+
 @pytest.mark.parametrize("failover", ["none", "available"])
 @pytest.mark.parametrize("companion", ["app", "web"])  # a group is led by its first name
 def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
