@@ -85,7 +85,7 @@ class ReplyBuffers:
         """Return a remote call's reply buffer; raise `RequestError` if there is none."""
         mailbox = self.boxes.get(call)
         if mailbox is None or mailbox.node != node:
-            problem = "the remote call has ended or the hub has restarted; try again"
+            problem = "the call has ended, or the device or the hub has reconnected; try again"
             raise RequestError(HTTP_NOT_FOUND, "no-call", problem)
         return mailbox
 

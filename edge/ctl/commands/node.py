@@ -166,13 +166,13 @@ def drain(
                 terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
     advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
-        problem = f"{subject} still runs {move_progress.format_problems(staying)}"
+        problem = f"still running on {subject}: {move_progress.format_problems(staying)}"
         if staying.keys() - plan.staying.keys():
             advice = "drain again to retry the move"
         message = f"cannot finish draining: {problem}; {advice}"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
     if staying:
-        terminal.print_message(f"{subject} still runs {join_truncated(staying)}; {advice}")
+        terminal.print_message(f"still running on {subject}: {join_truncated(staying)}; {advice}")
     elif wait:
         terminal.print_message(f"{subject}: drained")
 

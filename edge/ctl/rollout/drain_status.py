@@ -205,10 +205,11 @@ def is_fully_deleted(rows: Iterable[ReplicaRow]) -> bool:
 
 def format_replicas(rows: Iterable[ReplicaRow]) -> tuple[str, ...]:
     """Return one line for each replica, with its device and state."""
-    return tuple(_line(row) for row in rows)
+    return tuple(map(format_replica, rows))
 
 
-def _line(row: ReplicaRow) -> str:
+def format_replica(row: ReplicaRow) -> str:
+    """Return a replica's name within its deployment, its device and its state."""
     place = f" on {row.node}" if row.node else ""
     state = "healthy" if row.healthy else row.state
     is_behind = row.revision and row.wanted and row.revision != row.wanted

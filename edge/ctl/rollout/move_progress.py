@@ -7,7 +7,6 @@ from msgspec import Struct, field
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.model.replication import DataStatus
-from edge.names import replica_of
 from edge.text_utils import join_truncated
 
 REFUSAL_TIMEOUT = 10.0
@@ -80,10 +79,11 @@ class MoveTracker(Struct, kw_only=True):
         pending = remaining | (self.moving - self._arrived(replicas))
         pending = (pending - (staying.keys() - awaited) - failures.keys()) | active
         rows = drain_status.rows_for_replicas(replicas, pending - active - staying.keys())
+        states = (f"{row.deployment}/{drain_status.format_replica(row)}" for row in rows)
         return MoveProgress(
             is_finished=not pending,
             is_active=bool(active),
-            lines=(*(_format_step(*each) for each in steps), *drain_status.format_replicas(rows)),
+            lines=(*(_format_step(*each) for each in steps), *states),
             problems=staying | failures,
         )
 
@@ -132,6 +132,8 @@ def format_problems(problems: Mapping[str, str]) -> str:
 def _format_step(node: str, status: DataStatus) -> str:
     step = STEP_MESSAGES.get(status.move, "moving")
     text = step.format(node=node, target=status.target or "another device")
+    if status.move == "copying" and not status.target:
+        text = f"looking for a device that can take its data from {node}"
     if status.move == "handed-over" and status.problem:
         text += f", but {node} cannot clean up its volumes: {status.problem}"
-    return f"{join_truncated(map(replica_of, status.slots))}: {text}"
+    return f"{join_truncated(status.slots)}: {text}"
