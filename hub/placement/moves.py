@@ -158,25 +158,15 @@ def stays_until_replaced(
     """
     if node is None or node.is_revoked or node.scheduling != "drained":
         return False
-    if spec is None or "@" in place.slot or _leaves_with_data(spec, place.slot, node):
+    if spec is None or "@" in place.slot:
         return False
+    if any(place.slot in each.slots and each.move == "handed-over" for each in node.data or ()):
+        return False  # it has stopped for good; at any earlier step the move may be cancelled
     deployment, workload = spec
     is_same = deployment.version == place.version
     if workload.failover != "available" or not (is_same or is_staged):
         return False
     return successor is None or not _is_healthy(successor, place.slot, deployment.version)
-
-
-def _leaves_with_data(spec: WorkloadSpec, slot: str, node: DeviceStatus) -> bool:
-    """Return whether a replica stops on a drained device because its data moves.
-
-    A drain that leaves the data cancels an unfinished move, which the last report may still show.
-    """
-    states = {each.move for each in node.data or () if slot in each.slots and each.move}
-    group = colocation.colocated_workloads(*spec)
-    if data_moves.drain_moves_data(node.scheduling, node.labels, group):
-        return bool(states)
-    return "handed-over" in states
 
 
 def _unknown_facts(workload: Workload, node: DeviceStatus) -> dict[str, str]:

@@ -1,8 +1,11 @@
 import pytest
 from msgspec.structs import replace
 
+from edge.documents import schemas
 from edge.model import ReplicaStatus
+from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import Slot
+from edge.placement.data_moves import DRAIN_MOVE_DATA_LABEL, MOVE_ALL
 from hub.fleet.devices import DeviceStatus
 from hub.placement import moves
 from tests.support import builders
@@ -65,6 +68,17 @@ def test_drained_node_keeps_a_replica_until_its_successor_is_healthy() -> None:
     assert not moves.stays_until_replaced(
         spec, PLACE, drained(), replace(SUCCESSOR, latest=healthy)
     )
+
+
+@pytest.mark.parametrize("move", ["copying", "stopping", "failed", "handed-over"])
+def test_reassigned_replica_stays_until_its_data_is_handed_over(move):
+    """The drain began with --leave-data, and was then repeated without."""
+    data = (DataStatus(slots=(PLACE.slot,), role="primary", move=move),)
+    labels = {DRAIN_MOVE_DATA_LABEL: MOVE_ALL}
+    report = received_report(N1, data=data, schemas=(schemas.FEATURE_PREFIX + REPLICATION_FEATURE,))
+    source = replace(drained(), labels=labels, latest=report)
+    stays = moves.stays_until_replaced(spec_of(failover="available"), PLACE, source, SUCCESSOR)
+    assert stays == (move != "handed-over")
 
 
 @pytest.mark.parametrize(("here", "there"), [(2, 1), (1, 2)])
