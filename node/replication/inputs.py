@@ -84,6 +84,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """The neighbours that have announced a reboot, and are within its deadline."""
     shut_down: frozenset[str] = frozenset()
     """The neighbours that have announced a shutdown."""
+    leaving_data: frozenset[str] = frozenset()
+    """The devices that are drained with ``--leave-data``."""
     names: Mapping[str, str] = {}
     uptime: float = 0.0
     """Seconds since the daemon started."""

@@ -5,6 +5,7 @@ from collections.abc import Collection
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
 from netmesh.view import MeshView, Peer
 from node.containers.stored_volumes import StoredVolume
@@ -55,6 +56,9 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             reachable=reachable,
             absent_on_purpose=self.failover.in_downtime,
             shut_down=frozenset(e for e, peer in view.peers.items() if peer.state == "leaving"),
+            leaving_data=frozenset(
+                k for k, v in self.failover.nodes.items() if volumes.may_leave_data_behind(v)
+            ),
             names={ledger.me: self.agent.device.name} | {k: v.name for k, v in view.peers.items()},
             uptime=self.uptime,
             has_met_peers=self.uptime >= STARTUP_WAIT or self._has_met_all(view),

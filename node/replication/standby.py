@@ -177,7 +177,7 @@ class StandbyRules(Struct, kw_only=True):
             return False
         if (
             record.has_moved
-            or inputs.local.is_assigned
+            or (inputs.local.is_assigned and not _starts_empty(inputs))
             or inputs.now < self.received_at + UNUSED_COPY_DELAY
         ):
             return False
@@ -190,6 +190,8 @@ class StandbyRules(Struct, kw_only=True):
     def _wait(self, inputs: UnitInput) -> UnitDecision:
         """Ask for the data, or hand the replicas to the neighbour that keeps it."""
         primary, is_assigned = inputs.primary, inputs.local.is_assigned
+        if is_assigned and _starts_empty(inputs):
+            return UnitDecision(wait="discarding the copy of a cancelled move", is_timed=True)
         is_kept = primary and (primary.notice.is_running or primary.notice.has_failed)
         return UnitDecision(
             wait=self._wait_reason(inputs),
@@ -222,6 +224,14 @@ class StandbyRules(Struct, kw_only=True):
         else:
             state = f"lacks at most {units.format_duration(round(self.lag(inputs.now)))}"
         return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+
+
+def _starts_empty(inputs: UnitInput) -> bool:
+    """Return whether a drain leaves the unreplicated original on the neighbour that has it."""
+    primary = inputs.primary
+    if primary is None or inputs.settings or (inputs.record and inputs.record.has_moved):
+        return False
+    return primary.device in inputs.leaving_data
 
 
 def promote_command(inputs: UnitInput, name: str) -> str:

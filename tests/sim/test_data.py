@@ -255,6 +255,21 @@ def test_replica_runs_until_replaced_if_a_second_drain_leaves_its_data(at, move,
     assert db_data(simulation).devices["n1"].volume
 
 
+@pytest.mark.parametrize("failover", MODES)
+@pytest.mark.parametrize("at", [30.3, 31.0, 33.0])
+def test_second_drain_leaves_data_that_the_target_has_begun_to_receive(failover, at, monkeypatch):
+    drains = (fault("drain", "n1@30s"), fault("drain", f"n1@{at}s"))
+    simulation = simulate(*drains, failover=failover, replicate=None, until=30.1)
+    monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
+    assert running(simulation.run(50.0)) in (["n2"], ["n3"])
+    takeovers = [each.node for each in simulation.trace.lines if each.kind == "takeover"]
+    assert len(takeovers) == len(set(takeovers))
+    assert set(missing_rows(simulation)) <= {
+        db_data(simulation).written_at[row]
+        for row in db_data(simulation).devices["n1"].volume or ()
+    }
+
+
 @pytest.mark.parametrize("failover", ["none", "available"])
 @pytest.mark.parametrize("companion", ["app", "web"])  # a group is led by its first name
 def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
