@@ -201,7 +201,7 @@ def _replica_note(row: ReplicaRow) -> str:
     if row.healthy and row.state not in IDLE_JOB_STATES:
         is_usual = row.rotation in {"", "current"} and not row.reason.endswith(RUNS_COPY_REASON)
         note = row.scale if is_usual and log_policy.PROBLEM_PREFIX not in row.reason else row.reason
-    left = f"its data was left behind on {row.data_left_on}" if row.data_left_on else ""
+    left = f"it left data behind on {row.data_left_on}" if row.data_left_on else ""
     data = "" if row.data_note in note else row.data_note
     return "; ".join(filter(None, (note, data, left)))
 
