@@ -156,6 +156,7 @@ def drain(
             tracker = MoveTracker(
                 requests=versions,
                 moving={*plan.moving},
+                leaves_data=leave_data,
                 jobs={slot for slot, held in snapshot.current.items() if held.workload.run},
                 staying=plan.staying,
                 unconfirmed=plan.unconfirmed,

@@ -266,9 +266,12 @@ def wait_until_moved(
 
     def ask(_etag: str, _wait: float) -> tuple[MoveProgress, str]:
         # In this order, a replica is never seen on its target before its move is seen.
-        replicas = hub.replicas()
-        nodes = hub.nodes() if tracker.moving or tracker.unconfirmed else ()
-        return tracker.review(nodes, replicas, time.monotonic() - began), ""
+        replicas, nodes = hub.replicas(), hub.nodes()
+        reports = nodes if tracker.moving or tracker.unconfirmed else ()
+        progress = tracker.review(reports, replicas, time.monotonic() - began)
+        if why := tracker.superseded_reason(nodes, is_finished=progress.is_finished):
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot finish {subject}: {why}")
+        return progress, ""
 
     limit = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
     poller, log, deadline = LongPoller(ask, None), PlainTextProgressView(), began + limit

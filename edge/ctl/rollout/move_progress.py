@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.rollout import drain_status
 from edge.model.replication import DataStatus
+from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from edge.text_utils import join_truncated
 
 REFUSAL_TIMEOUT = 10.0
@@ -40,6 +41,8 @@ class MoveTracker(Struct, kw_only=True):
     """The replicas that must become healthy on another device."""
     target: str = ""
     """The device that they must reach. "" is a drain, which waits for the other replicas too."""
+    leaves_data: bool = False
+    """Whether the drain was requested with ``--leave-data``."""
     jobs: Collection[str] = ()
     """The replicas that only have to be assigned, because they do not run all the time."""
     staying: Mapping[str, str] = field(default_factory=dict)
@@ -86,6 +89,19 @@ class MoveTracker(Struct, kw_only=True):
             lines=(*(_format_step(*each) for each in steps), *states),
             problems=staying | failures,
         )
+
+    def superseded_reason(self, nodes: Iterable[NodeRow], *, is_finished: bool) -> str:
+        """Return how a later command has cancelled or changed the drain, or ""."""
+        for row in () if self.target else nodes:
+            if row.name not in self.requests or row.node_version <= self.requests[row.name]:
+                continue
+            if row.scheduling != "drained" and not is_finished:
+                return f"another command has cancelled it, and {row.name} is {row.scheduling} now"
+            has_data = self.moving or self.staying
+            if has_data and DRAIN_LEAVE_DATA_LABEL in row.labels and not self.leaves_data:
+                change = f"another command has drained {row.name} with --leave-data"
+                return f"{change}, so data may stay there; see `edgectl volumes`"
+        return ""
 
     def _failures(
         self, reported: Iterable[tuple[str, DataStatus]], slots: Collection[str]

@@ -3,11 +3,13 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from edge.api.nodes import DataStatusRow, NodeRow
 from edge.ctl.deploy import watch
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.rollout.move_progress import REFUSAL_TIMEOUT, MoveTracker
+from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from tests.edge.ctl.rollout.test_drain_status import row
 
 DB, OTHER = "shop/db.1", "shop/cache.1"
@@ -108,3 +110,36 @@ def test_only_an_explicit_timeout_ends_the_wait_for_an_active_move(
         assert raised.value.code == ExitCode.TIMED_OUT
     else:
         assert watch.wait_until_moved(hub, drain(), "the drain", timeout) == {}
+
+
+LEAVES_DATA = {"scheduling": "drained", "labels": {DRAIN_LEAVE_DATA_LABEL: "true"}}
+
+
+def hub_after_later_command(replica_node, changes):
+    source = replace(node("n1", node_version=6), **changes)
+    return SimpleNamespace(replicas=lambda: [row(DB, replica_node)], nodes=lambda: [source])
+
+
+@pytest.mark.parametrize(
+    ("replica_node", "changes"), [("n1", {"scheduling": "active"}), ("n2", LEAVES_DATA)]
+)
+def test_a_drain_fails_if_a_later_command_cancels_it_or_leaves_its_data(replica_node, changes):
+    hub = hub_after_later_command(replica_node, changes)
+    with pytest.raises(CommandExit) as raised:
+        watch.wait_until_moved(hub, drain(), "the drain", 1.0)
+    assert raised.value.code == ExitCode.ROLLOUT_FAILED
+
+
+@pytest.mark.parametrize(
+    ("options", "changes"),
+    [
+        ({}, {"scheduling": "drained"}),
+        ({}, {"scheduling": "active"}),
+        ({}, {**LEAVES_DATA, "node_version": 4}),
+        ({"leaves_data": True}, LEAVES_DATA),
+        ({"target": "n2"}, LEAVES_DATA),
+    ],
+)
+def test_a_finished_move_ignores_harmless_changes_of_its_source(options, changes):
+    hub = hub_after_later_command("n2", changes)
+    assert watch.wait_until_moved(hub, drain(**options), "the drain", 1.0) == {}
