@@ -95,7 +95,9 @@ def back_up(lab: Lab, node: str) -> None:
     assert wait(outcomes, "the upload", within=120) == {"done"}, lab.edgectl(*logs).stdout
 
 
-def test_backups_follow_the_database_and_restore_its_rows(lab: Lab, repository: str) -> None:
+def test_backups_follow_the_database_and_restore_its_rows(
+    lab: Lab, repository: str, tmp_path: Path
+) -> None:
     restic(repository, "init")
     values = {"repository": repository, "restic-password": RESTIC_PASSWORD}
     for name, value in (values | {"db-password": DB_PASSWORD}).items():
@@ -119,6 +121,10 @@ def test_backups_follow_the_database_and_restore_its_rows(lab: Lab, repository: 
     }
 
     sql(lab, "DELETE FROM orders WHERE id > 10")
-    sql(lab, restic(repository, "dump", "latest", "/dump/orders.sql"))
+    dump = tmp_path / "orders.sql"
+    dump.write_text(restic(repository, "dump", "latest", "/dump/orders.sql"))
+    in_container = "/tmp/orders.sql"
+    lab.edgectl("cp", str(dump), f"orders/db:{in_container}")
+    lab.edgectl("exec", "orders/db", "--", *PSQL, "-f", in_container)
     rows = sql(lab, "SELECT id FROM orders ORDER BY id", "-At")
     assert rows == [str(each) for each in range(1, 1002)]
