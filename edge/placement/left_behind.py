@@ -28,7 +28,10 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     @property
     def summary(self) -> str:
         """Return a sentence about the left-behind volume, for alerts and `edgectl doctor`."""
-        return f"{self.slot} runs on {self.runs_on} without the data that it left in volume {self.name}"
+        return (
+            f"{self.slot} runs on {self.runs_on} without the data that it left in volume"
+            f" {self.name}"
+        )
 
     @property
     def command(self) -> str:
