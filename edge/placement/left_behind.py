@@ -77,7 +77,7 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
-        if any(slot in each.slots and _is_followed_by_data(each) for each in node.data or ()):
+        if any(slot in each.slots and _is_followed_by_data(node, each) for each in node.data or ()):
             continue
         if (slot, runs_on) in lost:
             continue
@@ -107,9 +107,10 @@ def unused_image_volumes(
     return tuple(sorted(names))
 
 
-def _is_followed_by_data(data: DataStatus) -> bool:
+def _is_followed_by_data(node: NodeView, data: DataStatus) -> bool:
     """Return whether a device replicates or moves the original, so that it follows its replicas."""
-    return data.role == "primary" and (bool(data.copies) or data.move not in {"", "failed"})
+    is_moving = data.move not in {"", "failed"} if node.reporting else data.move == "handed-over"
+    return data.role == "primary" and (bool(data.copies) or is_moving)
 
 
 def _likely_user(

@@ -92,10 +92,21 @@ def forget_users(fleet):
     fleet.settle()
 
 
-@pytest.mark.parametrize(("move", "count"), [("", 1), ("failed", 1), ("copying", 0)])
-def test_an_original_is_left_behind_unless_it_follows_its_replica(move, count):
+@pytest.mark.parametrize(
+    ("move", "is_online", "count"),
+    [
+        ("", True, 1),
+        ("failed", True, 1),
+        ("copying", True, 0),
+        ("copying", False, 1),
+        ("handed-over", False, 0),
+    ],
+)
+def test_an_original_is_left_behind_unless_it_follows_its_replica(move, is_online, count):
     original = DataStatus(slots=(DB,), role="primary", move=move)
     volume = VolumeStatus(deployment="notes", volume="data", slot=DB)
-    node = NodeView(name="n1", site="shop", volumes=(volume,), data=(original,))
+    node = NodeView(
+        name="n1", site="shop", volumes=(volume,), data=(original,), reporting=is_online
+    )
     deployments = {"notes": SimpleNamespace(name="notes", workloads=(database(),))}
     assert len(find_left_behind_volumes(deployments, [node], {DB: "n2"})) == count
