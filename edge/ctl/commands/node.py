@@ -1,6 +1,7 @@
 """`edgectl node`: approves, labels, cordons, drains, reboots and revokes devices."""
 
 import sys
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 import click
@@ -8,7 +9,7 @@ import click
 from edge import placement, trust
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.deploy import evictions, watch
-from edge.ctl.fleet import approval
+from edge.ctl.fleet import approval, device_rows
 from edge.ctl.fleet.approval import EnrolledDevice
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet, open_fleet
 from edge.ctl.fleet.revocations import build_next_revocation_list
@@ -26,6 +27,8 @@ from edge.text_utils import join_truncated
 
 LEAVE_DATA_HINT = "use --leave-data to restart replicas elsewhere with empty volumes"
 KEEPS_DATA_HINT = "a workload with `replicate` moves only with its data"
+VOLUME_REPORT_TIMEOUT = 10.0
+"""Seconds for a device to report that it no longer has the volumes that it moved."""
 node_names_argument = click.argument(
     "names", nargs=-1, required=True, metavar="NAME...", shell_complete=COMPLETE_NODES
 )
@@ -142,7 +145,9 @@ def drain(
         devices = _find(fleet, names)
         fleet.fetch("deployment/")
         rows, node_rows = fleet.hub.replicas(), fleet.hub.nodes()
-        snapshot = move_checks.take_snapshot(node_rows, rows, fleet.ledger)
+        # A replica whose replacement is starting has two rows, of which the last counts.
+        drained_last = sorted(rows, key=lambda row: row.node in names)
+        snapshot = move_checks.take_snapshot(node_rows, drained_last, fleet.ledger)
         modes = {e: "" if leave_data else move_checks.drain_mode(snapshot, e) for e in names}
         plan = move_checks.plan_drain(snapshot, modes, leave_data=leave_data)
         if plan.staying and any(row.former_slots is None for row in node_rows):
@@ -162,9 +167,7 @@ def drain(
                 unconfirmed=plan.unconfirmed,
                 old_failures=move_progress.failed_moves(node_rows, names),
             )
-            staying = watch.wait_until_moved(fleet.hub, tracker, f"the drain of {subject}", timeout)
-            for row in drain_status.unscheduled_after_drain(rows, fleet.hub.replicas(), names):
-                terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
+            staying = _wait_for_drain(fleet, tracker, rows, timeout)
     advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
         problem = f"still running on {subject}: {move_progress.format_problems(staying)}"
@@ -240,6 +243,43 @@ def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling
         else:
             documents.append(document)
     _submit(fleet, documents, lambda _: scheduling)
+
+
+def _wait_for_drain(
+    fleet: Fleet, tracker: MoveTracker, before: Sequence[ReplicaRow], timeout: float | None
+) -> Mapping[str, str]:
+    """Wait until a drain has ended; return why each replica stays that did not move."""
+    names = tracker.requests.keys()
+    staying = watch.wait_until_moved(
+        fleet.hub, tracker, f"the drain of {', '.join(names)}", timeout
+    )
+    for row in drain_status.unscheduled_after_drain(before, fleet.hub.replicas(), names):
+        terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
+    if not tracker.leaves_data:
+        _check_data_has_moved(fleet, names, {*tracker.moving, *tracker.staying} - staying.keys())
+    return staying
+
+
+def _check_data_has_moved(fleet: Fleet, names: Collection[str], slots: Collection[str]) -> None:
+    """Warn of data left on drained devices; fail if one of ``slots`` should have kept it.
+
+    That happens if a replica fails over during its move.
+    """
+    deadline = time.monotonic() + VOLUME_REPORT_TIMEOUT
+    while True:
+        replicas = fleet.hub.replicas()
+        volumes = device_rows.volumes_of_moved_replicas(fleet.hub.nodes(), replicas, fleet.ledger)
+        left = [each for each in volumes if each.node in names]
+        unexpected = [each.name for each in left if each.slot in slots]
+        if not unexpected or time.monotonic() >= deadline:
+            break
+        time.sleep(watch.RETRY_INTERVAL)
+    for volume in left:
+        terminal.print_message(f"warning: {volume.summary}")
+    if unexpected:
+        problem = f"{join_truncated(unexpected)} did not move; keep the device"
+        message = f"cannot finish draining: {problem}, and run `edgectl doctor` for the remedies"
+        raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
 
 
 def _submit_drain(

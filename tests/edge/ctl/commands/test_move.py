@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from edge import sealing
 from edge.ctl import main
+from edge.ctl.commands import node as node_commands
 from edge.ctl.deploy import reattach, watch
 from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.home import contexts, keys
@@ -94,7 +95,7 @@ class Site:
         print(self.err)  # noqa: T201 - for a failing test
         return code
 
-    def report(self, name, *slots, data=(), is_old=False, term=1):
+    def report(self, name, *slots, data=(), is_old=False, term=1, **more):
         async def deliver():
             offline_hub.report(self.hub.writer, DEVICES[name], next(self.sequence), **fields)
             await self.hub.writer.run_scheduler()
@@ -106,6 +107,7 @@ class Site:
             "replicas": tuple(builders.status(s, self.revision.version, term=term) for s in slots),
             "volumes": (VolumeStatus(**LISTED, slot=slots[0]),) if has_volume else (),
             "data": tuple(data),
+            **more,
         }
         self.hub.run(deliver())
 
@@ -167,6 +169,7 @@ def site(tmp_path, monkeypatch, capsysbinary):
 
         clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=sleep, time=hub.clock)
         monkeypatch.setattr(watch, "time", clock)
+        monkeypatch.setattr(node_commands, "time", clock)
         monkeypatch.setattr(call_client, "open_call", made.open_call)
         assert not hub.submit(builders.node(DEVICES["n1"]))
         made.report("n1")
@@ -183,6 +186,35 @@ def test_a_drain_waits_until_the_data_has_moved(site):
     for command in ("drain n1 --leave-data", "cordon n1", "uncordon n1"):
         assert site.run("node drain n1") == site.run(f"node {command}") == 0
         assert data_moves.DRAIN_MOVE_DATA_LABEL not in site.settings().labels
+
+
+def report_only_the_volume(site):
+    site.report("n1", volumes=(VolumeStatus(**LISTED, slot=DB),))
+
+
+def test_a_drain_allows_for_a_late_list_of_volumes(site):
+    site.deploy(db())
+    site.script_move()
+    site.steps.insert(-1, lambda: report_only_the_volume(site))
+    assert site.run("node drain n1 --wait") == 0
+    assert "warning" not in site.err
+
+
+def test_a_drain_fails_if_the_replica_leaves_without_its_data(site):
+    site.deploy(db(failover="available"))
+    site.steps += [lambda: site.report("n2", DB, term=2), lambda: report_only_the_volume(site)]
+    assert site.run("node drain n1 --wait") == 6
+    assert site.run("node drain n1 --wait") == 0
+    assert "shop/data@n1" in site.err
+
+
+def test_a_drain_follows_the_move_of_a_replica_whose_replacement_is_starting(site):
+    site.deploy(db(failover="available"))
+    assert site.run("node drain n1 --leave-data") == 0
+    site.report("n1", DB)
+    site.steps.append(lambda: site.fail_move(3))
+    assert site.run("node drain n1 --wait") == 6
+    assert "disk full" in site.err
 
 
 def test_a_second_drain_signs_again_only_after_a_failure(site):
