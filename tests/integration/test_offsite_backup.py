@@ -60,6 +60,7 @@ def push_postgres(lab: Lab, root: Path) -> None:
     trust = "sed -i '1i host all all 127.0.0.1/32 trust' \"$PGDATA/pg_hba.conf\"\nexec postgres"
     script = postgres_image.ENTRYPOINT.replace("exec postgres", f"busybox {trust}")
     (root / "entrypoint").write_text(script)
+    (root / "tmp").mkdir()
     images.build_and_push(lab.layout, root, POSTGRES, replace(config, user=""))
 
 
