@@ -138,7 +138,7 @@ def test_a_dry_run_uploads_and_signs_nothing(operator):
 
 def test_equal_digests_sign_nothing(operator):
     operator.complete(b"new")
-    assert (operator.start(b"new"), operator.signed.version) == (0, 1)
+    assert (operator.start(b"new", "--timeout", "30s"), operator.signed.version) == (0, 1)
 
 
 def test_a_release_that_all_its_devices_run_is_not_signed(operator):
@@ -148,7 +148,7 @@ def test_a_release_that_all_its_devices_run_is_not_signed(operator):
     operator.report("n2", architecture="arm64")
     assert (operator.start(b"new"), operator.signed) == (0, None)
     assert operator.start(b"other", Architecture="arm64") == 7
-    assert (operator.start(b"new"), operator.signed.version) == (0, 1)
+    assert (operator.start(b"new", "--timeout", "30s"), operator.signed.version) == (0, 1)
 
 
 def test_the_commands_and_files_of_the_guide_work(operator, monkeypatch):
