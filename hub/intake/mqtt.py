@@ -283,6 +283,7 @@ class MessageHandler(Struct, kw_only=True):
         return (
             bool(state.placement.unplaced)
             or _is_upgrading(state, device)
+            or _is_moving_data(state, device)
             or manager.is_device_in_rollout(rollouts, assigned)
             or any(each.has_empty_wave for each in rollouts.values())
             or manager.is_device_on_wrong_revision(rollouts, assigned)
@@ -351,7 +352,8 @@ class MessageHandler(Struct, kw_only=True):
         # A rollout does not wait for offline devices.
         assigned = state.assignments.get(device)
         is_involved = manager.is_device_in_rollout(state.rollout_states, assigned)
-        return MessageEffects(is_change=True, needs_decision=is_involved)
+        is_due = is_involved or _is_moving_data(state, device)
+        return MessageEffects(is_change=True, needs_decision=is_due)
 
     def _telemetry(
         self, state: HubState, node: NodeName, leaf: str, message: MqttMessage, now: float
@@ -467,6 +469,13 @@ def _decode(payload: bytes, limit: int, message_type: type[DecodedMessageT]) -> 
         raise WireError(f"cannot read a message: {error}") from error
 
 
-def _data_roles(report: Report | None) -> list[tuple[tuple[str, ...], str, str]]:
+def _is_moving_data(state: HubState, device: str) -> bool:
+    """Return whether a device reported a move, whose data stays behind while it is offline."""
+    latest = state.reports.get(device)
+    return latest is not None and any(each.move for each in latest.report.data)
+
+
+def _data_roles(report: Report | None) -> list[tuple[tuple[str, ...], str, str, str]]:
     """Return what the scheduler reads of a device's replicated and moving data."""
-    return [(each.slots, each.role, each.hand_to) for each in report.data] if report else []
+    units = report.data if report else ()
+    return [(each.slots, each.role, each.hand_to, each.move) for each in units]

@@ -7,6 +7,7 @@ from edge import placement
 from edge.documents import schemas
 from edge.documents.upgrades import UpgradePermit
 from edge.model import Held, Neighbour
+from edge.model.replication import DataStatus
 from edge.mqtt.events import MqttMessage
 from edge.names import NodeName, Slot
 from edge.trust import Accepted, judge
@@ -366,6 +367,16 @@ def test_presence_change_during_a_rollout_triggers_a_decision(hub: FakeHub) -> N
     hub.state.assignments = rolling.state.assignments
     assert hub.receive("n1/status", b'{"state":"online"}').needs_decision
     assert hub.receive("n1/status", b'{"state":"offline"}').needs_decision
+
+
+def test_an_interrupted_move_triggers_a_decision(hub: FakeHub) -> None:
+    """The decision finds the data that was left behind, for `ps` and the alerts."""
+    copying = DataStatus(slots=("web/web.1",), role="primary", move="copying", target="n2")
+    hub.report(1, data=(copying,))
+    assert hub.receive("n1/status", b'{"state":"offline"}').needs_decision
+    assert hub.receive("n1/status", b'{"state":"online"}').needs_decision
+    assert not hub.report(2, data=(copying,)).needs_decision
+    assert hub.report(3, data=(msgspec.structs.replace(copying, move="failed"),)).needs_decision
 
 
 def test_metrics_are_stored_without_triggering_a_decision(hub: FakeHub) -> None:
