@@ -70,7 +70,7 @@ class ScanPass:
         self._index, self._check, self._keeps_set_id = index, check, keeps_set_id
         self._frozen_at = _wait_for_next_tick() if is_frozen else None
         self._settler, self._unsettled_bytes = settler, 0
-        self.read_bytes = self.changed_bytes = 0
+        self.read_files = self.read_bytes = self.changed_bytes = 0
         self.omitted: dict[str, str] = {}
         """What is not copied, such as "device files" → the path of one example."""
 
@@ -134,6 +134,7 @@ class ScanPass:
             yield SetAttributes(path, attributes)
         if new != old:
             self._index.set_entry(path, new)
+        self.read_files += shape.kind != "folder"
         self._unsettled_bytes += 0 if is_settled else shape.size
 
     def _contents(

@@ -21,6 +21,8 @@ from node.replication.engine.scanner import ScanPass, Settler
 
 PAUSE_MAX_BYTES = 32 * MIB
 """The most changes that a pause may find. Passes are repeated to get its reading below it too."""
+REPEAT_PASS_FILES = 1000
+"""A pass that read this many files is repeated: each file takes time, however small it is."""
 MAX_REPEATED_PASSES = 3
 MAX_SETTLE_WAITS = 3
 """A sync waits for files to settle for at most this many times `scanner.SETTLE_NS`."""
@@ -80,6 +82,8 @@ class SnapshotTaker(Struct, kw_only=True):
         settler = Settler(PAUSE_MAX_BYTES, MAX_SETTLE_WAITS * scanner.SETTLE_NS)
         for _ in range(1 + MAX_REPEATED_PASSES):
             last = self._run(self._live_pass(settler))
+            if self.has_changes and last.read_files >= REPEAT_PASS_FILES:
+                continue
             if not self.has_changes or last.read_bytes < PAUSE_MAX_BYTES:
                 return
             if settler.has_timed_out and last.changed_bytes < PAUSE_MAX_BYTES // 2:

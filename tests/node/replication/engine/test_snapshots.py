@@ -76,6 +76,30 @@ def test_a_file_that_never_settles_is_read_again_only_after_many_changes(
     assert tree(pair.receiver.copy) == tree(pair.volume)
 
 
+@pytest.mark.parametrize(("files", "reads_in_pause"), [(4, 4), (5, 0)])
+def test_many_small_files_that_change_during_a_pass_are_read_before_the_pause(
+    pair, monkeypatch, files, reads_in_pause
+):
+    def write_files(prefix):
+        for number in range(files):
+            (pair.volume / f"{prefix}-{number}").write_text("content")
+
+    def read_and_write(*arguments):
+        if not steps:
+            write_files("late")
+        return read_chunk(*arguments)
+
+    steps = count_reads(monkeypatch)
+    read_chunk = reading.read_chunk
+    monkeypatch.setattr(reading, "read_chunk", read_and_write)
+    monkeypatch.setattr(scanner, "SETTLE_NS", 0)
+    monkeypatch.setattr(snapshots, "REPEAT_PASS_FILES", 5)
+    write_files("early")
+    pair.sync()
+    assert steps[steps.index("pause") :].count("read") == reads_in_pause
+    assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
 def test_too_many_changes_in_the_pause_leave_the_old_copy(pair, monkeypatch):
     pair.sync()
     monkeypatch.setattr(snapshots, "PAUSE_MAX_BYTES", 50_000)
