@@ -48,7 +48,8 @@ def find_left_behind_volumes(
 
     ``places`` maps each replica to its assigned device.
     """
-    nodes = tuple(nodes)
+    by_name = {node.name: node for node in nodes}
+    nodes = by_name.values()
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
     # Their data did not stay behind: another version is a restored backup, which awaits promotion.
     lost = {
@@ -77,7 +78,9 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
-        if any(slot in each.slots and _is_followed_by_data(node, each) for each in node.data or ()):
+        target = by_name.get(runs_on) if runs_on else None
+        units = (each for each in node.data or () if slot in each.slots)
+        if any(_is_followed_by_data(node, each, target) for each in units):
             continue
         if (slot, runs_on) in lost:
             continue
@@ -107,10 +110,18 @@ def unused_image_volumes(
     return tuple(sorted(names))
 
 
-def _is_followed_by_data(node: NodeView, data: DataStatus) -> bool:
+def _is_followed_by_data(node: NodeView, data: DataStatus, target: NodeView | None) -> bool:
     """Return whether a device replicates or moves the original, so that it follows its replicas."""
     is_moving = data.move not in {"", "failed"} if node.reporting else data.move == "handed-over"
+    if data.move == "copying" and target and _has_own_data(target, data.slots):
+        is_moving = False  # the replicas failed over, and their new device refuses the original
     return data.role == "primary" and (bool(data.copies) or is_moving)
+
+
+def _has_own_data(node: NodeView, slots: Sequence[str]) -> bool:
+    """Return whether a device has volumes of these replicas that it did not receive in a move."""
+    has_received = any(e.role == "primary" and slots[0] in e.slots for e in node.data or ())
+    return not has_received and any(each.slot in slots for each in node.volumes or ())
 
 
 def _likely_user(

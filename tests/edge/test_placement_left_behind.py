@@ -110,3 +110,16 @@ def test_an_original_is_left_behind_unless_it_follows_its_replica(move, is_onlin
     )
     deployments = {"notes": SimpleNamespace(name="notes", workloads=(database(),))}
     assert len(find_left_behind_volumes(deployments, [node], {DB: "n2"})) == count
+
+
+@pytest.mark.parametrize(
+    ("role", "has_volume", "count"), [("none", True, 1), ("none", False, 0), ("primary", True, 0)]
+)
+def test_data_being_copied_is_left_behind_if_the_replica_started_empty(role, has_volume, count):
+    volumes = (VolumeStatus(deployment="notes", volume="data", slot=DB),)
+    original = DataStatus(slots=(DB,), role="primary", move="copying")
+    source = NodeView(name="n1", site="shop", volumes=volumes, data=(original,), reporting=True)
+    data = (DataStatus(slots=(DB,), role=role),)
+    target = replace(source, name="n2", volumes=volumes if has_volume else (), data=data)
+    deployments = {"notes": SimpleNamespace(name="notes", workloads=(database(),))}
+    assert len(find_left_behind_volumes(deployments, [source, target], {DB: "n2"})) == count
