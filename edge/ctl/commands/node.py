@@ -22,6 +22,7 @@ from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.secrets import registry_logins
 from edge.documents import Node, Scheduling
 from edge.placement import data_moves
+from edge.placement.left_behind import LeftBehindVolume
 from edge.registry import access, error_responses
 from edge.text_utils import join_truncated
 
@@ -167,7 +168,8 @@ def drain(
                 unconfirmed=plan.unconfirmed,
                 old_failures=move_progress.failed_moves(node_rows, names),
             )
-            staying = _wait_for_drain(fleet, tracker, rows, timeout)
+            retried = {e.name for e in devices if e.node and e.node.scheduling == "drained"}
+            staying = _wait_for_drain(fleet, tracker, rows, retried, timeout)
     advice = KEEPS_DATA_HINT if leave_data else LEAVE_DATA_HINT
     if staying and wait:
         problem = f"still running on {subject}: {move_progress.format_problems(staying)}"
@@ -246,7 +248,11 @@ def _set_scheduling(fleet: Fleet, names: tuple[str, ...], scheduling: Scheduling
 
 
 def _wait_for_drain(
-    fleet: Fleet, tracker: MoveTracker, before: Sequence[ReplicaRow], timeout: float | None
+    fleet: Fleet,
+    tracker: MoveTracker,
+    before: Sequence[ReplicaRow],
+    retried: Collection[str],
+    timeout: float | None,
 ) -> Mapping[str, str]:
     """Wait until a drain has ended; return why each replica stays that did not move."""
     names = tracker.requests.keys()
@@ -256,28 +262,35 @@ def _wait_for_drain(
     for row in drain_status.unscheduled_after_drain(before, fleet.hub.replicas(), names):
         terminal.print_message(f"warning: {row.slot} is not running anywhere: {row.reason}")
     if not tracker.leaves_data:
-        _check_data_has_moved(fleet, names, {*tracker.moving, *tracker.staying} - staying.keys())
+        slots = {*tracker.moving, *tracker.staying} - staying.keys()
+        _check_data_has_moved(fleet, names, slots, () if staying else retried)
     return staying
 
 
-def _check_data_has_moved(fleet: Fleet, names: Collection[str], slots: Collection[str]) -> None:
+def _check_data_has_moved(
+    fleet: Fleet, names: Collection[str], slots: Collection[str], retried: Collection[str]
+) -> None:
     """Warn of data left on drained devices; fail if one of ``slots`` should have kept it.
 
-    That happens if a replica fails over during its move.
+    That happens if a replica fails over during its move. Any data left on a ``retried`` device
+    fails too, so that repeating a failed drain does not turn it into a success.
     """
+    unexpected: list[LeftBehindVolume] = []
     deadline = time.monotonic() + VOLUME_REPORT_TIMEOUT
     while True:
         replicas = fleet.hub.replicas()
         volumes = device_rows.volumes_of_moved_replicas(fleet.hub.nodes(), replicas, fleet.ledger)
         left = [each for each in volumes if each.node in names]
-        unexpected = [each.name for each in left if each.slot in slots]
+        assigned = {(row.slot, row.node) for row in replicas if row.wanted}
+        returned = [e for e in unexpected if (e.slot, e.node) in assigned and e not in left]
+        unexpected = returned + [e for e in left if e.slot in slots or e.node in retried]
         if not unexpected or time.monotonic() >= deadline:
             break
         time.sleep(watch.RETRY_INTERVAL)
     for volume in left:
         terminal.print_message(f"warning: {volume.summary}")
     if unexpected:
-        problem = f"{join_truncated(unexpected)} did not move; keep the device"
+        problem = f"{join_truncated([e.name for e in unexpected])} did not move; keep the device"
         message = f"cannot finish draining: {problem}, and run `edgectl doctor` for the remedies"
         raise CommandExit(ExitCode.ROLLOUT_FAILED, message)
 

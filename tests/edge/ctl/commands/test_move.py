@@ -204,8 +204,20 @@ def test_a_drain_fails_if_the_replica_leaves_without_its_data(site):
     site.deploy(db(failover="available"))
     site.steps += [lambda: site.report("n2", DB, term=2), lambda: report_only_the_volume(site)]
     assert site.run("node drain n1 --wait") == 6
-    assert site.run("node drain n1 --wait") == 0
+    assert site.run("node drain n1 --wait") == 6
+    assert site.run("node drain n1 --wait --leave-data") == 0
+    assert site.run("node drain n1 --wait") == 6
+    assert site.run("node uncordon n1") == site.run("node drain n1 --wait") == 0
     assert "shop/data@n1" in site.err
+
+
+def test_a_repeated_drain_fails_if_the_replica_returns_to_its_data(site):
+    site.deploy(db(failover="available"))
+    site.steps += [lambda: site.report("n2", DB, term=2), lambda: report_only_the_volume(site)]
+    assert site.run("node drain n1 --wait") == 6
+    site.steps.append(lambda: site.report("n2", data=[data_status("", hand_to="n1", term=2)]))
+    assert site.run("node drain n1 --wait") == 6
+    assert site.hub.writer.state.slot_owners[DB].node == "n1"
 
 
 def test_a_drain_follows_the_move_of_a_replica_whose_replacement_is_starting(site):
