@@ -72,6 +72,8 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     exists: bool = True
     """Whether the newest revision still has the unit's workloads."""
     failover: Failover = "none"
+    owner: str = ""
+    """The device that the replicas belong to, or "" if that is unknown."""
     local: LocalReplicas = LocalReplicas()
     peers: tuple[PeerData, ...] = ()
     request: MoveRequest | None = None

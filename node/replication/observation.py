@@ -49,6 +49,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             settings=spec.settings,
             exists=bool(spec.workloads),
             failover=anchor.failover if anchor else "none",
+            owner=owner,
             local=self._local(spec),
             peers=self._peers(spec, reachable, {owner, record.peer if record else ""}),
             receivers=tuple(sorted(allowed, key=lambda each: rendezvous_hash(unit.id, each))),

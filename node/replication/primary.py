@@ -222,7 +222,9 @@ class PrimaryRules(Struct, kw_only=True):
         """Drop the record of an unreplicated unit. That of a deleted deployment stays for reuse."""
         local = inputs.local
         is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
-        if is_dormant or (local.is_assigned and (record.peer or record.failure)):
+        target = inputs.notice_of(record.failure.target) if record.failure else None
+        is_awaited = inputs.exists and target and target.declined  # its assignment may be late
+        if is_dormant or is_awaited or (local.is_assigned and (record.peer or record.failure)):
             self._needed_at = inputs.now
             return None
         has_copies = any(each.is_present and each.notice.role != "primary" for each in inputs.peers)

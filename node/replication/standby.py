@@ -177,6 +177,7 @@ class StandbyRules(Struct, kw_only=True):
             return False
         if (
             record.has_moved
+            or _may_be_assigned_late(inputs, record, primary)
             or (inputs.local.is_assigned and not _starts_empty(inputs))
             or inputs.now < self.received_at + UNUSED_COPY_DELAY
         ):
@@ -224,6 +225,16 @@ class StandbyRules(Struct, kw_only=True):
         else:
             state = f"lacks at most {units.format_duration(round(self.lag(inputs.now)))}"
         return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+
+
+def _may_be_assigned_late(inputs: UnitInput, record: UnitRecord, source: PeerData) -> bool:
+    """Return whether the assignment of a move that timed out may still arrive.
+
+    Without its record, this device would then start unreplicated replicas with empty volumes.
+    """
+    is_target = bool(record.declined) and source.notice.peer == device_hash(inputs.me)
+    is_elsewhere = inputs.owner not in {"", inputs.me, source.device}
+    return is_target and not (inputs.settings or is_elsewhere or _starts_empty(inputs))
 
 
 def _starts_empty(inputs: UnitInput) -> bool:

@@ -306,6 +306,30 @@ def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
 
 
+def handover(failover):
+    """Return when a drain of n1 at 30 s hands over unreplicated data, and to which device."""
+    simulation = simulate(fault("drain", "n1@30s"), failover=failover, replicate=None, until=31.0)
+    for at in range(31_000, 45_000, 5):
+        for status in simulation.run(at / 1000).nodes["n1"].daemon.driver.coordinator.statuses():
+            if status.hand_to:
+                return at / 1000, status.hand_to
+    pytest.fail("the data was not handed over")
+
+
+@pytest.mark.parametrize(
+    ("failover", "link", "end"),
+    [("none", "hub", 80), ("available", "broker", 80), ("none", "{target}-broker", 230)],
+)
+@pytest.mark.slow
+def test_assignment_that_arrives_after_a_move_timed_out_starts_nothing_empty(failover, link, end):
+    at, target = handover(failover)
+    cut = faults.parse_link_cut(f"{link.format(target=target)}@{at + 0.03:.3f}s-{end}s", NODES)
+    drain = fault("drain", f"n1@30s-{end + 30}s")
+    simulation = simulate(drain, cut, failover=failover, replicate=None, until=end + 60.0)
+    assert (missing_rows(simulation), db_data(simulation).violations) == ([], [])
+    assert sum(len(each.versions) for each in db_data(simulation).devices.values()) == 1
+
+
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
 @pytest.mark.parametrize("failover", ["available", "strict"])
 @pytest.mark.parametrize("takeovers", [1, 2])
