@@ -248,6 +248,7 @@ class FailoverLoop:
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
             self.failover.ownership = before
+            self._apply_data_conditions()
             return now + RETRY_DELAY
         if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
             self.request_report()  # the event with the reason reaches the hub only with a report
@@ -273,6 +274,15 @@ class FailoverLoop:
         data_at = self.data.wake_at if self.data else None
         times = (outcome.wake_at, permits_at, data_at, now + IDLE_POLL_INTERVAL)
         return min(each for each in times if each is not None)
+
+    def _apply_data_conditions(self) -> None:
+        """Keep replicas from running without their data, even if a decision cannot be saved."""
+        if self.data is None:
+            return
+        old, new = self.agent.site_decision, self.data.decision
+        data = replace(old.data, waits=new.waits, stops=new.stops)
+        if data != old.data:
+            self._apply_to_agent(replace(old, data=data))
 
     def _constrained_input(self, view: MeshView, now: float) -> FailoverInput:
         """Return the failover input, with the limits that reboots and replicated data set."""
