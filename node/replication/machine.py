@@ -188,9 +188,10 @@ class UnitMachine(Struct, kw_only=True):
             self._role_since = inputs.now
         # While the hub assigns the replicas here, they cannot have started on the target.
         is_ours = inputs.local.is_assigned and (inputs.has_hub or inputs.failover != "none")
-        is_lost = inputs.now >= self._role_since + TARGET_TIMEOUT and (
-            is_ours or notice is not None
-        )
+        if not is_ours and notice is None:
+            # When contact returns, the assignment and the notice are out of date at first.
+            self._role_since = inputs.now
+        is_lost = inputs.now >= self._role_since + TARGET_TIMEOUT
         is_declined = notice is not None and notice.declined == sync
         if not (is_lost or is_declined):
             stop = f"moving to {name} with its data"

@@ -222,8 +222,7 @@ class PrimaryRules(Struct, kw_only=True):
         """Drop the record of an unreplicated unit. That of a deleted deployment stays for reuse."""
         local = inputs.local
         is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
-        target = inputs.notice_of(record.failure.target) if record.failure else None
-        is_awaited = inputs.exists and target and target.declined  # its assignment may be late
+        is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
         if is_dormant or is_awaited or (local.is_assigned and (record.peer or record.failure)):
             self._needed_at = inputs.now
             return None
@@ -254,6 +253,16 @@ def record_failure(
     """Return the change that reports a failed move, and keeps it from being repeated."""
     failure = MoveFailure(inputs.request.number if inputs.request else 0, target, problem)
     return RecordChange(replace(record, failure=failure), f"cannot move the data: {problem}")
+
+
+def _is_needed_by_neighbour(inputs: UnitInput, record: UnitRecord) -> bool:
+    """Return whether the other device of a move still has to learn where the original is.
+
+    That is a target whose assignment may arrive late, or a source that was lost after its release.
+    """
+    target = inputs.notice_of(record.failure.target) if record.failure else None
+    has_source = any(each.notice.role == "released" for each in inputs.peers)
+    return bool(target and target.role == "copy") or (has_source and inputs.local.is_assigned)
 
 
 def _has_failed(inputs: UnitInput, record: UnitRecord) -> bool:

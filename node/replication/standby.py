@@ -177,7 +177,7 @@ class StandbyRules(Struct, kw_only=True):
             return False
         if (
             record.has_moved
-            or _may_be_assigned_late(inputs, record, primary)
+            or (self.copy and _may_be_assigned_late(inputs, self.copy, primary))
             or (inputs.local.is_assigned and not _starts_empty(inputs))
             or inputs.now < self.received_at + UNUSED_COPY_DELAY
         ):
@@ -227,12 +227,13 @@ class StandbyRules(Struct, kw_only=True):
         return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
 
 
-def _may_be_assigned_late(inputs: UnitInput, record: UnitRecord, source: PeerData) -> bool:
+def _may_be_assigned_late(inputs: UnitInput, copy: Snapshot, source: PeerData) -> bool:
     """Return whether the assignment of a move that timed out may still arrive.
 
     Without its record, this device would then start unreplicated replicas with empty volumes.
     """
-    is_target = bool(record.declined) and source.notice.peer == device_hash(inputs.me)
+    was_sent_back = copy.position.epoch != source.notice.position.epoch
+    is_target = source.notice.peer == device_hash(inputs.me) and not was_sent_back
     is_elsewhere = inputs.owner not in {"", inputs.me, source.device}
     return is_target and not (inputs.settings or is_elsewhere or _starts_empty(inputs))
 

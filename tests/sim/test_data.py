@@ -330,6 +330,27 @@ def test_assignment_that_arrives_after_a_move_timed_out_starts_nothing_empty(fai
     assert sum(len(each.versions) for each in db_data(simulation).devices.values()) == 1
 
 
+@pytest.mark.parametrize(
+    "outages",
+    [
+        ["kill {target}@{at}s-83s"],
+        ["cut n1@{at}s-198s"],
+        ["cut hub@{at}s-114s", "pause {target}@{at}s-108s"],
+        ["kill n1@{at}s-100s", "full n1@65s-130s"],
+    ],
+    ids=["target", "source", "target-and-hub", "source-with-full-disk"],
+)
+@pytest.mark.slow
+def test_outage_during_a_handover_loses_no_writes(outages):
+    at, target = handover("none")
+    texts = (each.format(target=target, at=round(at + 0.03, 3)).split() for each in outages)
+    injected = [faults.parse_link_cut(e, NODES) if k == "cut" else fault(k, e) for k, e in texts]
+    drain = fault("drain", "n1@30s-210s")
+    simulation = simulate(drain, *injected, failover="none", replicate=None, until=240.0)
+    assert (missing_rows(simulation), db_data(simulation).violations) == ([], [])
+    assert sum(len(each.versions) for each in db_data(simulation).devices.values()) == 1
+
+
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
 @pytest.mark.parametrize("failover", ["available", "strict"])
 @pytest.mark.parametrize("takeovers", [1, 2])
