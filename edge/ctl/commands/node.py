@@ -282,6 +282,7 @@ def _check_data_has_moved(
         volumes = device_rows.volumes_of_moved_replicas(fleet.hub.nodes(), replicas, fleet.ledger)
         left = [each for each in volumes if each.node in names]
         assigned = {(row.slot, row.node) for row in replicas if row.wanted}
+        # A replica that is back on the drained device leaves no volume behind, but has not moved.
         returned = [e for e in unexpected if (e.slot, e.node) in assigned and e not in left]
         unexpected = returned + [e for e in left if e.slot in slots or e.node in retried]
         if not unexpected or time.monotonic() >= deadline:
