@@ -154,6 +154,12 @@ def install_usb_import(shop: Device) -> None:
     shop.run("systemctl daemon-reload && udevadm control --reload")
 
 
+def connection_logs(shop: Device, neighbour: manual_node.ManualNode) -> str:
+    """Return the logs and events of the guest's hub and the neighbour, which the lab lacks."""
+    hub = (shop.run("journalctl -u edge-hub -n 60"), shop.lab.edgectl("events", code=None).stdout)
+    return "\n".join((*hub, neighbour.said, *map(str, neighbour.ask("events") or ())))
+
+
 def test_a_device_beside_the_hub_deletes_its_join_file(shop: Device) -> None:
     assert shop.run("stat -c %U /etc/tutti; ls /etc/tutti/join.toml 2>/dev/null || :") == "root"
 
@@ -222,7 +228,8 @@ def test_a_neighbour_copies_the_image_from_the_device(shop: Device) -> None:
         shop.wait(lambda: states().get("neighbour") == "ready", "the neighbour's first report")
         shop.run(f"rm -r {DEFAULT_STATE_FOLDER}/blobs/layers")
         reset_counters(shop)
-        lab.edgectl("scale", "app/web", "2", "--yes", "--timeout", "10m")
+        done = lab.edgectl("scale", "app/web", "2", "--yes", "--timeout", "10m", code=None)
+        assert done.returncode == 0, done.stderr + connection_logs(shop, neighbour)
         wait_for_page(shop, f"{lab.address('n1')}:8080", "from home")
         assert read_counters(shop)[1] > MIB
 
