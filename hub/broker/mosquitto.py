@@ -223,7 +223,8 @@ class Mosquitto:
         """Write the broker's changed files, and make them readable by its account."""
         credentials, config = self._credentials, self._settings.config
         keeps_root = os.geteuid() == 0 and not self._account
-        config_text = mosquitto_config.render_config(replace(config, keeps_root=keeps_root))
+        config = replace(config, keeps_root=keeps_root, is_builtin=True)
+        config_text = mosquitto_config.render_config(config)
         rules = mosquitto_config.render_acl(self._settings.fleet, credentials.viewers)
         try:
             self._make_folders()

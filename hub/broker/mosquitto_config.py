@@ -39,7 +39,7 @@ log_type notice
 log_type information
 connection_messages false
 
-allow_anonymous false
+allow_anonymous {allow_anonymous}
 acl_file {folder}/{acl}
 set_tcp_nodelay true
 sys_interval 0
@@ -128,6 +128,8 @@ class BrokerSettings(Struct, frozen=True, kw_only=True):
     """The IP address to listen on. Empty means all addresses."""
     keeps_root: bool = False
     """Whether Mosquitto keeps running as root, needed if no other user can access its folder."""
+    is_builtin: bool = False
+    """Whether the hub runs the broker, which then has no other listeners."""
     limits: BrokerLimits = BrokerLimits()
 
 
@@ -135,6 +137,10 @@ def render_config(settings: BrokerSettings) -> str:
     """Render ``mosquitto.conf``; raise `ConfigError` if a value is not printable on one line."""
     return TEMPLATE.format(
         account="user root\n" if settings.keeps_root else "",
+        # The listener requires a certificate either way. With "false", a reload of Mosquitto 2.0
+        # disconnects sessions that are already offline. They then miss messages, and leave a
+        # dangling pointer that crashes the broker or keeps disconnecting another client.
+        allow_anonymous="true" if settings.is_builtin else "false",
         folder=_check_single_line(settings.folder, "folder"),
         acl=ACL_FILE,
         limits=settings.limits,

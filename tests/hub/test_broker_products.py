@@ -82,3 +82,8 @@ def test_emqx_lets_the_hubs_whole_queue_wait_in_its_mailbox():
     config = export.render_config("emqx", BROKER)["tutti-emqx.conf"]
     limits = dict(re.findall(r"(max_mailbox_size|max_mqueue_len) = (\d+)", config))
     assert int(limits["max_mailbox_size"]) >= int(limits["max_mqueue_len"])
+
+
+def test_external_mosquitto_refuses_anonymous_clients_on_its_other_listeners():
+    config = export.render_config("mosquitto", BROKER)["mosquitto.conf"]
+    assert "allow_anonymous false" in config.splitlines()

@@ -209,6 +209,14 @@ async def test_a_certificate_of_another_ca_is_refused(site, tmp_path):
             assert reason.is_refusal, reason
 
 
+async def test_a_client_without_a_certificate_is_still_refused_after_a_reload(site):
+    anonymous = site.hub()
+    anonymous.tls = tls.client_context(site.ca_pem)
+    async with running(site.mosquitto()) as broker, asyncio.timeout(TIMEOUT):
+        await broker.reload(site.material())
+        assert (await refusal(site, anonymous)).is_refusal
+
+
 async def refusal(site: BrokerSite, person) -> Disconnected:
     """Return the disconnect event of a connection that must fail."""
     async with MqttClient(site.settings(person), rng=Random(1)) as broker:
@@ -235,6 +243,21 @@ async def test_killed_broker_restarts_and_clients_reconnect(site):
             assert await hub.publish(topic, b"%d" % round_, retain=True)
             assert await messages(n1, 1) == [(topic, b"%d" % round_)]
         assert broker.starts == 3
+
+
+async def test_a_reload_keeps_the_saved_session_of_an_offline_hub(site):
+    """A restarted hub reloads its broker while it is still connecting."""
+    settings = site.settings(site.hub(), clean_start=False, session_for=3600)
+    topic = f"{ROOT}/nodes/n1/event"
+    async with running(site.mosquitto()), online(settings, topic):
+        pass
+    async with running(site.mosquitto()) as broker:
+        await broker.reload(site.material())
+        async with online(site.settings(site.device("n1"))) as n1:
+            assert await n1.publish(topic, b"queued")
+            async with online(settings) as hub:
+                assert await n1.publish(topic, b"live")
+                assert await messages(hub, 1) == [(topic, b"queued")]
 
 
 async def test_saved_messages_survive_a_kill(site):
