@@ -125,7 +125,8 @@ def reports_healthy_replicas(device: Device) -> bool:
     """Return whether the daemon that runs now has found all of its replicas healthy."""
     status = json.loads(device.run("edge-node status -o json || echo {}"))
     is_current = str(status.get("pid")) == main_pid(device)
-    return is_current and {each["healthy"] for each in status["replicas"]} == {True}
+    # The status omits "healthy" while it is false.
+    return is_current and {each.get("healthy") for each in status["replicas"]} == {True}
 
 
 def record(device: Device) -> dict:
