@@ -4,8 +4,9 @@
 import sqlite3
 import sys
 import tempfile
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -30,7 +31,7 @@ SELECT (SELECT sum(balance) FROM accounts), (SELECT sum(turnover) FROM accounts)
 Query = Callable[[str], list[tuple[Any, ...]]]
 
 
-class LiveDatabase:
+class LiveDatabase(ABC):
     """A ledger in ``volume``. Logs and sockets are in ``folder``, which loses nothing."""
 
     kind: str
@@ -41,9 +42,9 @@ class LiveDatabase:
         self._commits, self._log = folder / "commits", folder / "database.log"
         self._commits.touch()
 
+    @abstractmethod
     def create(self, accounts: int, *, is_small: bool = False) -> None:
         """With ``is_small``, checkpoints come every few seconds instead of minutes."""
-        raise NotImplementedError
 
     def start(self) -> None:
         """Start the database and its client in the cgroup, and wait for the first commit."""
@@ -71,12 +72,13 @@ class LiveDatabase:
         assert (balance, turnover, count) == (0, 2 * amounts, last), "the sums do not agree"
         return count
 
+    @abstractmethod
     def _start_server(self) -> str:
         """Return the address for the client."""
-        raise NotImplementedError
 
-    def _open_checked(self, data: Path) -> Any:
-        raise NotImplementedError
+    @abstractmethod
+    def _open_checked(self, data: Path) -> AbstractContextManager[Query]:
+        """Open the database in ``data`` and run its own integrity check."""
 
 
 class Sqlite(LiveDatabase):
