@@ -5,6 +5,7 @@ QEMU. `./dev image-test` runs all of them; `./dev image-test-arm64` skips those 
 """
 
 import json
+import os
 import re
 import socket
 import time
@@ -26,6 +27,8 @@ IDLE_FOR = 600.0
 """Seconds; a third of `TIMESTAMP_SIGNING_INTERVAL`, so the period includes at most one beacon."""
 WRITTEN_MAX = MEGABYTE / 4
 """Bytes for one beacon and little else. An hour has two beacons and a budget of 1 MB."""
+IDLE_PERIODS = int(os.environ.get("TUTTI_IDLE_PERIODS", "1"))
+"""The number of consecutive periods to check; 6 measures a whole hour."""
 WEB = """\
 name = "web"
 
@@ -202,16 +205,19 @@ def test_memory_use_stays_within_the_limit(shop: Shop) -> None:
 
 
 @long
+@pytest.mark.timeout(1200 + IDLE_PERIODS * IDLE_FOR)
 def test_idle_device_writes_little_to_disk(shop: Shop) -> None:
     """Writes wear out flash. This uses the disk's own counter, with the hub connected."""
     # ext4 initialises the inode tables of a new file system in its first minutes.
     shop.wait_inside(0, "! grep -qs ext4lazyinit /proc/[0-9]*/comm")
     shop.inside(0, "sync")  # flush earlier tests' writes, so they do not count
     before = bytes_written(shop)
-    time.sleep(IDLE_FOR)  # the test measures this period
-    amount = bytes_written(shop) - before
-    print(f"\nwritten in {IDLE_FOR / 60:.0f} idle minutes: {amount / 1000:.0f} kB")
-    assert amount <= WRITTEN_MAX
+    for _ in range(IDLE_PERIODS):
+        time.sleep(IDLE_FOR)  # the test measures this period
+        amount = bytes_written(shop) - before
+        print(f"\nwritten in {IDLE_FOR / 60:.0f} idle minutes: {amount / 1000:.0f} kB")
+        assert amount <= WRITTEN_MAX
+        before += amount
 
 
 def bytes_written(shop: Shop) -> int:
