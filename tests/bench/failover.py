@@ -8,7 +8,8 @@ must again have exactly one running replica.
 Swarm gets five machines and ten services too. Its manager stays up, and each trial permanently
 removes one worker.
 
-``--strict`` measures ``failover = "strict"`` with the default lease. Swarm has no such mode.
+``--strict`` measures ``failover = "strict"`` with the default lease, or with ``--lease``. Swarm has
+no such mode.
 
 ``--loss`` drops that percentage of the datagrams between any two devices, in each direction.
 """
@@ -56,6 +57,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=int, default=NODES)
     parser.add_argument("--swarm-rounds", type=int, default=3)
     parser.add_argument("--strict", action="store_true", help="strict failover, without Swarm")
+    parser.add_argument("--lease", help="the lease for --strict, such as 4s")
     parser.add_argument("--loss", type=float, default=0.0, help="packet loss, in per cent")
 
 
@@ -131,7 +133,8 @@ class Site:
 
 def _measure_tutti(fleet: Fleet, args: argparse.Namespace) -> list[float]:
     site = Site(fleet, TRIES if args.loss else 1)
-    fleet.edgectl("deploy", _manifest(fleet, "strict" if args.strict else "available"), "--yes")
+    manifest = _manifest(fleet, "strict" if args.strict else "available", args.lease)
+    fleet.edgectl("deploy", manifest, "--yes")
     site.settle()
     time.sleep(SETTLED_FOR)
     for machine in (HUB_MACHINE_NAME, BROKER_MACHINE_NAME):
@@ -164,9 +167,10 @@ def _pick(site: Site, trial: int) -> str:
     raise BenchFailed("no device runs a workload")
 
 
-def _manifest(fleet: Fleet, failover: str) -> str:
+def _manifest(fleet: Fleet, failover: str, lease: str | None) -> str:
+    lease_line = f'lease = "{lease}"\n' if lease else ""
     parts = [
-        WORKLOAD.format(number=n, image=fleet.image, port=port, failover=failover)
+        WORKLOAD.format(number=n, image=fleet.image, port=port, failover=failover) + lease_line
         for n, port in enumerate(PORTS)
     ]
     return fleet.lab.manifest("many", 'name = "many"\n' + "".join(parts))
