@@ -54,8 +54,8 @@ BENCHES = {
     "enrol": "time to enrol 20 devices at once",
     "broker": "time to resync after the broker loses its database",
 }
-FROM_CHECKOUT = frozenset({"drain", "hubs", "once", "pages", "replication", "sites", "upgrade"})
-"""Benchmarks that simulate parts of Tutti or import them, and so use the checkout's modules."""
+IN_PROCESS = frozenset({"drain", "once", "pages", "sites"})
+"""Benchmarks that import the code that they measure instead of starting a program."""
 
 
 def main() -> int:
@@ -80,10 +80,10 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # remove the lab, as after Ctrl-C
     try:
         with measure.exclusive_lock():
-            programs = "modules of the checkout, not packaged"
-            if args.name not in FROM_CHECKOUT:
-                packages.prepare()
-                programs = f"packaged: {packages.describe()}"
+            packages.prepare()
+            if args.name in IN_PROCESS:
+                packages.restart_with_packaged_modules()
+            programs = f"packaged: {packages.describe()}"
             if args.prepare:
                 print(programs)
                 return 0

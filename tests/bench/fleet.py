@@ -17,7 +17,7 @@ from typing import Any
 
 from edge.image.package.debian import HUB_PACKAGE, NODE_PACKAGE
 from edge.install import oci_hook
-from edge.lab import podman, state
+from edge.lab import podman
 from edge.lab.controller import LabController
 from edge.lab.layout import LabLayout, LabMachine
 from tests.bench import measure, packages, usage
@@ -169,16 +169,19 @@ def fleet(*argv: str) -> Iterator[Fleet]:
         tempfile.TemporaryDirectory(prefix=FOLDER_PREFIX) as folder,
         labs.lab(Path(folder), *argv) as lab,
     ):
-        layout = state.load_lab(lab.name, Path(folder) / "labs")
-        assert layout is not None
-        started = Fleet(lab=lab, layout=layout)
-        packages.check_process(started.hub(), HUB_PACKAGE)
-        hook = oci_hook.render_hook_json(str(packages.site_packages(NODE_PACKAGE)))
-        for node in layout.nodes:
-            packages.check_process(started.agent(node.name), NODE_PACKAGE)
-            (podman.hooks_dir(node) / oci_hook.HOOK_FILE_NAME).write_text(hook)
-        measure.progress(f"lab {lab.name} is up and runs the packaged programs")
-        yield started
+        yield packaged_fleet(lab)
+
+
+def packaged_fleet(lab: labs.Lab) -> Fleet:
+    """Check that a lab runs the packaged daemons, and install the packaged OCI hook."""
+    started = Fleet(lab=lab, layout=lab.layout)
+    packages.check_process(started.hub(), HUB_PACKAGE)
+    hook = oci_hook.render_hook_json(str(packages.site_packages(NODE_PACKAGE)))
+    for node in started.layout.nodes:
+        packages.check_process(started.agent(node.name), NODE_PACKAGE)
+        (podman.hooks_dir(node) / oci_hook.HOOK_FILE_NAME).write_text(hook)
+    measure.progress(f"lab {lab.name} is up and runs the packaged programs")
+    return started
 
 
 def inspect(node: LabMachine, selector: str) -> list[dict[str, Any]]:

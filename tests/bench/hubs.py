@@ -17,6 +17,7 @@ from random import Random
 from tempfile import TemporaryDirectory
 
 from tests.bench import measure
+from tests.bench.fleet import Fleet, packaged_fleet
 from tests.bench.measure import Measurement, Report, Target
 from tests.support import postgres, two_hubs
 from tests.support.hubs_lab import HubsLab, hubs_lab
@@ -53,12 +54,15 @@ def _times(folder: Path, rounds: int) -> dict[str, tuple[float, ...]]:
     if not rounds:
         return {}
     with hubs_lab(folder) as fleet:
-        fleet.deploy("steady")
-        durations = [[_time_deploy_after(fleet, each) for each in FAULTS] for _ in range(rounds)]
+        packaged = packaged_fleet(fleet.lab)
+        packaged.edgectl("deploy", fleet.manifest("steady"), "--yes")
+        durations = [
+            [_time_deploy_after(fleet, packaged, each) for each in FAULTS] for _ in range(rounds)
+        ]
     return dict(zip(FAULTS, zip(*durations, strict=True), strict=True))
 
 
-def _time_deploy_after(fleet: HubsLab, fault: str) -> float:
+def _time_deploy_after(fleet: HubsLab, packaged: Fleet, fault: str) -> float:
     leader = fleet.both()[0]
     old = fleet.pid(leader)
     measure.wait_quiet()
@@ -67,7 +71,7 @@ def _time_deploy_after(fleet: HubsLab, fault: str) -> float:
         fleet.machines.cut(leader)
     elif fault != "no fault":
         os.kill(old, signal.SIGKILL if fault == "killed" else signal.SIGSTOP)
-    fleet.deploy()
+    packaged.edgectl("deploy", fleet.manifest(), "--yes")
     took = time.monotonic() - began
     fleet.lab.lab("heal", leader)
     wait(lambda: fault == "no fault" or fleet.pid(leader) != old, "the old leader to exit")

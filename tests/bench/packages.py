@@ -9,8 +9,11 @@ import hashlib
 import os
 import shutil
 import sys
+import sysconfig
+from collections.abc import Sequence
 from pathlib import Path
 
+import edge
 from edge.ctl.lab.lab_fleet import PROGRAMS_ENV_VAR
 from edge.image.package.build import SITE_PACKAGES
 from edge.image.package.debian import EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE, DebianPackage
@@ -45,10 +48,31 @@ def site_packages(package: DebianPackage) -> Path:
     return _venv(package) / SITE_PACKAGES
 
 
+def packaged_command(package: DebianPackage, command: Sequence[str]) -> tuple[str, ...]:
+    """Replace the interpreter of a ``python -Pm MODULE`` command with that of a package."""
+    return (_python(package), *command[1:])
+
+
+def restart_with_packaged_modules() -> None:
+    """Replace this process with one that imports Tutti and its libraries from the packages.
+
+    In the new process, this returns. Only the edgectl package contains all of Tutti's modules, so
+    it comes first. The checkout supplies the benchmark's own code and the test libraries.
+    """
+    python = _python(EDGECTL_PACKAGE)
+    if sys.executable != python:
+        packaged = map(site_packages, (EDGECTL_PACKAGE, HUB_PACKAGE, NODE_PACKAGE))
+        folders = (*packaged, measure.ROOT, sysconfig.get_path("purelib"))
+        os.environ["PYTHONPATH"] = os.pathsep.join(map(str, folders))
+        os.execv(python, (python, "-Pm", "tests.bench", *sys.argv[1:]))  # noqa: S606 - no shell
+    if not Path(edge.__file__).is_relative_to(UNPACKED):
+        raise BenchFailed(f"{edge.__file__} is not a packaged module")
+
+
 def check_process(pid: int, package: DebianPackage) -> None:
     """Raise `BenchFailed` unless the command line shows that a process runs from a package."""
     argv = processes.command_line(pid)
-    if argv[:1] != [str(_venv(package) / "bin" / "python")]:
+    if argv[:1] != [_python(package)]:
         raise BenchFailed(f"process {pid} does not run from {package.name}: {' '.join(argv)}")
     if b"\0PYTHONPATH=" in b"\0" + Path(f"/proc/{pid}/environ").read_bytes():
         raise BenchFailed(f"process {pid} has a PYTHONPATH, which overrides {package.name}")
@@ -66,12 +90,16 @@ def _unpack(package: DebianPackage) -> None:
     venv = _venv(package)
     launcher = venv / "bin" / package.program
     launcher.write_text(launcher.read_text().replace(f"#!{package.venv}/", f"#!{venv}/", 1))
-    compile_all = (str(venv / "bin" / "python"), "-m", "compileall", "-q")
+    compile_all = (_python(package), "-m", "compileall", "-q")
     measure.run((*compile_all, str(site_packages(package))), env={})
 
 
 def _venv(package: DebianPackage) -> Path:
     return UNPACKED / package.venv[1:]
+
+
+def _python(package: DebianPackage) -> str:
+    return str(_venv(package) / "bin" / "python")
 
 
 def _deb(package: DebianPackage) -> Path:

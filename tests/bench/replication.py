@@ -20,8 +20,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from edge.image.package.debian import NODE_PACKAGE
 from edge.units import MIB
-from tests.bench import measure
+from node.replication.process import COMMAND
+from tests.bench import measure, packages
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.disks_and_cgroups import Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase
@@ -129,7 +131,8 @@ def _running_database(kind: str, megabytes: int, rate: float) -> Iterator[Setup]
         }
         cgroup = stack.enter_context(closing(Cgroup()))
         paths = (disks["sender"].path, disks["receiver"].path)
-        pair = stack.enter_context(pair_in(folder, disks=paths))
+        command = packages.packaged_command(NODE_PACKAGE, COMMAND)
+        pair = stack.enter_context(pair_in(folder, command, paths))
         database = DATABASES[kind](pair.volume, folder, cgroup, rate)
         database.create(megabytes * database.accounts_per_megabyte)
         database.start()
@@ -233,5 +236,6 @@ def _count_changed(before: dict[Path, list[int]], after: dict[Path, list[int]]) 
 
 
 def _peak_memory(engine: Engine) -> float:
+    packages.check_process(engine.process.pid, NODE_PACKAGE)
     status = Path(f"/proc/{engine.process.pid}/status").read_text()
     return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / MIB

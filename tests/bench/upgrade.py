@@ -3,6 +3,8 @@
 The hub's API, the downloaders and the sharing between devices are real, and run on loopback. Two
 devices download at once, and the third afterwards. Traffic is the TCP payload between the site and
 the hub's API in both directions, including TLS and each device's test downloads.
+
+The download and sharing processes are the packaged ones. The hub's API runs from the checkout.
 """
 
 import argparse
@@ -14,7 +16,10 @@ from pathlib import Path
 
 from edge import files
 from edge.image.content.debian import BLOB_FILES
-from tests.bench import measure, upgrade_inputs
+from edge.image.package.debian import NODE_PACKAGE
+from node.images.sharing import process as sharing
+from node.upgrade import download
+from tests.bench import measure, packages, upgrade_inputs
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support import release_site
 from tests.support.blob_hub import BlobHub, blob_hub
@@ -31,6 +36,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run_benchmark(args: argparse.Namespace) -> Report:
+    download.DOWNLOAD_COMMAND = packages.packaged_command(NODE_PACKAGE, download.DOWNLOAD_COMMAND)
+    sharing.SERVER_COMMAND = packages.packaged_command(NODE_PACKAGE, sharing.SERVER_COMMAND)
     figures, targets = [], []
     with tempfile.TemporaryDirectory() as name, blob_hub(Path(name), *DEVICES) as hub:
         for what, old, new, limit in _rows(args.only, Path(name, "packages")):
