@@ -27,8 +27,8 @@ IDLE_FOR = 600.0
 """Seconds; a third of `TIMESTAMP_SIGNING_INTERVAL`, so the period includes at most one beacon."""
 WRITTEN_MAX = MEGABYTE / 4
 """Bytes for one beacon and little else. An hour has two beacons and a budget of 1 MB."""
-IDLE_PERIODS = int(os.environ.get("TUTTI_IDLE_PERIODS", "1"))
-"""The number of consecutive periods to check; 6 measures a whole hour."""
+IDLE_PERIODS = max(1, int(os.environ.get("TUTTI_IDLE_PERIODS", "1")))
+"""The number of consecutive `IDLE_FOR` periods to check; 6 measures a whole hour."""
 WEB = """\
 name = "web"
 
@@ -116,6 +116,7 @@ def test_device_enrols_once_despite_a_power_cut_during_enrolment(shop: Shop) -> 
 @work
 def test_deploy_runs_on_every_device(shop: Shop) -> None:
     """The devices are selected by a hardware fact."""
+    assert shop.guests, "run the enrolment tests first"
     manifest = shop.lab.manifest("web", WEB)
     shop.lab.edgectl("deploy", manifest, "--yes", "--timeout", "10m")
     for number in range(len(shop.guests)):
@@ -249,6 +250,7 @@ def test_device_keeps_its_identity_and_workload_after_a_power_cut(shop: Shop) ->
 @long
 def test_workloads_restart_after_a_power_cut_without_the_hub(shop: Shop) -> None:
     """Both devices lose power while the hub and the broker are unreachable."""
+    assert shop.guests, "run the enrolment tests first"
     shop.lab.lab("kill", "hub")
     shop.lab.lab("cut", "broker")
     for guest in shop.guests:
