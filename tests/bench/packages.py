@@ -56,8 +56,9 @@ def packaged_command(package: DebianPackage, command: Sequence[str]) -> tuple[st
 def restart_with_packaged_modules() -> None:
     """Replace this process with one that imports Tutti and its libraries from the packages.
 
-    In the new process, this returns. Only the edgectl package contains all of Tutti's modules, so
-    it comes first. The checkout supplies the benchmark's own code and the test libraries.
+    When the new process calls this function again, it only checks where Tutti was imported from.
+    Only the edgectl package contains all of Tutti's modules, so it comes first in PYTHONPATH. The
+    checkout supplies the benchmark's own code and the test libraries.
     """
     python = _python(EDGECTL_PACKAGE)
     if sys.executable != python:
