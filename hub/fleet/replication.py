@@ -8,6 +8,7 @@ from edge import replicated_data
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
+from edge.placement import data_moves, volumes
 from edge.replicated_data import DeviceData, ReplicatedUnit
 from hub.fleet.devices import DeviceStatus
 
@@ -54,9 +55,34 @@ def with_recovery_advice(
         return rows
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
     advice = replicated_data.recovery_advice(deployments, holders)
+    online = [each for each in devices.values() if each.data and each.is_reporting]
     rows = list(rows)
     for at in stranded:
-        if text := advice.get(rows[at].slot):
+        if text := _lost_target_advice(rows[at], deployments, online) or advice.get(rows[at].slot):
             reason = f"{rows[at].reason}; {text}" if rows[at].node else text
             rows[at] = replace(rows[at], reason=reason)
     return rows
+
+
+def _lost_target_advice(
+    row: ReplicaRow, deployments: Mapping[str, Deployment], sources: Iterable[DeviceStatus]
+) -> str:
+    """Return how to start an unreplicated replica from the data that the source of a move has."""
+    deployment = deployments.get(row.deployment)
+    workloads = deployment.workloads if deployment else ()
+    workload = next((each for each in workloads if each.name == row.workload), None)
+    if deployment is None or workload is None or not row.node:
+        return ""
+    if replicated_data.replicating_workload(deployment, workload):
+        return ""
+    for source in sources:
+        intact = (e for e in source.data or () if row.slot in e.slots and not e.is_damaged)
+        if any(each.role == "copy" or each.move == "handed-over" for each in intact):
+            unit = data_moves.replicated_workloads(deployment, workload)
+            volume = min((v for e in unit for v in volumes.named_volumes(e)), default="VOLUME")
+            steps = f"`edgectl volumes promote {deployment.name}/{volume}@{source.name}`"
+            if source.scheduling != "active":
+                steps = f"`edgectl node uncordon {source.name}`, then {steps}"
+            copy = f"the copy on {source.name}, without what it wrote on {row.node} since"
+            return f"its data was being moved; to start from {copy}, run {steps}"
+    return ""

@@ -32,6 +32,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """The replicas whose data is on a neighbour, so that the hub may move them."""
     standby: frozenset[str] = frozenset()
     """The replicas whose data this device has a copy of."""
+    stored: frozenset[str] = frozenset()
+    """The replicas for whose replicated or moving data this device has any role."""
 
 
 class FailoverDecision(Struct, frozen=True, kw_only=True):

@@ -4,7 +4,6 @@ A device offers a replica in its ownership claim. A neighbour then takes it over
 were down, and the old copy runs until the new one is healthy.
 """
 
-from binascii import crc32
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
@@ -15,13 +14,8 @@ from node.desired.site_config import MovableReplica
 from node.failover import takeover_order
 from node.failover.colocation import find_colocation_groups
 from node.failover.conflicts import is_drained
-from node.failover.models import FailoverInput
+from node.failover.models import FailoverInput, replica_hash
 from node.failover.owners import OwnershipTable
-
-
-def replica_hash(slot: str) -> int:
-    """Return a short form of a replica ID, for gossip."""
-    return crc32(slot.encode())
 
 
 def has_data(replica: MovableReplica, image_volumes: Collection[int] = ()) -> bool:

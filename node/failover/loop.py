@@ -31,6 +31,7 @@ from node.failover.models import (
     FailoverOutcome,
     LocalReplicaState,
 )
+from node.failover.moving_data import MovingData
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
@@ -122,6 +123,7 @@ class FailoverLoop:
     load_data_rules: Callable[["FailoverLoop"], None] = lambda _: None
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
+    _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
     _faults: podman_faults.PodmanFaultAnnouncer = field(init=False)
@@ -149,6 +151,7 @@ class FailoverLoop:
         self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self._moving = MovingData(me=me, mesh=self.mesh)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
         self._faults = podman_faults.PodmanFaultAnnouncer(self.mesh.announce, self.mesh.withdraw)
@@ -290,7 +293,10 @@ class FailoverLoop:
         if self.downtime or any(DOWNTIME_GOSSIP_KEY in each for each in view.gossip.values()):
             inputs = self.load_downtime().step(inputs, now)
         self.load_data_rules(self)
-        return self.data.step(inputs, now) if self.data else inputs
+        if self.data:
+            inputs = self.data.step(inputs, now)
+        stored = self.data.decision.stored if self.data else ()
+        return self._moving.step(inputs, self.failover.ownership, stored)
 
     async def check_container_may_start(
         self, slot: Slot, container: str, inspect: InspectContainerCallback, note: str = ""

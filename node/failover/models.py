@@ -1,5 +1,6 @@
 """Plain data types for the input and output of the failover state machine."""
 
+from binascii import crc32
 from collections.abc import Mapping
 
 from msgspec import Struct, field
@@ -15,6 +16,11 @@ from node.lease.protocol import Lease, LeaseMessage
 
 DOWNTIME_GOSSIP_KEY = "downtime"
 """The gossip key of `node.failover.downtime`; unlike a replica ID, it contains no slash."""
+
+
+def replica_hash(slot: str) -> int:
+    """Return a short form of a replica ID, for gossip."""
+    return crc32(slot.encode())
 
 
 class LocalReplicaState(Struct, frozen=True, kw_only=True):
@@ -72,7 +78,7 @@ class FailoverInput(Struct, frozen=True, kw_only=True):
     received: frozenset[Slot] = frozenset()
     """The replicas whose data a neighbour has handed to this device."""
     copy_holders: Mapping[Slot, tuple[str, ...]] = field(default_factory=dict)
-    """For replicated data: the only devices that may take over, the newest copy first."""
+    """For replicated or moving data: the only devices that may take over, the best first."""
 
     def is_releasing(self, slot: Slot) -> bool:
         """Return whether this device wants a neighbour to take over one of its replicas."""

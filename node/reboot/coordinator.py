@@ -15,9 +15,10 @@ from edge.errors import StoreError
 from edge.model import Busy
 from node.containers.probes import Prober
 from node.containers.replica import Container, Replica
-from node.failover import conflicts, downtime, handover
+from node.failover import conflicts, downtime
 from node.failover.downtime import DowntimeNotice
 from node.failover.downtime_exchange import DowntimeExchange
+from node.failover.models import replica_hash
 from node.failover.service import FailoverService
 from node.network import permissions
 from node.reboot import rules
@@ -75,7 +76,7 @@ class Coordinator(Struct, kw_only=True):
     def resume(self, seconds: float) -> None:
         """Announce the downtime with a new deadline."""
         containers = self.failover.agent.observed.containers
-        hashes = {handover.replica_hash(each.slot) for each in containers if each.volumes}
+        hashes = {replica_hash(each.slot) for each in containers if each.volumes}
         if before := self.site.tracker.active.get(self.site.tracker.me):
             hashes.update(before.image_volumes)
         volumes = tuple(sorted(hashes)[: downtime.MAX_IMAGE_VOLUMES])

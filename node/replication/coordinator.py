@@ -384,6 +384,7 @@ class DataCoordinator(Struct, kw_only=True):
             stops={slot: each.stop for slot, each in pairs if each.stop},
             handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
             standby=frozenset(slot for e in copies if e.exists for slot in e.unit.slots),
+            stored=frozenset(slot for e in self.records.values() for slot in e.unit.slots),
         )
         now, times = self.loop.clock(), []
         for machine in (self.machines[name] for name in specs):

@@ -59,6 +59,8 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
     if replica is None:
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
+    if replica.node != node and not data_moves.replication_settings(deployment, workload):
+        _require_active(rows.nodes, request, node)
     if replica.node not in {"", node}:
         effect = "its data there is kept as a diverged volume, and is not merged"
         notes.append(f"{replica.slot} would move from {replica.node} to {node}; {effect}")
@@ -93,6 +95,14 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         tracker = MoveTracker(requests={}, moving={slot}, target=node, jobs=jobs)
         watch.wait_until_moved(fleet.hub, tracker, f"the start of {slot} on {node}", timeout)
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
+
+
+def _require_active(nodes: Sequence[NodeRow], request: PromoteVolumeRequest, node: str) -> None:
+    """Refuse a device that could not take the replica after the promotion."""
+    scheduling = next(row.scheduling for row in nodes if row.name == node)
+    if scheduling != "active":
+        problem = f"cannot promote {request.title} on {node}: the device is {scheduling}"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; run `edgectl node uncordon {node}` first")
 
 
 def _promote_advice(request: PromoteVolumeRequest, copy: DataHolder) -> str:

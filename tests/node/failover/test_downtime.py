@@ -11,7 +11,7 @@ from node.desired.site_config import MovableReplica
 from node.failover import claims, downtime, handover
 from node.failover.claims import OwnershipClaim
 from node.failover.downtime import DowntimeNotice, DowntimeTracker, GossipBody
-from node.failover.models import DOWNTIME_GOSSIP_KEY
+from node.failover.models import DOWNTIME_GOSSIP_KEY, replica_hash
 from tests.support import builders
 
 DATA = (Volume(source="data", target="/data"),)
@@ -33,7 +33,7 @@ def replica(*beside, **changes) -> MovableReplica:
 def test_data_is_a_writable_mount_or_an_image_volume_of_the_replica_or_its_group():
     assert handover.has_data(replica(volumes=DATA))
     assert handover.has_data(replica(builders.workload("db", volumes=DATA)))
-    assert handover.has_data(replica(), (handover.replica_hash("a/app.1"),))
+    assert handover.has_data(replica(), (replica_hash("a/app.1"),))
     assert not handover.has_data(
         replica(volumes=(Volume(source="/etc", target="/e", read_only=True),))
     )
