@@ -15,6 +15,8 @@ MAX_UNIT_VOLUMES, MAX_UNIT_REPLICAS = 128, 128
 
 MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
 """The step of a planned move. The target reports ``starting``, and the source all others."""
+PointReason = Literal["boot", "update"]
+"""What followed the state in a restore point: the primary's boot, or a new revision."""
 
 
 class Replicate(Value, frozen=True):

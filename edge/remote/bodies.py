@@ -11,7 +11,7 @@ from msgspec import Meta
 
 from edge.errors import WireError
 from edge.model import Value
-from edge.model.replication import MAX_UNIT_REPLICAS
+from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, PointReason
 from edge.names import Counter, Name, Seconds, ServiceName, Short, SlotName, Text
 
 TERMINAL_SIZE_MAX = 10_000
@@ -109,6 +109,16 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Whether the archive has an entry for `.`, with the top folder's owner and mode."""
 
 
+class VolumeVersion(Value, frozen=True):
+    """One version of a unit's volumes on a device."""
+
+    kind: Literal["copy", "point", "volumes"]
+    id: Short = ""
+    """A restore point's ID, or a copy's `ListedVolume.group`."""
+    volumes: Annotated[dict[Name, Name], Meta(max_length=MAX_UNIT_VOLUMES)] = {}
+    """For ``volumes``: each volume's name → the volume that has its data, which may be itself."""
+
+
 class PromoteVolumeRequest(VolumeRequest, frozen=True):
     """Make this device's version of a replicated volume the original, however old it is."""
 
@@ -118,6 +128,8 @@ class PromoteVolumeRequest(VolumeRequest, frozen=True):
     """The replicas that used the data, which a device does not know while they are stopped."""
     allow_damaged: bool = False
     """Whether the workload may start from a copy whose files were changed after the last sync."""
+    source: VolumeVersion | None = None
+    """The version that replaces the present one, even if that is in use."""
 
 
 class ImageRequest(Value, frozen=True):
@@ -151,12 +163,39 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """Whether a copy's first sync has not finished, so that it cannot be promoted."""
     is_damaged: bool = False
     """Whether the last check found that a copy's files were changed after its last sync."""
+    group: Short = ""
+    """The same for the volumes of one copy, and for volumes that were set aside together."""
+
+
+class ListedPoint(msgspec.Struct, frozen=True, kw_only=True):
+    """One volume of a restore point."""
+
+    id: Short
+    deployment: Name
+    volume: Name
+    reason: PointReason
+    series: int
+    """Shared by the points before failed attempts in a row. The first is the last good state."""
+    revision: Counter = 0
+    """For an update: the revision that followed this state."""
+    taken_at: float = 0.0
+    """When the state was current, by the device's wall clock; 0 if that is unknown."""
+    age: Seconds = 0.0
+    """The least seconds since then: the time for which the device was off may be missing."""
+    size: Counter = 0
+    """The volume's size in that state, in bytes."""
+    stored: Counter = 0
+    """The bytes of disk space that the point takes."""
+    dropped: Short = ""
+    """Why the point was deleted early, or "" if it exists."""
 
 
 class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
     """The volumes of a device that the operator has permission to see."""
 
     volumes: tuple[ListedVolume, ...] = ()
+    points: tuple[ListedPoint, ...] = ()
+    """The oldest comes first."""
 
 
 class DeviceLogsRequest(Value, frozen=True, kw_only=True):

@@ -7,13 +7,13 @@ from msgspec import Meta, Struct
 
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
 from edge.names import Counter, Name, Short, SlotName, Text, deployment_of
-from node.replication.lineage import Lineage, Position
+from node.replication.lineage import EpochId, Lineage, Position
 
 SyncMode = Literal["snapshot", "precopy", "final"]
 """``snapshot`` pauses the writers, ``precopy`` commits nothing, ``final`` follows a stop."""
 
 
-class Unit(Struct, frozen=True, kw_only=True):
+class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Replicas of one deployment whose volumes are copied and moved together."""
 
     id: Short
@@ -21,6 +21,12 @@ class Unit(Struct, frozen=True, kw_only=True):
     slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
     volumes: Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)] = ()
     """The named volumes. The replicas' anonymous volumes belong to the unit too."""
+    unmounted: Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)] = ()
+    """The volumes of earlier revisions. They stay with the others, for a rollback."""
+
+    @property
+    def all_volumes(self) -> tuple[str, ...]:
+        return (*self.volumes, *self.unmounted)
 
     @property
     def deployment(self) -> str:
@@ -44,6 +50,21 @@ class VolumeSpec(Struct, frozen=True, kw_only=True, omit_defaults=True):
     revision: Counter = 0
 
 
+class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The last boot and update that some data has gone through; zeros from release 0.3.0.
+
+    Boots or updates form a *series* until one of them has ended well.
+    """
+
+    boot: EpochId = 0
+    """A random number."""
+    boot_series: EpochId = 0
+    revision: Counter = 0
+    update_series: EpochId = 0
+    salt: EpochId = 0
+    """Changes when an operator chooses another version, so that a new series of updates begins."""
+
+
 class Snapshot(Struct, frozen=True, kw_only=True):
     """Describes one crash-consistent state of a unit's volumes."""
 
@@ -55,6 +76,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     """When it was taken, by the wall clock of the device that stores it."""
     is_damaged: bool = False
     """For a stored copy: whether something other than a sync has changed its files."""
+    marks: Marks = Marks()
 
     @property
     def position(self) -> Position:

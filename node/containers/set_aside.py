@@ -1,0 +1,35 @@
+"""The label that says where a diverged volume came from. Release 0.3.0 wrote none."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+import msgspec
+from msgspec import Struct
+
+LABEL = "tutti.set-aside"
+
+
+class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The origin of a diverged volume."""
+
+    volume: str
+    """The name that it had."""
+    group: str
+    """The same for all volumes of a unit that were set aside together."""
+    reason: str
+    seed: str = ""
+    """With the fields below: as in `node.replication.models.VolumeSpec`."""
+    slot: str = ""
+    path: str = ""
+    revision: int = 0
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return {LABEL: msgspec.json.encode(self).decode()}
+
+
+def read_label(labels: Mapping[str, str] | None) -> SetAside | None:
+    """Return the origin in a volume's labels, if they have one."""
+    with suppress(msgspec.MsgspecError):
+        return msgspec.json.decode((labels or {}).get(LABEL, ""), type=SetAside)
+    return None
