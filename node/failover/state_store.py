@@ -79,32 +79,48 @@ class FailoverStore:
     def read_downtime(self) -> tuple[bytes, bytes]:
         """Return the saved downtime notices and their timers; b"" for a missing file."""
         with suppress(StoreError):
-            notices = checksum.read_and_verify(self._disk / DOWNTIME_FILE, at_most=MIB)
-            return notices or b"", files.read(self._run / DOWNTIME_TIMERS_FILE, at_most=MIB) or b""
+            notices = self.read_state_file(DOWNTIME_FILE, at_most=MIB)
+            return notices, self.read_run_file(DOWNTIME_TIMERS_FILE, at_most=MIB)
         return b"", b""
 
     def write_downtime(self, notices: bytes, timers: bytes) -> None:
         """Save the downtime notices, or remove them if b""; raise `StoreError` on failure."""
-        files.write_without_fsync(f"{self._run}/{DOWNTIME_TIMERS_FILE}", timers)
-        if notices:
-            checksum.write(self._disk / DOWNTIME_FILE, notices)
-        else:
-            files.remove(self._disk / DOWNTIME_FILE)
+        self.write_run_file(DOWNTIME_TIMERS_FILE, timers)
+        self.write_state_file(DOWNTIME_FILE, notices)
 
     def has_replication(self) -> bool:
         """Return whether the device has a role for any replicated or moving data."""
-        return (self._disk / REPLICATION_FILE).exists()
+        return self.has_state_file(REPLICATION_FILE)
 
     def read_replication(self) -> bytes:
         """Return the saved data roles, or b""; raise `StoreError` if the file is damaged."""
-        return checksum.read_and_verify(self._disk / REPLICATION_FILE, at_most=16 * MIB) or b""
+        return self.read_state_file(REPLICATION_FILE, at_most=16 * MIB)
 
     def write_replication(self, content: bytes) -> None:
         """Save the data roles durably, or remove them if b""; raise `StoreError` on failure."""
+        self.write_state_file(REPLICATION_FILE, content)
+
+    def has_state_file(self, name: str) -> bool:
+        return (self._disk / name).exists()
+
+    def read_state_file(self, name: str, *, at_most: int) -> bytes:
+        """Return a durable file, or b"" if it is missing; raise `StoreError` if it is damaged."""
+        return checksum.read_and_verify(self._disk / name, at_most=at_most) or b""
+
+    def write_state_file(self, name: str, content: bytes) -> None:
+        """Write a file durably, or remove it if b""; raise `StoreError` on failure."""
         if content:
-            checksum.write(self._disk / REPLICATION_FILE, content)
+            checksum.write(self._disk / name, content)
         else:
-            files.remove(self._disk / REPLICATION_FILE)
+            files.remove(self._disk / name)
+
+    def read_run_file(self, name: str, *, at_most: int) -> bytes:
+        """Return a file written since the last boot, or b""; raise `StoreError` on failure."""
+        return files.read(self._run / name, at_most=at_most) or b""
+
+    def write_run_file(self, name: str, content: bytes) -> None:
+        """Write a file that lasts until the next boot; raise `StoreError` on failure."""
+        files.write_without_fsync(f"{self._run}/{name}", content)
 
     def _load(self) -> bytes | None:
         return checksum.read_and_verify(self._disk / STATE_FILE, at_most=owners.MAX_STATE_BYTES)

@@ -10,7 +10,7 @@ from edge.sim.device.disk import FAKE_PATH, SimDisk
 from edge.sim.device.runtime import SimRuntime
 from node.failover.loop import FailoverLoop
 from node.failover.models import LocalReplicaState
-from node.failover.state_store import DOWNTIME_FILE, REPLICATION_FILE, STATE_FILE, FailoverStore
+from node.failover.state_store import STATE_FILE, FailoverStore
 from node.lease.guard import LeaseFileContent, LeaseGuard
 from node.lease.protocol import LeaseVote
 
@@ -21,7 +21,7 @@ class SimTmpfs:
 
     leases: dict[Slot, LeaseFileContent] = field(default_factory=dict)
     promises: dict[str, LeaseVote] | None = None
-    downtime_timers: bytes = b""
+    files: dict[str, bytes] = field(default_factory=dict)
 
 
 class SimLeaseFiles(LeaseGuard):
@@ -75,21 +75,20 @@ class SimFailoverStore(FailoverStore):
         """Return the leases that this device has granted as a quorum member since boot."""
         return self._ram.promises
 
-    def read_downtime(self) -> tuple[bytes, bytes]:
-        return self._simulated.read_file(DOWNTIME_FILE), self._ram.downtime_timers
+    def has_state_file(self, name: str) -> bool:
+        return bool(self._simulated.read_file(name))
 
-    def write_downtime(self, notices: bytes, timers: bytes) -> None:
-        self._ram.downtime_timers = timers
-        self._simulated.write_synced(DOWNTIME_FILE, notices)
+    def read_state_file(self, name: str, *, at_most: int) -> bytes:
+        return self._simulated.read_file(name)[:at_most]
 
-    def has_replication(self) -> bool:
-        return bool(self.read_replication())
+    def write_state_file(self, name: str, content: bytes) -> None:
+        self._simulated.write_synced(name, content)
 
-    def read_replication(self) -> bytes:
-        return self._simulated.read_file(REPLICATION_FILE)
+    def read_run_file(self, name: str, *, at_most: int) -> bytes:
+        return self._ram.files.get(name, b"")[:at_most]
 
-    def write_replication(self, content: bytes) -> None:
-        self._simulated.write_synced(REPLICATION_FILE, content)
+    def write_run_file(self, name: str, content: bytes) -> None:
+        self._ram.files[name] = content
 
     def _load(self) -> bytes | None:
         return self._simulated.read_file(STATE_FILE)
