@@ -6,11 +6,14 @@ from functools import partial
 
 from edge.sim import network
 from edge.sim.broker import SimBroker
+from edge.sim.data_monitor import DataMonitor
 from edge.sim.device.node import SimDevice
+from edge.sim.device.volumes import SimFiles
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.monitor import InvariantMonitor
 from edge.sim.network import LinkQuality, SimNetwork
 from edge.sim.operator import SimOperator
+from edge.sim.promotions import SimPromoter
 from edge.sim.scenario.faults import SimFault
 from node.failover.state_store import STATE_FILE
 
@@ -35,6 +38,8 @@ class SimFaultInjector:
     broker: SimBroker
     operator: SimOperator
     monitor: InvariantMonitor
+    data_monitor: DataMonitor
+    promoter: SimPromoter
     link_quality: LinkQuality
     """The quality of the network while no fault affects it."""
     log: Callable[[str, str, str], None]
@@ -69,6 +74,10 @@ class SimFaultInjector:
         actions: dict[str, Callable[[], None]] = {
             "kill": lambda: self._kill(node, fault),
             "old-disk": lambda: self._kill(node, fault),
+            "save-disk": node.save_disk,
+            "restore-disk": lambda: self._restore_disk(node),
+            "corrupt": lambda: node.damage_volumes(SimFiles(is_corrupt=True)),
+            "vanish": lambda: node.damage_volumes(SimFiles()),
             "crash": node.kill_daemon,
             "pause": lambda: node.freeze_daemon(until),
             "suspend": lambda: self._suspend(node, until),
@@ -89,6 +98,10 @@ class SimFaultInjector:
                 self.network.link_quality = replace(self.link_quality, loss=fault.value)
             case "wipe":
                 self.broker.lose_retained_messages()
+            case "deploy" if fault.manifest:
+                self.operator.deploy(fault.manifest)
+            case "promote":
+                self.promoter.run_printed_commands()
             case "restart":
                 self.operator.hub.restart()
             case _:
@@ -98,7 +111,7 @@ class SimFaultInjector:
     def _end(self, fault: SimFault) -> None:
         node = self._nodes.get(fault.node)
         match fault.kind:
-            case "kill" | "old-disk" if node is not None:
+            case "kill" | "old-disk" | "restore-disk" | "corrupt" | "vanish" if node is not None:
                 self._boot(node)
             case "crash" if node is not None:
                 node.start_daemon()
@@ -124,6 +137,11 @@ class SimFaultInjector:
         if fault.kind == "old-disk":
             self._damage_disk(node)
             self.monitor.on_disk_restored(node)
+
+    def _restore_disk(self, node: SimDevice) -> None:
+        node.restore_disk()
+        self.monitor.on_disk_restored(node)
+        self.data_monitor.on_disk_restored(node.name)
 
     def _damage_disk(self, node: SimDevice) -> None:
         """Restore an old backup, or corrupt the failover state on the disk."""

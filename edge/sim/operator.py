@@ -11,6 +11,7 @@ from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.device.node import SimDevice
 from edge.sim.hub import SimHub
+from edge.sim.scenario.manifests import SimManifest
 from edge.sim.scenario.scenario import Scenario
 
 DEPLOY_TIME = 4.0
@@ -26,10 +27,14 @@ class SimOperator:
     scenario: Scenario
     hub: SimHub
     nodes: Mapping[str, SimDevice]
+    signed: dict[tuple[str, int], Deployment]
+    """Every revision that was signed, by deployment and number."""
+    manifests: dict[str, SimManifest] = field(default_factory=dict)
+    """The newest manifest of each deployment."""
     _voters: dict[str, int] = field(default_factory=dict)
     """The version of each site's list of quorum members."""
 
-    def set_up_fleet(self, signed: dict[tuple[str, int], Deployment]) -> None:
+    def set_up_fleet(self) -> None:
         """Submit the fleet's initial documents, and schedule the deploy."""
         self._post(fleet.signed_trust_document())
         for site in self.scenario.sites:
@@ -40,15 +45,28 @@ class SimOperator:
         for site in self.scenario.sites:
             local = [n.name for n in self.nodes.values() if n.spec.site == site]
             self._set_voters(site, self.scenario.voters.get(site, tuple(local)))
-        self.hub.kernel.at(DEPLOY_TIME, lambda: self._deploy_all(signed))
-
-    def _deploy_all(self, signed: dict[tuple[str, int], Deployment]) -> None:
         for name, workloads in sorted(self.scenario.deployments.items()):
             together = name in self.scenario.together
-            document, data = fleet.signed_deployment(name, workloads, together=together)
-            signed[name, document.version] = document
-            self._seal(name, workloads)
-            self._post(data)
+            self.manifests[name] = SimManifest(name=name, workloads=workloads, together=together)
+        self.hub.kernel.at(DEPLOY_TIME, self._deploy_all)
+
+    def _deploy_all(self) -> None:
+        for manifest in list(self.manifests.values()):
+            self._seal(manifest.name, manifest.workloads)
+            self.deploy(manifest)
+
+    def next_revision(self, deployment: str) -> int:
+        return 1 + max((number for name, number in self.signed if name == deployment), default=0)
+
+    def deploy(self, manifest: SimManifest) -> None:
+        """Sign and submit a new revision."""
+        name = manifest.name
+        document, data = fleet.signed_deployment(
+            name, manifest.workloads, self.next_revision(name), together=manifest.together
+        )
+        self.manifests[name] = manifest
+        self.signed[name, document.version] = document
+        self._post(data)
 
     def _seal(self, name: str, workloads: tuple[Workload, ...]) -> None:
         """Encrypt the workloads' secrets for every device."""

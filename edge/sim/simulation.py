@@ -8,20 +8,21 @@ from dataclasses import dataclass, field
 
 from edge.model import Workload
 from edge.names import numbered_slot, site_slot
-from edge.placement import slot_kinds, volumes
+from edge.placement import slot_kinds
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
+from edge.sim.data_monitor import DataMonitor
+from edge.sim.data_oracle import DataOracle
 from edge.sim.device.node import SimDevice, SimEnvironment
 from edge.sim.device.runtime import ContainerRun
-from edge.sim.device.volumes import DataMonitor
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fault_injector import SimFaultInjector
 from edge.sim.hub import SimHub
 from edge.sim.monitor import InvariantMonitor
 from edge.sim.network import SimNetwork
 from edge.sim.operator import SimOperator
+from edge.sim.promotions import SimPromoter
 from edge.sim.scenario.scenario import Scenario
-from node.replication import units
 
 BOOT_JITTER_SECONDS = 1.0
 INVARIANT_CHECK_INTERVAL = 10.0
@@ -39,6 +40,9 @@ class Simulation:
     broker: SimBroker = field(init=False)
     hub: SimHub = field(init=False)
     environment: SimEnvironment = field(init=False)
+    operator: SimOperator = field(init=False)
+    promoter: SimPromoter = field(init=False)
+    oracle: DataOracle = field(init=False)
     nodes: dict[str, SimDevice] = field(default_factory=dict)
     container_runs: list[ContainerRun] = field(default_factory=list)
     monitor: InvariantMonitor = field(default_factory=InvariantMonitor)
@@ -54,9 +58,14 @@ class Simulation:
             kernel=self.kernel, network=self.network, rng=self.kernel.seeded_rng("broker")
         )
         self.hub = SimHub(kernel=self.kernel, broker=self.broker, trace=self.trace)
-        self._build()
-        operator = SimOperator(scenario=scenario, hub=self.hub, nodes=self.nodes)
-        operator.set_up_fleet(self.monitor.signed)
+        self.oracle = DataOracle(kernel=self.kernel)
+        data_monitor = DataMonitor(oracle=self.oracle, hub=self.hub, nodes=self.nodes)
+        self._build(data_monitor)
+        self.operator = SimOperator(
+            scenario=scenario, hub=self.hub, nodes=self.nodes, signed=self.monitor.signed
+        )
+        self.operator.set_up_fleet()
+        self.promoter = SimPromoter(operator=self.operator, monitor=data_monitor)
         rng = self.kernel.seeded_rng("world")
         for _, node in sorted(self.nodes.items()):
             self.kernel.at(rng.random() * BOOT_JITTER_SECONDS, node.boot)
@@ -64,7 +73,9 @@ class Simulation:
             kernel=self.kernel,
             network=self.network,
             broker=self.broker,
-            operator=operator,
+            operator=self.operator,
+            promoter=self.promoter,
+            data_monitor=data_monitor,
             monitor=self.monitor,
             link_quality=scenario.link_quality,
             log=self.log,
@@ -90,15 +101,14 @@ class Simulation:
         """
         return self._slots(lambda e: bool(e.run and e.run.is_once and not e.needs))
 
-    def _slots(self, matches: Callable[[Workload], bool], only_site: str = "") -> tuple[str, ...]:
+    def _slots(self, matches: Callable[[Workload], bool]) -> tuple[str, ...]:
         slots: list[str] = []
-        for name, workloads in sorted(self.scenario.deployments.items()):
-            for workload in filter(matches, workloads):
+        for name, manifest in sorted(self.operator.manifests.items()):
+            for workload in filter(matches, manifest.workloads):
                 numbers = range(1, workload.replicas + 1)
                 slots += [numbered_slot(name, workload.name, index) for index in numbers]
                 if workload.every == slot_kinds.ONE_REPLICA_PER_SITE:
                     sites = workload.sites or sorted(self.scenario.sites)
-                    sites = [each for each in sites if only_site in {"", each}]
                     slots += [site_slot(name, workload.name, site) for site in sites]
         return tuple(slots)
 
@@ -106,7 +116,7 @@ class Simulation:
         """Add a line to the timeline."""
         self.trace.add(TraceEntry(at=self.kernel.now, kind=kind, node=node, text=text))
 
-    def _build(self) -> None:
+    def _build(self, data_monitor: DataMonitor) -> None:
         specs = fleet.device_specs(
             self.scenario.sites, self.scenario.labels, self.scenario.hardware
         )
@@ -117,7 +127,8 @@ class Simulation:
             trace=self.trace,
             container_runs=self.container_runs,
             names={spec.id: spec.name for spec in specs},
-            data=self._data_monitors(),
+            oracle=self.oracle,
+            check_start=data_monitor.check_start,
             job_failure_rate=self.scenario.job_failure_rate,
         )
         for spec in specs:
@@ -126,25 +137,6 @@ class Simulation:
                 environment=self.environment,
                 on_start=self.monitor.check_device_invariants,
             )
-
-    def _data_monitors(self) -> dict[str, DataMonitor]:
-        """Return a monitor for each unit with named volumes, by unit ID.
-
-        Workloads with several replicas are left out: they cannot be replicated.
-        """
-        together = self.scenario.together
-        deployments = {
-            name: fleet.signed_deployment(name, workloads, together=name in together)[0]
-            for name, workloads in self.scenario.deployments.items()
-        }
-        monitors = {}
-        for site in self.scenario.sites:
-            slots = self._slots(lambda each: each.replicas <= 1, site)
-            for spec in units.local_units(deployments, slots):
-                unit, members = spec.unit, spec.workloads.items()
-                if writers := frozenset(slot for slot, e in members if volumes.named_volumes(e)):
-                    monitors[unit.id] = DataMonitor(kernel=self.kernel, unit=unit, writers=writers)
-        return monitors
 
     def _check_devices(self) -> None:
         """Check the invariants on every device, and schedule the next check."""

@@ -14,6 +14,7 @@ from edge.placement.volumes import DRAIN_LEAVE_DATA_LABEL
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim import operator
 from edge.sim.device import replication
+from edge.sim.device.volumes import SimFiles
 from edge.sim.results import runner
 from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
@@ -21,10 +22,19 @@ from edge.sim.scenario.scenario import Scenario
 from edge.sim.simulation import Simulation
 from node.replication import calls
 from node.replication.orders import DemoteOrder, OrderResult
+from tests.sim.data_helpers import (
+    MODES,
+    NODES,
+    copy_on,
+    diverged,
+    fault,
+    missing_rows,
+    rows_on,
+    running,
+    standby,
+)
 
-NODES = ("n1", "n2", "n3")
 SETTINGS = Replicate(every=10.0, failover_after=20.0, max_lag=60.0)
-MODES = ("none", "available", "strict")
 
 
 def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, seed=1, **more):
@@ -38,33 +48,8 @@ def simulate(*injected, failover="available", replicate=SETTINGS, until=150.0, s
     return Simulation(scenario).run()
 
 
-def fault(kind, text):
-    return faults.parse_device_fault(kind, text, NODES)
-
-
-def running(simulation):
-    return [each.node for each in simulation.container_runs if each.is_running]
-
-
-def db_data(simulation):
-    (data,) = simulation.environment.data.values()
-    return data
-
-
-def missing_rows(simulation):
-    """Return when each row was written that the running replica lacks."""
-    data, (node,) = db_data(simulation), set(running(simulation))
-    rows = set(data.devices[node].volume)
-    return [at for row, at in enumerate(data.written_at) if row not in rows]
-
-
-def diverged(simulation):
-    return {name for name, each in db_data(simulation).devices.items() if each.diverged}
-
-
-def standby(simulation):
-    (name,) = (k for k, v in db_data(simulation).devices.items() if v.snapshot)
-    return name
+def count_versions(simulation):
+    return sum(len(each.volumes) + len(each.copies) for each in simulation.oracle.disks.values())
 
 
 def promote(simulation, node, **options):
@@ -117,14 +102,14 @@ def test_nothing_starts_empty_when_the_original_and_its_copy_are_lost():
 
 def test_nothing_starts_from_a_copy_that_was_deleted_from_the_disk():
     simulation = simulate(fault("kill", "n1@50s"), until=55.0)
-    disk = db_data(simulation).devices[standby(simulation)]
-    disk.copy = disk.snapshot = None
+    simulation.nodes[standby(simulation)].storage.copies.clear()
     assert running(simulation.run(150.0)) == []
 
 
 def damage_copy(simulation, node):
-    disk = db_data(simulation).devices[node]
-    disk.copy, disk.snapshot = disk.copy[:1], replace(disk.snapshot, is_damaged=True)
+    copy = copy_on(simulation, node)
+    copy.files["data"] = SimFiles(copy.files["data"].rows[:1])
+    copy.snapshot = replace(copy.snapshot, is_damaged=True)
 
 
 @pytest.mark.parametrize("failover", ["available", "strict"])
@@ -207,7 +192,7 @@ def test_standby_that_stays_away_is_replaced():
     copy = standby(simulate(until=40.0))
     simulation = simulate(fault("kill", f"{copy}@40s"), until=260.0)
     (third,) = set(NODES) - {"n1", copy}
-    assert db_data(simulation).devices[third].snapshot is not None
+    assert copy_on(simulation, third) is not None
 
 
 def test_removed_copy_is_made_again_before_the_next_sync_is_due():
@@ -215,7 +200,7 @@ def test_removed_copy_is_made_again_before_the_next_sync_is_due():
     copy = standby(simulation)
     assert simulation.nodes[copy].daemon.driver.coordinator.delete_copy("db", "data")
     simulation.run(45.0)
-    assert db_data(simulation).devices[copy].snapshot is None
+    assert copy_on(simulation, copy) is None
     assert standby(simulation.run(70.0)) == copy
 
 
@@ -252,7 +237,7 @@ def test_replica_runs_until_replaced_if_a_second_drain_leaves_its_data(at, move,
     assert running(simulation.run(160.0)) == ["n2"]
     old, new = simulation.container_runs
     assert new.began_at < old.ended_at
-    assert db_data(simulation).devices["n1"].volume
+    assert rows_on(simulation, "n1")
 
 
 @pytest.mark.parametrize("failover", MODES)
@@ -265,8 +250,7 @@ def test_second_drain_leaves_data_that_the_target_has_begun_to_receive(failover,
     takeovers = [each.node for each in simulation.trace.lines if each.kind == "takeover"]
     assert len(takeovers) == len(set(takeovers))
     assert set(missing_rows(simulation)) <= {
-        db_data(simulation).written_at[row]
-        for row in db_data(simulation).devices["n1"].volume or ()
+        simulation.oracle.writes[row].at for row in rows_on(simulation, "n1")
     }
 
 
@@ -326,8 +310,8 @@ def test_assignment_that_arrives_after_a_move_timed_out_starts_nothing_empty(fai
     cut = faults.parse_link_cut(f"{link.format(target=target)}@{at + 0.03:.3f}s-{end}s", NODES)
     drain = fault("drain", f"n1@30s-{end + 30}s")
     simulation = simulate(drain, cut, failover=failover, replicate=None, until=end + 60.0)
-    assert (missing_rows(simulation), db_data(simulation).violations) == ([], [])
-    assert sum(len(each.versions) for each in db_data(simulation).devices.values()) == 1
+    assert (missing_rows(simulation), simulation.oracle.violations) == ([], [])
+    assert count_versions(simulation) == 1
 
 
 @pytest.mark.parametrize(
@@ -347,8 +331,8 @@ def test_outage_during_a_handover_loses_no_writes(outages):
     injected = [faults.parse_link_cut(e, NODES) if k == "cut" else fault(k, e) for k, e in texts]
     drain = fault("drain", "n1@30s-210s")
     simulation = simulate(drain, *injected, failover="none", replicate=None, until=240.0)
-    assert (missing_rows(simulation), db_data(simulation).violations) == ([], [])
-    assert sum(len(each.versions) for each in db_data(simulation).devices.values()) == 1
+    assert (missing_rows(simulation), simulation.oracle.violations) == ([], [])
+    assert count_versions(simulation) == 1
 
 
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
@@ -392,7 +376,7 @@ def test_source_without_room_for_a_copy_deletes_its_data_after_the_move(replicat
     monkeypatch.setattr(replication.SimDriver, "_maintain", fail_to_demote)
     simulation = simulate(fault("drain", "n1@30s"), replicate=replicate, until=70.0)
     assert (missing_rows(simulation), diverged(simulation)) == ([], set())
-    assert db_data(simulation).devices["n1"].volume is None
+    assert not simulation.nodes["n1"].storage.volumes
     assert not simulation.nodes["n1"].daemon.driver.coordinator.records
 
 
@@ -412,4 +396,5 @@ def test_shutdown_without_a_handover_causes_no_early_takeover():
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 def test_random_faults_lose_no_data(seed):
-    assert runner.run_scenario(generators.data_scenario(seed)).problems == ()
+    scenario = generators.data_scenario(seed, has_history_faults=False)
+    assert runner.run_scenario(scenario).problems == ()

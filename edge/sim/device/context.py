@@ -5,10 +5,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.sim.broker import SimBroker
+from edge.sim.data_oracle import DataOracle
 from edge.sim.device.disk import SimDisk
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.runtime import SimRuntime
-from edge.sim.device.volumes import DataMonitor
+from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop
 from edge.sim.fleet import DeviceSpec
 from netmesh.view import Address
@@ -34,7 +35,8 @@ class DaemonContext:
     """Returns the name of the device with a given ID."""
     instance: str
     """Identifies this start of the daemon, and seeds its random numbers."""
-    data: dict[str, DataMonitor]
+    storage: SimStorage
+    oracle: DataOracle
     connect: Callable[[str], Any]
     """Returns the `SimDriver` of the device with a given ID, or None if it cannot be reached."""
     loss: Callable[[], float]

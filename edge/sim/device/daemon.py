@@ -137,6 +137,7 @@ class SimDaemon:
                 later=self.call_later,
                 wake=self.wake,
                 is_alive=lambda: not self.is_ended,
+                on_volumes_changed=self.schedule_status_report,
             )
             self.site.data = self.driver.coordinator = DataCoordinator(
                 loop=self.site,

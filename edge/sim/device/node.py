@@ -5,17 +5,21 @@ membership.
 """
 
 from collections.abc import Callable
+from copy import deepcopy
 from dataclasses import dataclass, field
 
+from edge.names import deployment_of
+from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
+from edge.sim.data_oracle import DataOracle, SiteVolume
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import DiskContent, SimDisk
 from edge.sim.device.failover import SimTmpfs
 from edge.sim.device.replication import SimDriver
-from edge.sim.device.runtime import ContainerRun, SimRuntime
-from edge.sim.device.volumes import DataMonitor
+from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
+from edge.sim.device.volumes import SimFiles, SimStorage, SimVolume
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fleet import DeviceSpec
 from edge.sim.network import SimNetwork
@@ -49,8 +53,9 @@ class SimEnvironment:
     container_runs: list[ContainerRun]
     names: dict[str, str]
     """The name of each device, by device ID."""
-    data: dict[str, DataMonitor]
-    """The data of each replication unit, by unit ID."""
+    oracle: DataOracle
+    check_start: Callable[[ContainerRun], None]
+    """Called before a container's first write."""
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     by_address: dict[Address, "SimDevice"] = field(default_factory=dict)
@@ -75,6 +80,8 @@ class SimDevice:
     is_asleep: bool = False
     wakes_at: float = 0.0
     backups: list[DiskContent] = field(default_factory=list)
+    disk_image: tuple[DiskContent, SimStorage, SavedContainers] | None = None
+    """The whole disk as last saved. `backups` have only the state folder."""
     starts: int = 0
     on_start: Callable[["SimDevice"], None] = lambda _: None
     """Called after each start of the daemon."""
@@ -98,13 +105,53 @@ class SimDevice:
             on_change=self._wake_daemon,
             container_runs=shared.container_runs,
             job_failure_rate=shared.job_failure_rate,
-            on_start=self._write_rows,
+            on_start=self._start_workload,
+            create_volume=self._create_volume,
         )
         self.change_address(self.spec.address)
 
     @property
     def name(self) -> str:
         return self.spec.name
+
+    @property
+    def storage(self) -> SimStorage:
+        return self.environment.oracle.disks[self.name]
+
+    @property
+    def is_working(self) -> bool:
+        """Return whether the daemon runs, is not paused, and can save its state."""
+        now = self.environment.kernel.now
+        return self.daemon is not None and self.daemon.frozen_until <= now and not self.disk.is_full
+
+    def mounted_volumes(self, run: ContainerRun) -> dict[SiteVolume, SimVolume]:
+        deployment = deployment_of(run.slot)
+        mounted = self.storage.find_volumes(deployment, run.volumes)
+        return {SiteVolume(self.spec.site, deployment, k): v for k, v in mounted.items()}
+
+    def save_disk(self) -> None:
+        """Take a block-level image of the whole disk."""
+        containers = self.containers.save_containers()
+        self.disk_image = (self.disk.snapshot(), deepcopy(self.storage), containers)
+
+    def restore_disk(self) -> None:
+        """Cut the power, and write the saved image, if any, back to the disk."""
+        self.cut_power()
+        if self.disk_image is None:
+            return
+        content, storage, containers = self.disk_image
+        self.disk.restore(content)
+        self.containers.restore_containers(containers)
+        with self.environment.oracle.allow_loss(self.name):
+            self.environment.oracle.disks[self.name] = deepcopy(storage)
+
+    def damage_volumes(self, remains: SimFiles) -> None:
+        """Cut the power, and replace the files of all volumes that workloads have written to."""
+        self.cut_power()
+        with self.environment.oracle.allow_loss(self.name):
+            for (_, name), volume in self.storage.volumes.items():
+                if not volume.files.is_empty and not data_moves.is_diverged_volume(name):
+                    volume.files = remains
 
     def boot(self) -> None:
         """Power the device on."""
@@ -184,13 +231,24 @@ class SimDevice:
         line = TraceEntry(at=now, kind=kind, node=self.name, text=text, slot=slot)
         self.environment.trace.add(line)
 
+    def _create_volume(self, deployment: str, name: str) -> None:
+        self.storage.ensure_volume(deployment, name, self.environment.kernel.now)
+
+    def _start_workload(self, run: ContainerRun) -> None:
+        if any(each.files.is_corrupt for each in self.mounted_volumes(run).values()):
+            self.containers.fail_start(run)
+        elif run.volumes:
+            self.environment.check_start(run)
+            self._write_rows(run)
+
     def _write_rows(self, run: ContainerRun) -> None:
-        """Let a container with a simulated volume write rows for as long as it runs."""
-        data = next((e for e in self.environment.data.values() if run.slot in e.writers), None)
-        if run.is_running and data is not None:
-            if not self.is_asleep:
-                data.write(self.name)
-            self.environment.kernel.after(WRITE_INTERVAL, lambda: self._write_rows(run))
+        """Let a container write rows to each of its volumes for as long as it runs."""
+        if not run.is_running:
+            return
+        if not self.is_asleep:
+            for volume, mounted in self.mounted_volumes(run).items():
+                self.environment.oracle.write(run, volume, mounted)
+        self.environment.kernel.after(WRITE_INTERVAL, lambda: self._write_rows(run))
 
     def _connect(self, device: str) -> SimDriver | None:
         shared = self.environment
@@ -238,7 +296,8 @@ class SimDevice:
             send=self._send,
             name_of=lambda device: shared.names.get(device, ""),
             instance=f"{self.name} {self.starts}",
-            data=shared.data,
+            storage=self.storage,
+            oracle=shared.oracle,
             connect=self._connect,
             loss=lambda: shared.network.link_quality.loss,
         )

@@ -8,9 +8,8 @@ from random import Random
 from msgspec.structs import replace
 
 from edge.errors import EdgeError, TemporaryError
-from edge.placement import data_moves
 from edge.sim.device.context import DaemonContext
-from edge.sim.device.volumes import DataMonitor, SimVolumes
+from edge.sim.device.volumes import SimCopy
 from node.containers.stored_volumes import StoredVolume
 from node.replication import orders, standbys
 from node.replication.coordinator import DataCoordinator
@@ -43,26 +42,13 @@ class SimDriver:
     """Runs an action after so many seconds, if the daemon is still alive."""
     wake: Callable[[], None]
     is_alive: Callable[[], bool]
+    on_volumes_changed: Callable[[], None]
     coordinator: DataCoordinator = field(init=False)
     _transfers: dict[str, SimTransfer] = field(default_factory=dict)
     """The sync in progress for each unit ID."""
 
-    def _monitor(self, unit: Unit) -> DataMonitor:
-        empty = DataMonitor(kernel=self.context.kernel, unit=unit)
-        return self.context.data.setdefault(unit.id, empty)
-
-    def volumes(self, unit: Unit) -> SimVolumes:
-        return self._monitor(unit).devices[self.context.spec.name]
-
     def stored_volumes(self) -> list[StoredVolume]:
-        stored = []
-        for monitor in self.context.data.values():
-            unit, data = monitor.unit, monitor.devices[self.context.spec.name]
-            numbers = range(1, len(data.diverged) + 1)
-            names = [data_moves.diverged_volume_name(e, n) for e in unit.volumes for n in numbers]
-            names += [] if data.volume is None else unit.volumes
-            stored += [StoredVolume(unit.deployment, each) for each in names]
-        return stored
+        return self.context.storage.listing()
 
     def start(self, unit: Unit, order: Order) -> None:
         if isinstance(order, SendOrder):
@@ -71,7 +57,7 @@ class SimDriver:
             assert isinstance(order.connection, SimTransfer)  # noqa: S101 - from `_offer`
             self._transfers[unit.id] = order.connection
         else:
-            self._after_step(lambda: self.finish(unit, self._maintain(unit, order)))
+            self._after_step(partial(self._perform, unit, order))
 
     def cancel(self, unit: Unit) -> None:
         if transfer := self._transfers.get(unit.id):
@@ -90,44 +76,61 @@ class SimDriver:
 
         self._after_step(report)
 
+    def _perform(self, unit: Unit, order: Order) -> None:
+        self.finish(unit, self._maintain(unit, order))
+        self.context.oracle.audit(self.context.spec.name, type(order).__name__)
+        if isinstance(order, orders.RoleOrder):
+            self.on_volumes_changed()
+
     def _maintain(self, unit: Unit, order: Order) -> OrderResult:
-        data, writers = self.volumes(unit), self._monitor(unit).writers
-        is_running = any(each.slot in writers for each in self.context.containers.running.values())
-        if isinstance(order, orders.InspectOrder):
-            is_damaged = data.snapshot is not None and data.snapshot.is_damaged
-            taken_at = None if is_damaged else self.local_time(data.taken_at)
-            return OrderResult(snapshot=data.snapshot, taken_at=taken_at)
-        if is_running and isinstance(order, orders.PromoteOrder | orders.DemoteOrder):
-            return OrderResult(problem="a container is using the volume")
-        if isinstance(order, orders.PromoteOrder) and data.copy is not None:
-            data.diverged += [data.volume] if data.volume else []
-            data.volume = data.copy
-        elif isinstance(order, orders.DiscardOrder):
-            data.volume = None
-        elif isinstance(order, orders.DivergeOrder):
-            data.diverged += [data.copy] if data.copy else []
-        elif isinstance(order, orders.DemoteOrder) and order.snapshot is None:
-            data.diverged += [data.volume] if data.volume else []
-            data.volume = None
-        elif isinstance(order, orders.DemoteOrder):
-            data.copy = data.copy if data.volume is None else data.volume
-            data.volume, data.snapshot, data.taken_at = None, order.snapshot, 0.0
-            return OrderResult()
-        data.copy = data.snapshot = None
+        storage = self.context.storage
+        now = self.context.kernel.now
+        if isinstance(order, orders.PromoteOrder | orders.DemoteOrder | orders.DiscardOrder):
+            specs = order.snapshot.volumes if order.snapshot else ()
+            names = {*unit.volumes, *(each.name for each in specs)}
+            if not self.context.containers.remove_volume_users(unit.deployment, names):
+                return OrderResult(problem="a container is using the volume")
+        match order:
+            case orders.InspectOrder():
+                return self._inspect(unit)
+            case orders.PromoteOrder():
+                storage.promote(unit, order.snapshot, now)
+            case orders.DemoteOrder():
+                storage.demote(unit, order.snapshot, now)
+            case orders.DiscardOrder():
+                storage.discard(unit, order.snapshot)
+            case orders.DivergeOrder():
+                storage.diverge_copy(unit, order.snapshot, now)
+            case orders.DeleteOrder():
+                storage.copies.pop(unit.key, None)
+            case _:
+                raise AssertionError(order)
         return OrderResult()
+
+    def _inspect(self, unit: Unit) -> OrderResult:
+        copy = self.context.storage.copies.get(unit.key, SimCopy())
+        is_dated = copy.snapshot is not None and not copy.snapshot.is_damaged
+        taken_at = self.local_time(copy.taken_at) if is_dated else None
+        return OrderResult(snapshot=copy.snapshot, taken_at=taken_at)
 
     def local_time(self, simulated: float) -> float:
         return simulated - self.context.booted_at
 
     def _offer(self, unit: Unit, order: SendOrder, attempts: int) -> None:
-        if self.volumes(unit).volume is None and order.offer.mode == "snapshot":
+        local = self.context.storage.find_volumes(unit.deployment, unit.volumes)
+        created = {name: volume.identity for name, volume in local.items()}
+        if created != order.created:
+            self.coordinator.finish(unit, OrderResult(created=created))
+            self.wake()
+            return
+        if not local and order.offer.mode == "snapshot":
             self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
             return
         receiver = self.context.connect(order.peer)
         if receiver is None:
             self.finish(unit, BROKEN)
             return
-        volumes = tuple(VolumeSpec(name=each) for each in unit.volumes)
+        volumes = tuple(VolumeSpec(name=each) for each in local)
         snapshot = replace(order.offer.snapshot, volumes=volumes)
         order = replace(order, offer=replace(order.offer, snapshot=snapshot))
         transfer = SimTransfer(sender=self, receiver=receiver, order=order)
@@ -142,13 +145,13 @@ class SimDriver:
         else:
             self._transfers[unit.id] = transfer
             kernel = self.context.kernel
-            rows, delay = self.volumes(unit).volume or (), self.rng.uniform(*STEP_SECONDS)
-            kernel.after(delay, partial(self._complete, unit, transfer, rows, kernel.now))
+            files = {name: volume.files for name, volume in local.items()}
+            copy = SimCopy(files=files, snapshot=snapshot, taken_at=kernel.now)
+            delay = self.rng.uniform(*STEP_SECONDS)
+            kernel.after(delay, partial(self._complete, unit, transfer, copy))
         receiver.wake()
 
-    def _complete(
-        self, unit: Unit, transfer: SimTransfer, rows: tuple[int, ...], taken_at: float
-    ) -> None:
+    def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""
         receiver, offer = transfer.receiver, transfer.order.offer
         is_connected = self.is_alive() and self.context.connect(transfer.order.peer) is receiver
@@ -156,14 +159,22 @@ class SimDriver:
             self.finish(unit, BROKEN)
             receiver.finish(unit, BROKEN)
             return
-        is_commit = offer.mode != "precopy"
-        if is_commit:
-            self._monitor(unit).commit(receiver.context.spec.name, offer.snapshot, rows, taken_at)
-        copied = OrderResult(
-            snapshot=receiver.volumes(unit).snapshot,
-            taken_at=receiver.local_time(taken_at) if is_commit else None,
-        )
-        receiver.finish(unit, copied)
-        is_lost = self.rng.random() < self.context.loss() / 4
-        sent = OrderResult(snapshot=offer.snapshot, taken_at=self.local_time(taken_at))
-        self.finish(unit, BROKEN if is_lost else sent)
+        receiver.finish(unit, receiver.receive(unit, offer, copy))
+        if self.rng.random() < self.context.loss() / 4:
+            self.finish(unit, BROKEN)
+            return
+        if offer.mode == "final":
+            self.context.storage.copies.pop(unit.key, None)
+            self.context.oracle.audit(self.context.spec.name, "a final sync")
+        taken_at = self.local_time(copy.taken_at)
+        self.finish(unit, OrderResult(snapshot=offer.snapshot, taken_at=taken_at))
+
+    def receive(self, unit: Unit, offer: orders.SyncOffer, copy: SimCopy) -> OrderResult:
+        """Store the data of a sync that has arrived in full."""
+        copies = self.context.storage.copies
+        before = copies.get(unit.key, SimCopy())
+        if offer.mode == "precopy":
+            return OrderResult(snapshot=before.snapshot)
+        copies[unit.key] = copy
+        self.context.oracle.audit_sync(self.context.spec.name, before.files, copy.files)
+        return OrderResult(snapshot=copy.snapshot, taken_at=self.local_time(copy.taken_at))

@@ -7,14 +7,16 @@ killed. `ContainerRun.sleeps` records those periods, because a container runs br
 before the watchdog kills it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 
 from msgspec.structs import replace
 
+from edge.errors import RuntimeFailure
 from edge.names import WorkloadName
+from edge.placement import volumes
 from edge.sim import fleet
 from edge.sim.event_loop import Callback, SimEventLoop, SimTrace, TraceEntry
 from node.containers import actions, container_spec
@@ -64,10 +66,22 @@ class ContainerRun:
     """The container's exit code, or None if the daemon stopped it or the power was cut."""
     was_stopped: bool = False
     """Whether the daemon asked the container to stop."""
+    volumes: frozenset[str] = frozenset()
+    """The named volumes that the container mounts."""
 
     @property
     def is_running(self) -> bool:
         return self.ended_at is None
+
+
+@dataclass(frozen=True, slots=True)
+class SavedContainers:
+    """The fields of `SimRuntime` that are stored on the disk."""
+
+    created: dict[str, Container]
+    mounts: dict[str, frozenset[str]]
+    strict: set[str]
+    images: set[str]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -84,6 +98,10 @@ class SimRuntime:
     job_failure_rate: float = 0.0
     """The fraction of job runs that fail."""
     on_start: Callable[[ContainerRun], None] = lambda _: None
+    create_volume: Callable[[str, str], object]
+    """Creates a missing volume, given its deployment and name."""
+    mounts: dict[str, frozenset[str]] = field(default_factory=dict)
+    """The named volumes of each container, by container ID."""
     created: dict[str, Container] = field(default_factory=dict)
     """All containers, running or not, as the daemon sees them."""
     strict: set[str] = field(default_factory=set)
@@ -112,7 +130,7 @@ class SimRuntime:
                 self._later(self.rng.uniform(*IMAGE_PULL_SECONDS), fetch, done)
                 return
             case actions.Start():
-                container, now = self.created[action.container], self.kernel.now
+                container, now = self._require(action.container), self.kernel.now
                 term = max(container.term, terms.get(container.slot, 0))
                 begin = partial(self._started, container, term, now)
                 self._later(self.rng.uniform(*CONTAINER_START_SECONDS), begin, done)
@@ -128,17 +146,53 @@ class SimRuntime:
             case actions.Remove():
                 if action.container in self.running:  # a start was in progress
                     self._exit_action(action.container, "removed")()
-                del self.created[action.container]
+                self.created.pop(action.container, None)
                 self.strict.discard(action.container)
             case actions.Reload():
                 texts = config_mounts.config_files_digest(action.replica.workload.files)
-                existing = self.created[action.container]
+                existing = self._require(action.container)
                 self.created[action.container] = replace(existing, files=texts)
             case actions.ProvideSecrets():
                 self.provided[action.container] = action.replica.secrets
             case actions.WipeSecrets():
                 del self.provided[action.container]
         done()
+
+    def _require(self, container: str) -> Container:
+        if container not in self.created:
+            raise RuntimeFailure(f"no such container: {container}")
+        return self.created[container]
+
+    def remove_volume_users(self, deployment: str, names: Collection[str]) -> bool:
+        """Remove the containers that mount these volumes; return False if one is running."""
+        own = (each.id for each in self.created.values() if each.deployment == deployment)
+        users = [each for each in own if not self.mounts[each].isdisjoint(names)]
+        if any(each in self.running for each in users):
+            return False
+        for container in users:
+            del self.created[container]
+            self.strict.discard(container)
+        return True
+
+    def save_containers(self) -> SavedContainers:
+        """Return what an image of the disk would contain."""
+        created = dict(self.created)
+        for container in self.running:
+            created[container] = replace(created[container], state="exited", is_alive=False)
+        return SavedContainers(created, dict(self.mounts), set(self.strict), set(self.images))
+
+    def restore_containers(self, saved: SavedContainers) -> None:
+        """Put saved containers and images back, while the machine is off."""
+        self.created = dict(saved.created)
+        self.mounts = dict(saved.mounts)
+        self.strict = set(saved.strict)
+        self.images = set(saved.images)
+
+    def fail_start(self, run: ContainerRun) -> None:
+        """Make a container that has just started crash before its first response."""
+        container = next(name for name, each in self.running.items() if each is run)
+        self._later(run.ready_at - run.began_at, self._exit_action(container, "crashed", 1))
+        run.ready_at = NEVER
 
     def crash_container(self, container: str) -> None:
         """Make a container exit in a way that Podman does not restart."""
@@ -230,6 +284,9 @@ class SimRuntime:
             files=config_mounts.config_files_digest(replica.workload.files),
             attempt=replica.attempt,
         )
+        self.mounts[create.container] = volumes.named_volumes(replica.workload)
+        for name in sorted(self.mounts[create.container]):
+            self.create_volume(replica.deployment, name)
         if replica.is_at_most_once:
             self.strict.add(create.container)
 
@@ -245,6 +302,7 @@ class SimRuntime:
             began_at=self.kernel.now,
             ready_at=self.kernel.now + self.rng.uniform(*CONTAINER_READY_SECONDS),
             attempt=container.attempt,
+            volumes=self.mounts[container.id],
         )
         if begun_at < self.woke_at:  # the machine was suspended during the start
             run.sleeps.append((self.woke_at, self.woke_at))

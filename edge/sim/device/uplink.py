@@ -14,6 +14,7 @@ from edge.names import FleetName, NodeName
 from edge.sim import fleet
 from edge.sim.broker import MessageHandler, MqttSession
 from edge.sim.device.context import DaemonContext
+from node.desired import volume_inventory
 from node.desired.agent import Agent
 from node.desired.report import build_report
 
@@ -61,9 +62,12 @@ class SimUplink:
             replicas=replicas,
             neighbours=neighbours,
         )
-        signed = documents.sign(
-            msgspec.structs.replace(report, data=data), self.agent.device.identity.sign
+        storage = self.context.storage
+        storage.inventory = volume_inventory.volume_statuses(
+            storage.listing(), storage.inventory, self.agent.ledger.deployments, self.agent.assigned
         )
+        report = msgspec.structs.replace(report, data=data, volumes=storage.inventory)
+        signed = documents.sign(report, self.agent.device.identity.sign)
         topic = topics.report(FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name))
         return self.context.broker.publish(self.session, topic, signed, retain=True)
 

@@ -1,70 +1,133 @@
-"""The data of a simulated device, and the checks that no data is lost.
+"""The volumes, copies and restore points of a simulated device. They survive a power cut.
 
-The data of a replication unit is one list of rows for all its volumes, each a unique number.
+The role changes follow `node.replication.role_changes`, but each is atomic.
 """
 
-from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import count
 
-from edge.sim.event_loop import SimEventLoop
+from edge.model import VolumeStatus
+from edge.placement import data_moves
+from node.containers.stored_volumes import StoredVolume
 from node.replication.models import Snapshot, Unit
 
-Rows = tuple[int, ...]
+
+@dataclass(frozen=True, slots=True)
+class SimFiles:
+    """The content of one version of a volume."""
+
+    rows: tuple[int, ...] = ()
+    """The readable writes. Each has a number that is unique in the simulation."""
+    is_corrupt: bool = False
+    """Whether the workload crashes on these files. The driver must not look at this."""
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.rows and not self.is_corrupt
 
 
 @dataclass(slots=True, kw_only=True)
-class SimVolumes:
-    """One device's volume, its copy and its diverged volumes. They survive a power cut."""
+class SimVolume:
+    """A Podman volume."""
 
-    volume: Rows | None = None
-    copy: Rows | None = None
+    identity: str
+    """Changes if the volume is deleted and recreated, but not if the disk is restored."""
+    files: SimFiles = SimFiles()
+
+
+@dataclass(slots=True, kw_only=True)
+class SimCopy:
+    """A copy or a restore point of a unit's volumes."""
+
+    files: dict[str, SimFiles] = field(default_factory=dict)
+    """The content of each volume, by its name."""
     snapshot: Snapshot | None = None
     """What the copy contains; None while it is not complete."""
     taken_at: float = 0.0
-    """When the copy's rows were current, in simulated time."""
-    diverged: list[Rows] = field(default_factory=list)
-
-    @property
-    def versions(self) -> list[Rows]:
-        return [each for each in (self.volume, self.copy, *self.diverged) if each is not None]
+    """When the rows were current, in simulated time."""
 
 
 @dataclass(slots=True, kw_only=True)
-class DataMonitor:
-    """Writes one unit's rows, and checks the invariants of `node.replication.machine`."""
+class SimStorage:
+    """Podman's volume folder. ``now`` arguments give new volumes their identity."""
 
-    kernel: SimEventLoop
-    unit: Unit
-    writers: frozenset[str] = frozenset()
-    """The unit's replicas that mount one of its volumes."""
-    devices: dict[str, SimVolumes] = field(default_factory=lambda: defaultdict(SimVolumes))
-    written_at: list[float] = field(default_factory=list)
-    """When each row was written."""
-    has_copy: bool = False
-    """Whether any sync has been committed."""
-    violations: list[str] = field(default_factory=list)
+    volumes: dict[tuple[str, str], SimVolume] = field(default_factory=dict)
+    """By deployment and volume name. Diverged volumes are among them."""
+    copies: dict[str, SimCopy] = field(default_factory=dict)
+    """By folder name, which is a `Unit.key`."""
+    points: dict[str, SimCopy] = field(default_factory=dict)
+    """Restore points by ID. Drop one that exceeds its bounds in `DataOracle.allow_loss`."""
+    inventory: tuple[VolumeStatus, ...] = ()
+    """The volumes as last reported, with the replica that used each."""
 
-    def write(self, node: str) -> None:
-        """Append a row for a running container, which creates the volume if there is none."""
-        device = self.devices[node]
-        if device.volume is None and self.has_copy:
-            self._report(node, "the replica started without its data")
-        device.volume = (*(device.volume or ()), len(self.written_at))
-        self.written_at.append(self.kernel.now)
+    def copied_files(self) -> Iterator[SimFiles]:
+        """Yield the content of all copies and restore points."""
+        for copy in (*self.copies.values(), *self.points.values()):
+            yield from copy.files.values()
 
-    def commit(self, node: str, snapshot: Snapshot, rows: Rows, taken_at: float) -> None:
-        """Replace a device's copy."""
-        device = self.devices[node]
-        if device.copy is not None and rows[: len(device.copy)] != device.copy:
-            self._report(node, "a copy was overwritten by data that does not descend from it")
-        device.copy, device.snapshot, device.taken_at = rows, snapshot, taken_at
-        self.has_copy = True
+    def all_rows(self) -> set[int]:
+        """Return the rows of which the device has an instance."""
+        versions = (*(each.files for each in self.volumes.values()), *self.copied_files())
+        return set[int]().union(*(each.rows for each in versions))
 
-    def find_lost_rows(self) -> list[str]:
-        """Report the rows that are on no disk any more."""
-        kept = {row for each in self.devices.values() for rows in each.versions for row in rows}
-        lost = len(self.written_at) - len(kept)
-        return [f"{lost} rows are on no device at the end"] if lost else []
+    def listing(self) -> list[StoredVolume]:
+        return [StoredVolume(*each) for each in sorted(self.volumes)]
 
-    def _report(self, node: str, text: str) -> None:
-        self.violations.append(f"{node} at {self.kernel.now:.3f} s: {text}")
+    def find_volumes(self, deployment: str, names: Iterable[str]) -> dict[str, SimVolume]:
+        """Return those of a deployment's volumes that exist, by name."""
+        keys = ((deployment, name) for name in sorted(names))
+        return {key[1]: self.volumes[key] for key in keys if key in self.volumes}
+
+    def ensure_volume(self, deployment: str, name: str, now: float) -> SimVolume:
+        """Return a volume, after creating it if it is missing."""
+        return self.volumes.setdefault((deployment, name), SimVolume(identity=f"{name} {now}"))
+
+    def promote(self, unit: Unit, snapshot: Snapshot, now: float) -> None:
+        """Turn the copy into volumes. Volumes that are in the way are kept as diverged."""
+        copy = self.copies.pop(unit.key, SimCopy())
+        names = {each.name for each in snapshot.volumes}
+        staged = names & copy.files.keys()
+        self.diverge_volumes(unit.deployment, staged | (set(unit.volumes) - names), now)
+        for name in sorted(staged):
+            self.ensure_volume(unit.deployment, name, now).files = copy.files[name]
+
+    def demote(self, unit: Unit, snapshot: Snapshot | None, now: float) -> None:
+        """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
+        if snapshot is None:
+            self.diverge_volumes(unit.deployment, unit.volumes, now)
+            self.copies.pop(unit.key, None)
+            return
+        files = self.copies.get(unit.key, SimCopy()).files
+        names = {each.name for each in snapshot.volumes}
+        for name, volume in self.find_volumes(unit.deployment, names & set(unit.volumes)).items():
+            if name not in files or not volume.files.is_empty:
+                files[name] = volume.files
+            del self.volumes[unit.deployment, name]
+        is_whole = names <= files.keys()
+        self.copies[unit.key] = SimCopy(files=files, snapshot=snapshot if is_whole else None)
+
+    def discard(self, unit: Unit, snapshot: Snapshot) -> None:
+        """Delete the data that a move has left here."""
+        self.copies.pop(unit.key, None)
+        for name in {each.name for each in snapshot.volumes} & set(unit.volumes):
+            self.volumes.pop((unit.deployment, name), None)
+
+    def diverge_copy(self, unit: Unit, snapshot: Snapshot, now: float) -> None:
+        """Turn the copy into diverged volumes."""
+        files = self.copies.pop(unit.key, SimCopy()).files
+        for spec in snapshot.volumes:
+            self.set_aside(unit.deployment, spec.name, files.get(spec.name, SimFiles()), now)
+
+    def diverge_volumes(self, deployment: str, names: Iterable[str], now: float) -> None:
+        """Turn volumes into diverged volumes."""
+        for name, volume in self.find_volumes(deployment, names).items():
+            self.set_aside(deployment, name, volume.files, now)
+            del self.volumes[deployment, name]
+
+    def set_aside(self, deployment: str, volume: str, files: SimFiles, now: float) -> None:
+        """Keep files in a new diverged volume, unless there are none."""
+        if not files.is_empty:
+            names = (data_moves.diverged_volume_name(volume, number) for number in count(1))
+            unused = next(name for name in names if (deployment, name) not in self.volumes)
+            self.ensure_volume(deployment, unused, now).files = files

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from edge.sim import promotions
 from edge.sim.event_loop import TraceEntry
 from edge.sim.results import invariants
 from edge.sim.scenario.scenario import Scenario
@@ -51,10 +52,23 @@ def run_healthy_scenario(scenario: Scenario) -> SimResult:
 
 def _unsettled(simulation: Simulation) -> list[str]:
     """Report what has not converged yet: replica counts, co-location and unstarted jobs."""
-    runs, replicas = simulation.container_runs, simulation.movable_replica_ids
+    blocked = _replicas_awaiting_operator(simulation)
+    runs = [each for each in simulation.container_runs if each.slot not in blocked]
+    replicas = [each for each in simulation.movable_replica_ids if each not in blocked]
+    together = [name for name, each in simulation.operator.manifests.items() if each.together]
     problems = invariants.find_wrong_replica_counts(runs, replicas, is_down=frozenset())
     problems += invariants.find_unstarted_jobs(runs, simulation.jobs)
-    return problems + invariants.find_colocation_violations(runs, simulation.scenario.together)
+    return problems + invariants.find_colocation_violations(runs, together)
+
+
+def _replicas_awaiting_operator(simulation: Simulation) -> set[str]:
+    """Return the replicas that are down with a `promote` command, or on corrupt data."""
+    blocked = set(promotions.printed_commands(simulation.hub))
+    for slot, run in {each.slot: each for each in simulation.container_runs}.items():
+        mounted = simulation.nodes[run.node].mounted_volumes(run)
+        if any(each.files.is_corrupt for each in mounted.values()):
+            blocked.add(slot)
+    return blocked - {each.slot for each in simulation.container_runs if each.is_running}
 
 
 def check_invariants(simulation: Simulation) -> list[str]:
@@ -66,8 +80,8 @@ def check_invariants(simulation: Simulation) -> list[str]:
     problems += invariants.find_repeated_jobs(runs, signed)
     problems += invariants.find_jobs_run_out_of_order(runs, signed)
     problems += simulation.monitor.violations
-    for data in simulation.environment.data.values():
-        problems += [*data.violations, *data.find_lost_rows()]
+    simulation.oracle.audit("a device", "an earlier change")
+    problems += simulation.oracle.violations
     return problems + _unsettled(simulation)
 
 

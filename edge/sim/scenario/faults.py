@@ -19,11 +19,13 @@ from typing import Literal
 from edge.errors import ConfigError
 from edge.sim import network
 from edge.sim.network import BROKER, HUB, DirectedLink
+from edge.sim.scenario.manifests import SimManifest
 from edge.units import HOUR, MINUTE
 
 FaultKind = Literal[
     "kill", "crash", "pause", "suspend", "clock", "full", "cut", "wipe", "old-disk",
     "voters", "restart", "weather", "stop", "address", "leave", "drain",
+    "save-disk", "restore-disk", "corrupt", "vanish", "deploy", "promote",
 ]  # fmt: skip
 """The kinds of fault that the simulator can inject.
 
@@ -33,6 +35,11 @@ On a device: ``kill`` (power loss), ``crash`` (the daemon dies), ``pause`` (the 
 address), ``leave`` (an orderly shutdown) and ``drain`` (with its data, until it is uncordoned).
 Elsewhere: ``cut`` (network links go down), ``weather`` (packet loss), ``wipe`` (the broker loses
 its data), ``voters`` (the quorum members change) and ``restart`` (the hub restarts).
+
+For data: ``save-disk`` takes an image of a device's whole disk. Three kinds are a power loss after
+which the disk differs: ``restore-disk`` (it is that image), ``corrupt`` (workloads crash on their
+volumes) and ``vanish`` (the volumes have no files). The operator may ``deploy`` a new revision, and
+``promote`` the volumes for which `ps` advises it.
 """
 
 DURATION_PATTERN = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
@@ -56,6 +63,8 @@ class SimFault:
     """The clock offset in seconds, or the fraction of datagrams that are lost."""
     names: tuple[str, ...] = ()
     """The devices to add to or remove from the site's quorum members."""
+    manifest: SimManifest | None = None
+    """The revision to deploy."""
     text: str = ""
 
     def __str__(self) -> str:

@@ -4,12 +4,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from random import Random
 
-from edge.model import Rejoin, Run, Volume, Workload
+from edge.model import Health, Rejoin, Run, Volume, Workload
 from edge.model.replication import Replicate
 from edge.sim import fleet
 from edge.sim.network import GOOD_LAN, LinkQuality
-from edge.sim.scenario import faults
+from edge.sim.scenario import data_faults, faults
 from edge.sim.scenario.faults import RandomFaultConfig
+from edge.sim.scenario.manifests import SimManifest
 from edge.sim.scenario.scenario import Scenario
 from edge.units import HOUR
 
@@ -148,48 +149,64 @@ def jobs_scenario(seed: int) -> Scenario:
     )
 
 
-def data_scenario(seed: int) -> Scenario:
-    """Return a site with one database, replicated or not, under splits, power cuts and drains."""
+def data_scenario(seed: int, *, has_history_faults: bool = True) -> Scenario:
+    """Return a site with a database under splits, power cuts and drains.
+
+    A replicated one also suffers manifest edits, restored disks and damaged volumes.
+    """
     rng = _rng(seed, "data")
-    count, quality = (
-        rng.choice([2, 3, 3, 4, 5]),
-        rng.choice([*[GOOD_LAN] * 3, LinkQuality(loss=0.05)]),
+    count = rng.choice([2, 2, 2, 2, 3, 3, 3, 3, 4, 5])
+    quality = rng.choice([*[GOOD_LAN] * 3, LinkQuality(loss=0.05)])
+    manifest = _database_manifest(quality, rng)
+    config = RandomFaultConfig(
+        nodes=tuple(f"n{each + 1}" for each in range(count)),
+        duration=DATA_SCENARIO_SECONDS,
+        max_faults=rng.choice([2, 6, 14]),
+        has_voters=False,
+        weights=faults.DATA_FAULT_WEIGHTS,
     )
-    failover = rng.choice(["available", "available", "strict", "strict", "none"])
-    copies, failover_after = rng.choice([1, 2]), rng.choice([0.0, 5.0, 20.0])
+    drawn = list(faults.random_faults(config, rng))
+    if has_history_faults and manifest.workloads[0].replicate:
+        drawn += data_faults.random_history_faults(config, manifest, rng)
+    elif has_history_faults and rng.getrandbits(1):
+        drawn += data_faults.site_power_cut(config, rng)
+    others = rng.choice([{}, {}, {"web": (fake_workload("web", "available", 1),)}])
+    return Scenario(
+        seed=seed,
+        sites={"a": count},
+        deployments={manifest.name: manifest.workloads, **others},
+        together=frozenset({manifest.name} if manifest.together else ()),
+        duration=DATA_SCENARIO_SECONDS,
+        link_quality=quality,
+        faults=tuple(sorted(drawn, key=lambda each: each.at)),
+    )
+
+
+def _database_manifest(quality: LinkQuality, rng: Random) -> SimManifest:
+    """Return a database, alone or with a second service that may have a volume too."""
+    failover = rng.choice([*["available"] * 3, "strict", "strict", "none", "none"])
     settings = Replicate(
-        every=10.0, copies=copies, failover_after=failover_after, max_lag=rng.choice([30.0, 100.0])
+        every=10.0,
+        copies=rng.choice([1, 2]),
+        failover_after=rng.choice([0.0, 5.0, 20.0]),
+        max_lag=rng.choice([30.0, 100.0]),
     )
     db = fake_workload(
         "db",
         failover,
         1,
-        volumes=(Volume(source="data", target="/data"),),
-        replicate=None if failover == "none" and rng.getrandbits(1) else settings,
+        volumes=(Volume(source=data_faults.MAIN_VOLUME, target="/data"),),
+        health=Health(tcp=":5432"),
+        replicate=rng.choice([None, settings, settings]) if failover == "none" else settings,
         rejoin=rng.choice(["keep_original", "keep_taker", "keep_longest"]),
         lease=_lease(quality, rng),
     )
-    is_together = failover != "strict" and bool(rng.getrandbits(1))
-    app = (fake_workload("app", failover, 1, rejoin=db.rejoin),) if is_together else ()
-    config = RandomFaultConfig(
-        nodes=tuple(f"n{each + 1}" for each in range(count)),
-        duration=DATA_SCENARIO_SECONDS,
-        max_faults=14,
-        has_voters=False,
-        weights=faults.DATA_FAULT_WEIGHTS,
-    )
-    return Scenario(
-        seed=seed,
-        sites={"a": count},
-        deployments={
-            "db": (*app, db),
-            "web": (fake_workload("web", "available", 1),),
-        },
-        together=frozenset({"db"} if is_together else ()),
-        duration=DATA_SCENARIO_SECONDS,
-        link_quality=quality,
-        faults=faults.random_faults(config, rng),
-    )
+    manifest = SimManifest(name="db", workloads=(db,))
+    if failover == "strict" or rng.getrandbits(1):
+        return manifest
+    volume = rng.choice(["", rng.choice(data_faults.EXTRA_VOLUMES)])
+    is_together = not volume or bool(rng.getrandbits(1))
+    return replace(manifest.with_service("app", volume), together=is_together)
 
 
 def healthy_scenario(seed: int, lasts: float = HEALTHY_SCENARIO_SECONDS) -> Scenario:
