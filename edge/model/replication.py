@@ -9,12 +9,16 @@ from edge.names import Counter, Name, Seconds, Short, SlotName, Text
 
 REPLICATION_FEATURE = "replication"
 """Reported by a device that can replicate and move volumes."""
+VERSIONS_FEATURE = "volume-versions"
+"""Reported by a device that identifies data by volume name, and keeps restore points."""
 MIN_SYNC_INTERVAL, MAX_SYNC_INTERVAL = 10.0, 86_400.0
 MAX_COPIES = 2
 MAX_UNIT_VOLUMES, MAX_UNIT_REPLICAS = 128, 128
 
 MoveState = Literal["", "copying", "stopping", "handed-over", "starting", "failed", "unknown"]
 """The step of a planned move. The target reports ``starting``, and the source all others."""
+Hold = Literal["", "outdated", "vanished", "unknown"]
+"""Why a device does not start replicas from its data."""
 PointReason = Literal["boot", "update"]
 """What followed the state in a restore point: the primary's boot, or a new revision."""
 
@@ -40,7 +44,11 @@ class CopyStatus(Value, frozen=True):
 
 
 class DataStatus(Value, frozen=True):
-    """The state on one device of some volumes that are replicated or moved as one unit."""
+    """The state on one device of some volumes that are replicated or moved as one unit.
+
+    The fields from ``volumes`` on have no schema version of their own, because readers skip unknown
+    fields in a report. With one, a single older device would hide them for the whole fleet.
+    """
 
     slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
     """The replicas that use the volumes; all belong to one deployment."""
@@ -67,6 +75,20 @@ class DataStatus(Value, frozen=True):
     """The device that the hub should assign the replicas to, because it has their data."""
     term: Counter = 0
     """The highest takeover counter of the replicas here, so that an old `hand_to` is ignored."""
+    volumes: Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)] = ()
+    """The unit's named volumes; empty from a device without `VERSIONS_FEATURE`."""
+    hold: Hold = ""
+    """Why the data starts only if an operator promotes it; ``problem`` has the remedy.
+
+    ``outdated``: another device has or may have newer data. A former original then has the role
+    ``copy``. ``vanished``: all files of a volume disappeared across a boot; the role is ``none``.
+    """
+    newer_on: Short = ""
+    """The name of the device with newer data, or ""."""
+    marked_revision: Counter = 0
+    """For the original: the last revision before which a sync was marked as a restore point."""
+    marked_lag: Seconds | None = None
+    """That sync's age at the update: 0 if made for it, None if unknown or there is no copy."""
 
     @property
     def rank(self) -> tuple[int, int]:
