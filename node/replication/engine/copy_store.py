@@ -9,7 +9,7 @@ import errno
 import hashlib
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
@@ -112,7 +112,7 @@ class CopyStore:
                 snapshot = msgspec.json.decode(content, type=Snapshot)
                 is_whole = all((self.data / each.name).is_dir() for each in snapshot.volumes)
                 expected = msgspec.json.decode(content, type=TreeChecksum).tree_checksum
-                is_damaged = expected not in {None, self._tree_checksum()}
+                is_damaged = expected not in {None, self.tree_checksum()}
                 self.snapshot = replace(snapshot, is_damaged=is_damaged) if is_whole else None
         if self.snapshot is None:
             self.set_snapshot(None)
@@ -176,13 +176,14 @@ class CopyStore:
         if problem := self._apply_journal():
             raise StoreError(f"cannot apply the journal: {problem}; the copy is made again")
 
-    def set_snapshot(self, snapshot: Snapshot | None) -> None:
+    def set_snapshot(self, snapshot: Snapshot | None, tree_checksum: int | None = None) -> None:
         """Record what the copy contains, or with None that it is incomplete."""
         self.snapshot = None
         if snapshot is None:
             files.remove(self.folder / SNAPSHOT_FILE)
         else:
-            checksum.write(self.folder / SNAPSHOT_FILE, self._encode_snapshot(snapshot))
+            content = self._encode_snapshot(snapshot, tree_checksum)
+            checksum.write(self.folder / SNAPSHOT_FILE, content)
         self.snapshot = snapshot
 
     def drop_journal(self) -> None:
@@ -200,15 +201,18 @@ class CopyStore:
             self.set_snapshot(None)
             shutil.rmtree(self.folder)
 
-    def _tree_checksum(self) -> int:
+    def tree_checksum(self, volumes: Collection[bytes] | None = None) -> int:
+        """Return the `reading.tree_checksum` of the copy, or of some of its volumes."""
         descriptor = os.open(self.data, FOLDER_FLAGS)
         try:
-            return reading.tree_checksum(descriptor)
+            return reading.tree_checksum(descriptor, volumes)
         finally:
             os.close(descriptor)
 
-    def _encode_snapshot(self, snapshot: Snapshot) -> bytes:
-        return msgspec.json.encode(asdict(snapshot) | asdict(TreeChecksum(self._tree_checksum())))
+    def _encode_snapshot(self, snapshot: Snapshot, tree_checksum: int | None = None) -> bytes:
+        if tree_checksum is None:
+            tree_checksum = self.tree_checksum()
+        return msgspec.json.encode(asdict(snapshot) | asdict(TreeChecksum(tree_checksum)))
 
     def _apply_journal(self) -> str:
         """Apply the complete journal, or return why that failed and the copy is now incomplete."""

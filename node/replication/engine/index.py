@@ -74,6 +74,13 @@ class CopyIndex:
         row = self._db.execute(query, (folder, name)).fetchone()
         return IndexEntry(*row) if row else None
 
+    def is_filled(self, path: bytes) -> bool:
+        """Return whether there is anything but folders below a folder."""
+        below = "folder = ? OR (folder >= ? AND folder < ?)"
+        query = f"SELECT 1 FROM entries WHERE ({below}) AND shape != ? LIMIT 1"  # noqa: S608 - constant
+        values = (path, path + b"/", path + b"0", encode(Shape("folder")))
+        return self._db.execute(query, values).fetchone() is not None
+
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:
         folder, _, name = path.rpartition(b"/")
         self._db.execute("REPLACE INTO entries VALUES (?, ?, ?, ?, ?)", (folder, name, *entry))

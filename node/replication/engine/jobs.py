@@ -6,11 +6,18 @@ neighbour. The process replies with a `PauseNotice` around each pause, and ends 
 
 from msgspec import Struct
 
-from node.replication.models import Snapshot, SyncMode
+from edge.model.replication import PointReason
+from node.replication.lineage import Position
+from node.replication.models import Snapshot, SyncMode, Unit, VolumeSpec
 
 STORE_FOLDER = ".tutti-replication"
 """Holds the copies. It is among Podman's volumes, so that a rename turns a copy into a volume."""
 DATA_FOLDER, BACKUPS_FOLDER = "data", "backups"
+STAGED_FOLDER = "staged"
+"""Holds exports that are to become volumes. Unlike backups, they outlive the process."""
+MARKERS_FOLDER = "markers"
+POINTS_FOLDER = "points"
+REGROUPS_FOLDER = "regroups"
 MESSAGE_MAX_BYTES = 192 * 1024
 
 
@@ -32,6 +39,9 @@ class SendJob(Struct, frozen=True, kw_only=True, tag=True):
     writers: tuple[Writer, ...] = ()
     verify: bool = False
     """Whether to compare with the copy on disk, and not with the index of the last sync."""
+    marker: str = ""
+    """The sync marker that gets ``position`` before the neighbour may commit, or ""."""
+    position: Position = Position()
 
 
 class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -39,6 +49,49 @@ class ReceiveJob(Struct, frozen=True, kw_only=True, tag=True):
 
     key: bytes
     snapshot: Snapshot
+    copy_age: float | None = None
+    """Seconds since the present copy was last known to be current."""
+    needs_point: bool = False
+    """Whether to fail with `NO_POINT` rather than lose the `guarding_point`."""
+    freezes_points: bool = False
+    """Whether to give the restore points their own base now, so that a promotion is quick."""
+
+
+class CheckJob(Struct, frozen=True, kw_only=True, tag=True):
+    """Read the sync marker ``previous``, and create ``marker`` unless it exists."""
+
+    volumes: dict[str, str]
+    previous: str
+    marker: str
+    is_boot: bool
+    """Whether to report the volumes that have lost all their files."""
+
+
+class RegroupJob(Struct, frozen=True, tag=True):
+    """Move the copy in folder ``source`` to the request's folder, as a copy of ``unit``.
+
+    Repeat it if it was interrupted. It fails rather than overwrite a complete copy.
+    """
+
+    source: str
+    unit: Unit
+    rest: Unit | None
+    """The unit whose copy keeps the other volumes in ``source``; None to move them all."""
+
+
+class PointsJob(Struct, frozen=True, tag=True):
+    """List the store's restore points, after dropping those that expired or lack space."""
+
+
+class ExportJob(Struct, frozen=True, tag=True):
+    """Write volumes of a restore point, or of the copy in folder ``copy``, to the job's folder."""
+
+    deployment: str
+    volumes: tuple[str, ...]
+    point: str = ""
+    copy: str = ""
+    slots: tuple[str, ...] = ()
+    """The replicas whose anonymous volumes are written too."""
 
 
 class BackupJob(Struct, frozen=True, kw_only=True, tag=True):
@@ -68,8 +121,12 @@ class MarkJob(Struct, frozen=True, tag=True):
 class DeleteJob(Struct, frozen=True, tag=True):
     """Delete the copy, and forget what the neighbours' copies contain."""
 
+    with_points: bool = False
+    """Whether to delete the restore points of its volumes too."""
 
-Job = SendJob | ReceiveJob | BackupJob | InspectJob | RenameJob | MarkJob | DeleteJob
+
+MaintenanceJob = InspectJob | RenameJob | MarkJob | DeleteJob | RegroupJob
+Job = SendJob | ReceiveJob | BackupJob | CheckJob | PointsJob | ExportJob | MaintenanceJob
 
 
 class JobRequest(Struct, frozen=True, kw_only=True):
@@ -84,6 +141,22 @@ class PauseNotice(Struct, frozen=True, tag=True):
     """The writers are about to be paused, or have been resumed."""
 
     is_paused: bool
+
+
+class PointInfo(Struct, frozen=True, kw_only=True, array_like=True):
+    """One volume of a restore point, with the fields of `edge.remote.bodies.ListedPoint`."""
+
+    id: str
+    deployment: str
+    volume: str
+    reason: PointReason
+    series: int
+    revision: int = 0
+    taken_at: float = 0.0
+    age: float = 0.0
+    size: int = 0
+    stored: int = 0
+    dropped: str = ""
 
 
 class JobResult(Struct, frozen=True, kw_only=True, tag=True):
@@ -102,3 +175,13 @@ class JobResult(Struct, frozen=True, kw_only=True, tag=True):
     changed_bytes: int = 0
     omitted: dict[str, str] = {}
     """What was not copied, such as "device files" → the path of one example."""
+    sent: Position | None = None
+    """For `CheckJob`: the position in the previous marker; None if that cannot be read."""
+    base: Position | None = None
+    """For `CheckJob`: the position in the new marker; None if that cannot be written."""
+    emptied: tuple[str, ...] = ()
+    """For `CheckJob`: the volumes that had files in the previous marker, and have none."""
+    points: tuple[PointInfo, ...] = ()
+    """For `PointsJob`; the oldest comes first."""
+    volumes: tuple[VolumeSpec, ...] = ()
+    """For `ExportJob`: the volumes that were written."""

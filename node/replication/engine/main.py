@@ -24,7 +24,7 @@ from msgspec import Struct, field
 
 from edge import files
 from edge.errors import EdgeError, TemporaryError, Unreachable, WireError
-from node.replication.engine import copy_store, freezer, jobs, transfer
+from node.replication.engine import copy_store, freezer, jobs, markers, regrouping, transfer
 from node.replication.engine.applier import Applier
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
@@ -46,13 +46,26 @@ class UnitState(Struct):
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
+class StoreState:
+    """What the process remembers about the folder of all copies."""
+
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self._units: dict[str, UnitState] = {}
+
+    def unit(self, name: str) -> UnitState:
+        return self._units.setdefault(name, UnitState(ReceiverState(CopyStore(self.folder / name))))
+
+
 class JobRunner:
     """Runs one job, and sends its replies to the daemon."""
 
     def __init__(
-        self, request: JobRequest, state: UnitState, sockets: list[socket.socket], notes: Path
+        self, request: JobRequest, store: StoreState, sockets: list[socket.socket], notes: Path
     ) -> None:
-        self._job, self._store, self._state = request.job, Path(request.store), state
+        self._job = request.job
+        self._store = store
+        self._state = store.unit(request.name)
         self._sockets, self._notes = sockets, notes
 
     def run(self) -> None:
@@ -71,12 +84,12 @@ class JobRunner:
         job, state = self._job, self._state
         if isinstance(job, jobs.SendJob):
             with suppress(OSError):  # a device with a full disk can still send
-                files.make_folder(self._store)
+                files.make_folder(self._store.folder)
             return Sender(
                 job=job,
                 connection=self._sockets[1],
                 state=state.senders.setdefault(job.peer, SenderState()),
-                folder=self._store,
+                folder=self._store.folder,
                 notes=self._notes,
                 check=self._check,
                 on_pause=self._notify_pause,
@@ -85,13 +98,15 @@ class JobRunner:
             return transfer.receive(job, self._sockets[1], state.copy)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
+        if isinstance(job, jobs.CheckJob):
+            return markers.check_volumes(self._store.folder, job)
+        if isinstance(job, jobs.PointsJob | jobs.ExportJob):
+            return JobResult(problem="no such version" if isinstance(job, jobs.ExportJob) else "")
         state.copy.token = b""
         self._maintain(job, state.copy.store)
         return JobResult()
 
-    def _maintain(
-        self, job: jobs.InspectJob | jobs.RenameJob | jobs.MarkJob | jobs.DeleteJob, copy: CopyStore
-    ) -> None:
+    def _maintain(self, job: jobs.MaintenanceJob, copy: CopyStore) -> None:
         match job:
             case jobs.InspectJob():
                 copy.recover()
@@ -103,13 +118,17 @@ class JobRunner:
                 copy.delete()
                 while self._state.senders:
                     self._state.senders.popitem()[1].clear()
+            case jobs.RegroupJob():
+                origin = self._store.unit(job.source).copy
+                origin.token = b""
+                regrouping.regroup(job, origin.store, copy)
             case _:
                 assert_never(job)
 
     def _back_up(self, job: jobs.BackupJob) -> JobResult:
         copy, controls = self._state.copy.store, freezer.find_controls(job.writers)
         files.make_folder(copy.data)
-        index = CopyIndex(self._store)
+        index = CopyIndex(self._store.folder)
         with ExitStack() as stack:
             stack.callback(index.close)
             applier = stack.enter_context(Applier(copy.data, keeps_set_id=True))
@@ -154,8 +173,7 @@ def _rename(source: Path, target: Path) -> None:
 
 def serve(daemon: socket.socket, notes: Path) -> None:
     """Start the daemon's jobs until it closes the connection."""
-    states: dict[Path, UnitState] = {}
-    stores: set[str] = set()
+    stores: dict[str, StoreState] = {}
     while True:
         message, descriptors, _, _ = socket.recv_fds(daemon, jobs.MESSAGE_MAX_BYTES, 2)
         if not message:
@@ -163,11 +181,10 @@ def serve(daemon: socket.socket, notes: Path) -> None:
         request = msgspec.msgpack.decode(message, type=JobRequest)
         if request.store not in stores:  # backups that an earlier process left
             shutil.rmtree(Path(request.store, jobs.BACKUPS_FOLDER), ignore_errors=True)
-            stores.add(request.store)
-        folder = Path(request.store, request.name)
-        state = states.setdefault(folder, UnitState(ReceiverState(CopyStore(folder))))
+            stores[request.store] = StoreState(Path(request.store))
+        store = stores[request.store]
         sockets = [socket.socket(fileno=each) for each in descriptors]
-        threading.Thread(target=JobRunner(request, state, sockets, notes).run, daemon=True).start()
+        threading.Thread(target=JobRunner(request, store, sockets, notes).run, daemon=True).start()
 
 
 def main() -> None:

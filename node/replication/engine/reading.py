@@ -4,7 +4,7 @@ import errno
 import os
 import stat
 import zlib
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 
 from edge.errors import StoreError
@@ -137,28 +137,31 @@ def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
 
 def fingerprint(descriptor: int) -> int:
     """Return a number that changes if anything below a folder is added, removed or written to."""
-    return sum(hash((path, e.st_ino, e.st_size, e.st_ctime_ns)) for path, e in _walk(descriptor))
+    return sum(hash((path, e.st_ino, e.st_size, e.st_ctime_ns)) for path, e in walk(descriptor))
 
 
-def tree_checksum(descriptor: int) -> int:
+def tree_checksum(descriptor: int, volumes: Collection[bytes] | None = None) -> int:
     """Return a checksum of the paths below a folder, and of the files' sizes and times.
 
     Unlike `fingerprint`, it covers only what a sync makes durable, so it survives a power cut.
     """
     total = 0
-    for path, status in _walk(descriptor):
+    for path, status in walk(descriptor):
+        if volumes is not None and path.partition(b"/")[0] not in volumes:
+            continue
         file = (status.st_size, status.st_mtime_ns) if stat.S_ISREG(status.st_mode) else ()
         total += zlib.crc32(b"%b %a" % (path, file))
     return total
 
 
-def _walk(descriptor: int, path: bytes = b"") -> Iterator[tuple[bytes, os.stat_result]]:
+def walk(descriptor: int, path: bytes = b"") -> Iterator[tuple[bytes, os.stat_result]]:
+    """Yield the path and status of everything below a folder."""
     for name, status in list_folder(descriptor, path):
         child = path + b"/" + name if path else name
         yield child, status
         if stat.S_ISDIR(status.st_mode):
             with open_entry(descriptor, name, status) as opened:
-                yield from _walk(opened[0], child) if opened else ()
+                yield from walk(opened[0], child) if opened else ()
 
 
 def display(path: bytes) -> str:

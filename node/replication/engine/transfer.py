@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from edge.errors import EdgeError, Unreachable, WireError
 from edge.sealed_socket import SealedChannel
-from node.replication.engine import freezer, operations, snapshots
+from node.replication.engine import freezer, markers, operations, snapshots
 from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult, ReceiveJob, SendJob
@@ -76,7 +76,7 @@ class ReceiverState(Struct):
 
 
 class Sender(Struct, kw_only=True):
-    """Sends one sync. ``folder`` is for the index, and the rest is as in `SnapshotTaker`."""
+    """Sends one sync. ``folder`` is the store, and the rest is as in `SnapshotTaker`."""
 
     job: SendJob
     connection: socket.socket
@@ -114,6 +114,9 @@ class Sender(Struct, kw_only=True):
             is_unchanged = mode == "snapshot" and not (taker.has_changes or is_pending)
         if mode == "snapshot" and not is_unchanged:
             taker.finish_paused(controls)
+        if self.job.marker and mode != "precopy" and not is_unchanged:
+            filled = [name for name in self.job.volumes if index.is_filled(name.encode())]
+            markers.write_marker(self.folder, self.job.marker, self.job.position, filled)
         end = End(None if mode == "precopy" else taker.taken_at - ready_at, is_unchanged)
         channel.send(END, msgspec.msgpack.encode(end), FRAME_TIMEOUT)
         self.state.token = _expect(channel, DONE)[1]

@@ -1,0 +1,123 @@
+"""Moves a copy, or some of its volumes, to the folder of another unit.
+
+Neither folder is a complete copy between the renames. So both snapshots are first saved in a plan,
+from which the job continues when it is repeated after a power cut.
+"""
+
+import shutil
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge import files
+from edge.errors import StoreError
+from edge.units import MIB
+from node.device import checksum
+from node.replication.engine.copy_store import CopyStore
+from node.replication.engine.jobs import REGROUPS_FOLDER, RegroupJob
+from node.replication.models import Snapshot, Unit, VolumeSpec
+
+DAMAGED_CHECKSUM = -1
+"""No tree has this checksum, so a damaged copy stays damaged."""
+
+
+class PlannedCopy(Struct, frozen=True):
+    """What a folder contains after the renames."""
+
+    snapshot: Snapshot
+    tree_checksum: int
+
+
+class RegroupPlan(Struct, frozen=True):
+    """The new copy, and what remains of the source."""
+
+    moved: PlannedCopy
+    rest: PlannedCopy | None
+
+
+def regroup(job: RegroupJob, source: CopyStore, target: CopyStore) -> None:
+    """Perform or finish a job; raise `StoreError` rather than overwrite a complete copy."""
+    source.recover()
+    target.recover()
+    if source.folder == target.folder:
+        if target.snapshot is not None:
+            _complete(target, _plan_copy(target, job.unit, target.snapshot.volumes))
+        return
+    path = source.folder.parent / REGROUPS_FOLDER / source.folder.name / target.folder.name
+    if plan := _make_plan(job, source, target):
+        target.delete()
+        checksum.write(path, msgspec.json.encode(plan))
+        source.set_snapshot(None)
+    plan = plan or _read_plan(path)
+    if source.snapshot is None and target.snapshot is None:
+        _move_volumes(job, plan, source, target)
+    if plan and target.snapshot is None:
+        _complete(target, plan.moved)
+    if job.rest is None:
+        source.delete()
+    elif plan and plan.rest and source.snapshot is None:
+        _complete(source, plan.rest)
+    elif source.snapshot and source.snapshot.unit != job.rest and target.snapshot is None:
+        _complete(source, _plan_copy(source, job.rest, source.snapshot.volumes))
+    files.remove(path)
+    with suppress(OSError):
+        path.parent.rmdir()
+
+
+def is_moved(job: RegroupJob, volume: VolumeSpec) -> bool:
+    """Return whether a job takes a volume out of its source."""
+    return job.rest is None or volume.name in job.unit.all_volumes or volume.slot in job.unit.slots
+
+
+def _make_plan(job: RegroupJob, source: CopyStore, target: CopyStore) -> RegroupPlan | None:
+    if source.snapshot is None:
+        return None
+    moved = tuple(each for each in source.snapshot.volumes if is_moved(job, each))
+    rest = tuple(each for each in source.snapshot.volumes if each not in moved)
+    if job.rest and not moved:
+        return None
+    if target.snapshot is not None:
+        raise StoreError(f"cannot move a copy to {job.unit.id}: it has a copy already")
+    return RegroupPlan(
+        _plan_copy(source, job.unit, moved),
+        _plan_copy(source, job.rest, rest) if job.rest else None,
+    )
+
+
+def _plan_copy(source: CopyStore, unit: Unit, volumes: tuple[VolumeSpec, ...]) -> PlannedCopy:
+    assert source.snapshot is not None  # noqa: S101 - for the type checker
+    snapshot = replace(source.snapshot, unit=unit, volumes=volumes)
+    if snapshot.is_damaged:
+        return PlannedCopy(snapshot, DAMAGED_CHECKSUM)
+    return PlannedCopy(snapshot, source.tree_checksum({each.name.encode() for each in volumes}))
+
+
+def _read_plan(path: Path) -> RegroupPlan | None:
+    with suppress(StoreError, msgspec.MsgspecError):  # without it, both copies are incomplete
+        if content := checksum.read_and_verify(path, at_most=MIB):
+            return msgspec.json.decode(content, type=RegroupPlan)
+    return None
+
+
+def _move_volumes(
+    job: RegroupJob, plan: RegroupPlan | None, source: CopyStore, target: CopyStore
+) -> None:
+    if not source.data.is_dir():
+        return
+    present = (VolumeSpec(name=each.name) for each in source.data.iterdir())
+    volumes = plan.moved.snapshot.volumes if plan else [e for e in present if is_moved(job, e)]
+    files.make_folder(target.data)
+    for volume in volumes:
+        if (source.data / volume.name).exists():
+            shutil.rmtree(target.data / volume.name, ignore_errors=True)
+            (source.data / volume.name).rename(target.data / volume.name)
+    files.sync_folder(target.data)
+    files.sync_folder(source.data)
+
+
+def _complete(copy: CopyStore, planned: PlannedCopy) -> None:
+    copy.set_snapshot(planned.snapshot, planned.tree_checksum)
+    copy.recover()
