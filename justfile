@@ -115,7 +115,7 @@ sim-strict SEEDS="300" *ARGS:
 sim-jobs SEEDS="300" *ARGS:
     python -m tests.sim.campaign jobs --seeds {{ SEEDS }} {{ ARGS }}
 
-# Simulate a replicated database through splits, power cuts and drains: `./dev sim-data 1000`
+# Simulate a replicated database through outages, edits and disk faults: `./dev sim-data 1000`
 sim-data SEEDS="300" *ARGS:
     python -m tests.sim.campaign data --seeds {{ SEEDS }} {{ ARGS }}
 

@@ -33,7 +33,7 @@ class AcknowledgedWrite(NamedTuple):
     at: float
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True, repr=False)
 class DataOracle:
     """The writes of all containers, and the violations of the data invariants."""
 

@@ -53,24 +53,31 @@ class DeviceSpec:
     cpus: int = 4
     hardware: tuple[str, ...] = ()
     """The device files and CDI names that the device has."""
+    is_replacement: bool = False
+    """Whether the device has taken the name of a revoked one."""
+
+    @property
+    def key_name(self) -> str:
+        """Return the name from which the device's keys are derived."""
+        return f"{self.name} replacement" if self.is_replacement else self.name
 
     @property
     def signing_key(self) -> SigningKey:
-        return signing_key(self.name)
+        return signing_key(self.key_name)
 
     @property
     def secret_decryption_key(self) -> OpeningKey:
         """Return the private key that decrypts the secrets sent to this device."""
-        return decryption_key(self.name)
+        return decryption_key(self.key_name)
 
     @property
     def id(self) -> str:
-        return _device(self.name)
+        return _device(self.key_name)
 
     @property
     def keys(self) -> DeviceKeys:
         """Return the device's public keys."""
-        return _keys(self.name)
+        return _keys(self.key_name)
 
     @property
     def facts(self) -> model.Facts:
@@ -149,14 +156,15 @@ def signed_trust_document() -> bytes:
 
 
 @functools.cache
-def signed_join_token(site: str) -> bytes:
+def signed_join_token(site: str, replaces: str = "") -> bytes:
     """Return a signed join token (voucher), with which devices enrol at a site."""
     document = documents.Voucher(
         fleet=FLEET_NAME,
-        id=f"v-{site}",
+        id=f"v-{site}{replaces}",
+        replaces=replaces,
         key=signing_key(f"join {site}").public,
         site=site,
-        uses=1000,
+        uses=1 if replaces else 1000,
         opens_at=SIM_START_TIME - SECONDS_PER_YEAR,
         closes_at=SIM_START_TIME + SECONDS_PER_YEAR,
         issued_at=SIM_START_TIME,
@@ -165,27 +173,40 @@ def signed_join_token(site: str) -> bytes:
 
 
 @functools.cache
-def signed_enrolment_record(name: str, site: str) -> tuple[Member, bytes]:
+def signed_enrolment_record(name: str, site: str, key_name: str = "") -> tuple[Member, bytes]:
     """Return a device's enrolment record, both as an object and as signed bytes."""
-    device, keys = _device(name), _keys(name)
+    key_name = key_name or name
+    replaces = "" if key_name == name else name
     member = Member(
-        fleet=FLEET_NAME, device=device, name=name, version=1, voucher=f"v-{site}", keys=keys
+        fleet=FLEET_NAME,
+        device=_device(key_name),
+        name=name,
+        version=1,
+        voucher=f"v-{site}{replaces}",
+        keys=_keys(key_name),
     )
-    return member, documents.sign(member, signing_key(f"join {site}"), signing_key(name))
+    return member, documents.sign(member, signing_key(f"join {site}"), signing_key(key_name))
+
+
+def signed_enrolment(spec: DeviceSpec) -> tuple[bytes, bytes]:
+    """Return a device's join token and its enrolment record."""
+    replaces = spec.name if spec.is_replacement else ""
+    record = signed_enrolment_record(spec.name, spec.site, spec.key_name)[1]
+    return signed_join_token(spec.site, replaces), record
 
 
 def signed_device_approval(spec: DeviceSpec) -> bytes:
     """Return the operator's signed approval of a device."""
-    return _signed_node(spec.name, spec.site, tuple(sorted(spec.labels.items())))
+    return _signed_node(spec.name, spec.site, spec.key_name, tuple(sorted(spec.labels.items())))
 
 
 @functools.cache
-def _signed_node(name: str, site: str, labels: tuple[tuple[str, str], ...]) -> bytes:
-    member = signed_enrolment_record(name, site)[0]
+def _signed_node(name: str, site: str, key_name: str, labels: tuple[tuple[str, str], ...]) -> bytes:
+    member = signed_enrolment_record(name, site, key_name)[0]
     document = documents.Node(
         fleet=FLEET_NAME,
         name=name,
-        device=_device(name),
+        device=member.device,
         version=1,
         member=envelope.digest(documents.type_of(member), documents.encode(member)),
         site=site,

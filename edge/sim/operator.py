@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
-from edge.documents import Deployment
+from edge.documents import Deployment, Revocation
 from edge.model import Workload
 from edge.placement import data_moves
 from edge.sim import fleet
@@ -79,6 +79,19 @@ class SimOperator:
         version = self._voters.get(site, 0) + 1
         self._voters[site] = version
         self._post(fleet.signed_quorum_member_list(site, names, version))
+
+    def replace_device(self, old: fleet.DeviceSpec, new: fleet.DeviceSpec) -> None:
+        """Revoke a device, and enrol another under its name, as `token create --replaces` does."""
+        before = self.hub.state.ledger.revocation
+        revocation = Revocation(
+            fleet=fleet.FLEET_NAME,
+            version=before.version + 1 if before else 1,
+            issued_at=self.hub.now,
+            devices=(*(before.devices if before else ()), old.id),
+        )
+        self._post(fleet.sign_as_operator(revocation))
+        for data in (*fleet.signed_enrolment(new), fleet.signed_device_approval(new)):
+            self._post(data)
 
     def set_drained(self, name: str, *, is_drained: bool) -> None:
         """Drain a device with its data, or uncordon it."""

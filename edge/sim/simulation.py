@@ -4,7 +4,7 @@ The same `Scenario` gives the same trace, whatever this process did before.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from edge.model import Workload
 from edge.names import numbered_slot, site_slot
@@ -87,6 +87,19 @@ class Simulation:
         """Advance the simulation to ``until``, by default the scenario's end."""
         self.kernel.run(self.scenario.duration if until is None else until)
         return self
+
+    def replace_device(self, name: str) -> None:
+        """Scrap a device, and boot one with its name, new keys and an empty disk."""
+        old = self.nodes[name]
+        old.cut_power()
+        with self.oracle.allow_loss(name):
+            self.oracle.disks.pop(name, None)
+        self.monitor.on_disk_restored(old)
+        spec = replace(old.spec, is_replacement=True)
+        self.operator.replace_device(old.spec, spec)
+        self.environment.names[spec.id] = name
+        self.nodes[name] = SimDevice(spec=spec, environment=self.environment, on_start=old.on_start)
+        self.nodes[name].boot()
 
     @property
     def movable_replica_ids(self) -> tuple[str, ...]:

@@ -42,7 +42,7 @@ TIMELINE_EVENT_KINDS = frozenset(
 """The kinds of device events that appear in the timeline."""
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True, repr=False)
 class SimEnvironment:
     """The parts of a simulation that all devices share."""
 
@@ -62,7 +62,7 @@ class SimEnvironment:
     """The device at each network address."""
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True, repr=False)
 class SimDevice:
     """A simulated device, which may be on, off or asleep."""
 
@@ -304,10 +304,8 @@ class SimDevice:
 
     def _enrol(self) -> None:
         """Write the documents of an enrolled device to the disk."""
-        site = self.spec.site
         ledger = Ledger(fleet=fleet.FLEET_NAME, anchor=fleet.root_fingerprint(), me=self.spec.id)
-        member = fleet.signed_enrolment_record(self.name, site)[1]
-        for data in (fleet.signed_trust_document(), fleet.signed_join_token(site), member):
+        for data in (fleet.signed_trust_document(), *fleet.signed_enrolment(self.spec)):
             verdict = judge(data, ledger, fleet.SIM_START_TIME)
             assert isinstance(verdict, Accepted), verdict  # noqa: S101 - made here
             ledger.record(verdict)

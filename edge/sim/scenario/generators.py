@@ -16,7 +16,8 @@ from edge.units import HOUR
 
 MIXED_SCENARIO_SECONDS = 200.0
 STRICT_SCENARIO_SECONDS = 360.0
-JOBS_SCENARIO_SECONDS = DATA_SCENARIO_SECONDS = 300.0
+JOBS_SCENARIO_SECONDS = 300.0
+DATA_SCENARIO_SECONDS = 240.0
 HEALTHY_SCENARIO_SECONDS = HOUR
 BAD_NETWORK = LinkQuality(loss=0.2, delay=0.05, jitter=0.2)
 """The worst network that must not cause a false failover: 20 % loss, 50 to 250 ms."""
@@ -155,7 +156,7 @@ def data_scenario(seed: int, *, has_history_faults: bool = True) -> Scenario:
     A replicated one also suffers manifest edits, restored disks and damaged volumes.
     """
     rng = _rng(seed, "data")
-    count = rng.choice([2, 2, 2, 2, 3, 3, 3, 3, 4, 5])
+    count = rng.choice([*[2] * 8, *[3] * 6, 4, 5])
     quality = rng.choice([*[GOOD_LAN] * 3, LinkQuality(loss=0.05)])
     manifest = _database_manifest(quality, rng)
     config = RandomFaultConfig(
