@@ -11,8 +11,8 @@ from itertools import permutations
 
 from edge.names import Slot, deployment_of, workload_of
 from edge.placement import data_moves
-from edge.sim.data_oracle import DataOracle, SiteVolume
 from edge.sim.device.node import SimDevice
+from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.device.volumes import SimVolume
 from edge.sim.hub import SimHub

@@ -13,8 +13,8 @@ from edge.names import numbered_slot, workload_of
 from edge.placement import locality, volumes
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.sim.data_monitor import DataMonitor
-from edge.sim.data_oracle import SiteVolume
 from edge.sim.device.node import SimDevice
+from edge.sim.device.oracle import SiteVolume
 from edge.sim.device.replication import STEP_SECONDS
 from edge.sim.hub import SimHub
 from edge.sim.operator import SimOperator

@@ -12,8 +12,8 @@ from edge.placement import slot_kinds
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
 from edge.sim.data_monitor import DataMonitor
-from edge.sim.data_oracle import DataOracle
 from edge.sim.device.node import SimDevice, SimEnvironment
+from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import ContainerRun
 from edge.sim.event_loop import SimEventLoop, SimTrace, TraceEntry
 from edge.sim.fault_injector import SimFaultInjector

@@ -3,7 +3,7 @@
 from edge.model import Health, Volume
 from edge.model.replication import Replicate
 from edge.placement import data_moves
-from edge.sim.data_oracle import SiteVolume
+from edge.sim.device.oracle import SiteVolume
 from edge.sim.scenario import faults, generators
 from edge.sim.scenario.faults import SimFault
 from edge.sim.scenario.manifests import SimManifest

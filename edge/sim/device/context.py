@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from edge.sim.broker import SimBroker
-from edge.sim.data_oracle import DataOracle
 from edge.sim.device.disk import SimDisk
 from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.oracle import DataOracle
 from edge.sim.device.runtime import SimRuntime
 from edge.sim.device.volumes import SimStorage
 from edge.sim.event_loop import SimEventLoop

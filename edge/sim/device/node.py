@@ -12,11 +12,11 @@ from edge.names import deployment_of
 from edge.placement import data_moves
 from edge.sim import fleet
 from edge.sim.broker import SimBroker
-from edge.sim.data_oracle import DataOracle, SiteVolume
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.disk import DiskContent, SimDisk
 from edge.sim.device.failover import SimTmpfs
+from edge.sim.device.oracle import DataOracle, SiteVolume
 from edge.sim.device.replication import SimDriver
 from edge.sim.device.runtime import ContainerRun, SavedContainers, SimRuntime
 from edge.sim.device.volumes import SimFiles, SimStorage, SimVolume

@@ -10,8 +10,9 @@
   dependencies.
 * Some time after the last fault, every replica runs exactly once, and co-located workloads share a
   device. A replica may stay down if its data is corrupt, or `ps` prints a `promote` command for it.
-* Tutti never removes the last instance of a write (`edge.sim.data_oracle`). A replica never starts
-  empty or from outdated data, and the writes that it lacks are reported (`edge.sim.data_monitor`).
+* Tutti never removes the last instance of a write (`edge.sim.device.oracle`).
+* A replica never starts empty or from outdated data, and the writes that it lacks are reported
+  (`edge.sim.data_monitor`).
 * No data structure grows without bound.
 """
 
