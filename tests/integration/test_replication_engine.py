@@ -14,10 +14,13 @@ from edge.units import MIB
 from node.replication import process
 from node.replication.engine import jobs, snapshots
 from node.replication.engine.jobs import JobRequest
+from node.replication.engine.points.catalogue import DISK_FULL
 from node.replication.process import ReplicationProcess
+from node.replication.restore_points import NO_POINT
 from tests.support.disks_and_cgroups import Cgroup, freezer_roots, tmpfs
 from tests.support.labs import wait
-from tests.support.replication import VOLUME, pair_in, tree
+from tests.support.replication import EXPORT_NAME, VOLUME, pair_in, tree
+from tests.support.restore_points import History
 
 COUNT_IN_TWO_FILES = """
 import itertools, os, sys, time
@@ -158,6 +161,59 @@ def test_a_full_receiver_says_so_and_keeps_its_old_copy(tmp_path):
         filler.unlink()
         pair.sync()
         assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+@pytest.mark.long
+def test_a_restore_point_gives_way_to_verified_data_only(tmp_path):
+    with (
+        tmpfs(tmp_path / "small", "size=284m") as small,
+        pair_in(tmp_path, disks=(tmp_path / "n1", small)) as pair,
+    ):
+        history = History(pair)
+        history.write(8 * MIB)
+        history.sync()
+        point = history.sync("boot")
+        history.write(8 * MIB)
+        pair.receive_options = {"needs_point": True}
+        assert NO_POINT in pair.start_sync().problems[0]
+        assert history.verified() == [point]
+        pair.receiver.run(jobs.DeleteJob(), EXPORT_NAME)
+        pair.receive_options = {}
+        history.sync()
+        assert list(history.dropped()) == [point]
+        assert tree(pair.receiver.copy) == tree(pair.volume)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("job", [jobs.PointsJob(), jobs.MarkJob(None), jobs.DeleteJob()], ids=repr)
+def test_restore_points_are_dropped_and_reported_without_a_free_block(tmp_path, job):
+    with (
+        tmpfs(tmp_path / "small", "size=280m") as small,
+        pair_in(tmp_path, disks=(tmp_path / "n1", small)) as pair,
+    ):
+        history = History(pair)
+        for reason in ("", "boot", "boot"):
+            history.write(MIB // 4)
+            history.sync(reason)
+        fill(small)
+        pair.receiver.run(job)
+        pair.receiver.restart()
+        assert history.dropped() == dict.fromkeys(history.states, DISK_FULL)
+        assert not history.stored_files()
+
+
+@pytest.mark.long
+def test_a_full_sender_still_updates_its_marker(tmp_path):
+    with (
+        tmpfs(tmp_path / "small", "size=16m") as small,
+        pair_in(tmp_path, disks=(small, tmp_path / "n2")) as pair,
+    ):
+        pair.marker = "marker"
+        check = jobs.CheckJob(volumes={}, previous="marker", marker="marker", is_boot=False)
+        pair.sender.run(check)
+        fill(small)
+        for _ in range(2):
+            assert pair.sync("final").number == pair.sender.run(check).sent.sync
 
 
 @pytest.mark.long

@@ -18,11 +18,12 @@ from random import Random
 import pytest
 
 from node.replication import process
+from node.replication.engine import jobs
 from node.replication.engine.copy_store import JOURNAL_FILE, PARTIAL_JOURNAL_FILE
 from tests.support import seeds
 from tests.support.disks_and_cgroups import FORGETFUL, Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase
-from tests.support.replication import Engine, Pair, Sync, pair_in
+from tests.support.replication import Engine, Pair, Sync, pair_in, tree
 
 CUTS = int(os.environ.get("TUTTI_CUTS") or 200)
 ACCOUNTS, COMMITS_PER_SECOND, DISK_MIB = 20_000, 200, 512
@@ -81,6 +82,22 @@ class Site:
     acknowledged_rows: int = 0
     durations: dict[str, float] = field(default_factory=dict)
     """How long each phase lasted when it was last seen, so that cuts are spread over it."""
+
+    points: dict[str, object] = field(default_factory=dict)
+    """The state of the copy at each restore point, the most valuable first."""
+
+    def take_point(self) -> None:
+        """Take a point in the series of the first, which replaces the one before it."""
+        state = tree(self.pair.receiver.copy)
+        self.pair.note_boot(is_retry=bool(self.points))
+        self.sync()
+        self.points[self.pair.receiver.points()[-1].id] = state
+
+    def check_points(self) -> None:
+        kept = [each.id for each in self.pair.receiver.points() if not each.dropped]
+        assert kept[:1] == list(self.points)[:1]
+        for point in kept:
+            assert tree(self.pair.receiver.export(point)) == self.points[point]
 
     def start_database(self) -> None:
         self.database.start()
@@ -193,12 +210,36 @@ def test_the_copy_is_sound_and_as_new_as_it_says_after_each_power_cut(kind):
         site.check_copy()
         for number, cut in enumerate(cuts, 1):
             print(f"seed {seeds.seed()}, {kind}, cut {number}: {cut}")
+            if number % len(MIX) == 1:
+                site.check_points()
+                site.take_point()
             if site.rng.random() < 0.5:  # otherwise the cut may hit the listing of the copy
                 site.sync()
             site.cut(cut)
             site.check_copy()
+        site.check_points()
         dropping = sum(each.drops_writes for each in cuts)
         print(f"{len(cuts)} cuts, {dropping} of which dropped writes; {site.pair.syncs} syncs")
+
+
+def test_restore_points_survive_power_cuts_while_their_copy_leaves():
+    with site_with("sqlite") as site:
+        engine = site.pair.receiver
+        disk = site.disks["receiver"]
+        for number in range(max(4, CUTS // 10)):
+            site.take_point()
+            job = engine.submit(jobs.DeleteJob() if number % 2 else jobs.MarkJob(None))
+            if number % 3:
+                time.sleep(site.rng.uniform(0, site.durations["any"]))
+            else:
+                assert not job.result().problem
+            engine.close()
+            disk.save_state()
+            disk.restore_state()
+            engine.start()
+            engine.inspect()
+            site.check_points()
+            site.sync()
 
 
 def test_the_check_fails_if_the_journal_is_not_synced():

@@ -16,10 +16,11 @@ import msgspec
 from node.replication import process
 from node.replication.engine import jobs, main
 from node.replication.engine.jobs import Job, JobRequest, JobResult, PauseNotice, Writer
-from node.replication.lineage import Lineage
-from node.replication.models import Snapshot, SyncMode, Unit, VolumeSpec
+from node.replication.lineage import Lineage, Position
+from node.replication.models import Marks, Snapshot, SyncMode, Unit, VolumeSpec
 
 KEY, VOLUME, COPY_NAME = bytes(range(32)), "data", "unit"
+EXPORT_NAME = f"{jobs.STAGED_FOLDER}/{COPY_NAME}"
 ENDED = "the process ended"
 JOB_TIMEOUT = 600.0
 REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | JobResult)
@@ -124,14 +125,22 @@ class Engine:
             socket.send_fds(self._socket, [request], descriptors)
         return RunningJob(ours, connection)
 
-    def run(self, job: Job) -> JobResult:
+    def run(self, job: Job, name: str = COPY_NAME) -> JobResult:
         """Run a job that must succeed."""
-        result = self.submit(job).result()
+        result = self.submit(job, name=name).result()
         assert not result.problem, result.problem
         return result
 
     def inspect(self) -> Snapshot | None:
         return self.run(jobs.InspectJob()).snapshot
+
+    def points(self) -> tuple[jobs.PointInfo, ...]:
+        return self.run(jobs.PointsJob(), jobs.POINTS_FOLDER).points
+
+    def export(self, point: str, volume: str = VOLUME) -> Path:
+        """Return a folder with one volume of a restore point; the next export replaces it."""
+        self.run(jobs.ExportJob("till", (volume,), point), EXPORT_NAME)
+        return self.store / EXPORT_NAME / jobs.DATA_FOLDER / volume
 
     def _serve(self, daemon: socket.socket) -> None:
         with daemon:
@@ -170,6 +179,20 @@ class Pair:
     more_volumes: dict[str, str] = field(default_factory=dict)
     syncs: int = 0
     verify: bool = False
+    marks: Marks = field(default_factory=Marks)
+    marker: str = ""
+    receive_options: dict[str, object] = field(default_factory=dict)
+
+    def note_boot(self, *, is_retry: bool = False) -> None:
+        """Make the next sync take a restore point; a retry continues the series."""
+        boot = self.marks.boot + 1
+        series = self.marks.boot_series if is_retry else boot
+        self.marks = msgspec.structs.replace(self.marks, boot=boot, boot_series=series)
+
+    def note_update(self, *, is_retry: bool = False) -> None:
+        revision = self.marks.revision + 1
+        series = self.marks.update_series if is_retry else revision
+        self.marks = msgspec.structs.replace(self.marks, revision=revision, update_series=series)
 
     def start_sync(
         self, mode: SyncMode = "snapshot", ends: tuple[socket.socket, socket.socket] | None = None
@@ -177,9 +200,17 @@ class Pair:
         self.syncs += 1
         volumes, ends = {VOLUME: str(self.volume), **self.more_volumes}, ends or tcp_pair()
         send = jobs.SendJob(
-            peer="n2", key=KEY, volumes=volumes, mode=mode, writers=self.writers, verify=self.verify
+            peer="n2",
+            key=KEY,
+            volumes=volumes,
+            mode=mode,
+            writers=self.writers,
+            verify=self.verify,
+            marker=self.marker,
+            position=Position(1, self.syncs),
         )
-        receive = jobs.ReceiveJob(key=KEY, snapshot=snapshot(self.syncs, tuple(volumes)))
+        offered = msgspec.structs.replace(snapshot(self.syncs, tuple(volumes)), marks=self.marks)
+        receive = jobs.ReceiveJob(key=KEY, snapshot=offered, **self.receive_options)
         return Sync(
             self.syncs, self.sender.submit(send, ends[0]), self.receiver.submit(receive, ends[1])
         )

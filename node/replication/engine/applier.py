@@ -1,6 +1,7 @@
 """Applies operations to a copy's folder. No path is ever resolved through a symbolic link."""
 
 import ctypes
+import fcntl
 import os
 import shutil
 import stat
@@ -24,6 +25,8 @@ from node.replication.engine.operations import (
 
 FOLDER_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 FILE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+FICLONE = 0x40049409
+"""Makes a file share the blocks of another, on Btrfs and XFS."""
 MAX_SINGLE_SYNCS = 64
 """With more changed entries than this, syncing the whole file system is faster."""
 
@@ -72,6 +75,16 @@ class Applier:
                     _remove_unless(parent, name, "")
                 case _:
                     assert_never(operation)
+
+    def reflink(self, path: bytes, source: int) -> bool:
+        """Give a file the contents of an open one without copying; return whether that worked."""
+        folder, _, name = path.rpartition(b"/")
+        with _open_file(self._open_parent(folder), name) as descriptor:
+            try:
+                fcntl.ioctl(descriptor, FICLONE, source)
+            except OSError:
+                return False
+        return True
 
     def sync(self) -> None:
         """Make the applied operations durable."""

@@ -9,6 +9,7 @@ import errno
 import hashlib
 import os
 import shutil
+import sqlite3
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -23,7 +24,7 @@ from edge.units import MIB
 from node.device import checksum
 from node.replication.engine import operations, reading
 from node.replication.engine.applier import FOLDER_FLAGS, Applier
-from node.replication.engine.jobs import DATA_FOLDER
+from node.replication.engine.jobs import DATA_FOLDER, REGROUPS_FOLDER
 from node.replication.engine.operations import (
     BATCH_MAX_BYTES,
     BLOCK_BYTES,
@@ -40,6 +41,10 @@ SNAPSHOT_PADDING = 256
 RESERVED_BYTES = 256 * MIB
 """The disk space that a copy always leaves free for the device's own workloads."""
 RESERVED_INODES = 1000
+
+
+class NoSpaceError(StoreError):
+    """Writing more would use the disk's reserve."""
 
 
 class Growth(NamedTuple):
@@ -65,7 +70,23 @@ class JournalWriter:
 
     def __init__(self, path: Path) -> None:
         self._file, self._checksum = path.open("wb"), hashlib.sha256()
+        self._path = path
         self.growth = Growth()
+        self.offsets: dict[bytes, list[int]] = {}
+        """Volume → where the batches that change it begin."""
+
+    def append_batch(self, encoded: bytes, batch: list[Operation]) -> None:
+        for volume in {each.path.partition(b"/")[0] for each in batch}:
+            self.offsets.setdefault(volume, []).append(self._file.tell())
+        self.append(encoded)
+
+    def read_changes(self, volume: bytes) -> Iterator[Operation]:
+        self._file.flush()
+        with self._path.open("rb") as file:
+            for offset in self.offsets.get(volume, ()):
+                file.seek(offset)
+                batch = operations.decode_batch(_read_record(file), operations.OPERATIONS_DECODER)
+                yield from (each for each in batch if each.path.partition(b"/")[0] == volume)
 
     def append(self, record: bytes) -> None:
         framed = len(record).to_bytes(LENGTH_BYTES) + record
@@ -90,6 +111,7 @@ class CopyStore:
 
     def __init__(self, folder: Path) -> None:
         self.folder, self.data = folder, folder / DATA_FOLDER
+        self.regroup_plans = folder.parent / REGROUPS_FOLDER / folder.name
         self.snapshot: Snapshot | None = None
         """What the copy contains; None while it is incomplete."""
         self._journal: JournalWriter | None = None
@@ -99,6 +121,14 @@ class CopyStore:
         """Return whether changes were received that no snapshot includes yet."""
         return self.snapshot is None or self._journal is not None
 
+    @property
+    def pending_growth(self) -> Growth:
+        return self._journal.growth if self._journal else Growth()
+
+    @property
+    def pending_volumes(self) -> Collection[bytes]:
+        return self._journal.offsets.keys() if self._journal else ()
+
     def recover(self) -> None:
         """Finish or drop an interrupted sync, and read the snapshot."""
         self.drop_journal()
@@ -106,16 +136,28 @@ class CopyStore:
         files.remove_temporary_files(self.folder)
         if (self.folder / JOURNAL_FILE).exists():
             self._apply_journal()
-        with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
-            content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
-            if content and self.data.is_dir():
-                snapshot = msgspec.json.decode(content, type=Snapshot)
-                is_whole = all((self.data / each.name).is_dir() for each in snapshot.volumes)
-                expected = msgspec.json.decode(content, type=TreeChecksum).tree_checksum
-                is_damaged = expected not in {None, self.tree_checksum()}
-                self.snapshot = replace(snapshot, is_damaged=is_damaged) if is_whole else None
-        if self.snapshot is None:
+        if stored := self._read_snapshot_file():
+            snapshot, expected = stored
+            is_damaged = expected not in {None, self.tree_checksum()}
+            self.snapshot = replace(snapshot, is_damaged=is_damaged)
+        else:
             self.set_snapshot(None)
+
+    def read_snapshot(self) -> Snapshot | None:
+        """Return the stored snapshot, without changing anything or looking for damage."""
+        stored = self._read_snapshot_file()
+        return stored[0] if stored else None
+
+    def is_interrupted(self) -> bool:
+        """Return whether a sync or a regrouping must be finished before the copy can be read."""
+        if (self.folder / JOURNAL_FILE).exists():
+            return True
+        return any(self.regroup_plans.glob("[!.]*")) and self.read_snapshot() is None
+
+    def pending_changes(self, volume: bytes) -> Iterator[Operation]:
+        """Yield what the next commit changes in one volume of a complete copy."""
+        if self._journal is not None:
+            yield from self._journal.read_changes(volume)
 
     def mark(self, snapshot: Snapshot | None) -> None:
         """Record what the folder contains before or after volumes are moved into or out of it."""
@@ -148,14 +190,14 @@ class CopyStore:
 
     def receive(self, encoded: bytes, batch: list[Operation]) -> None:
         """Store a batch of changes, given both as received and decoded."""
-        growth = (self._journal.growth if self._journal else Growth()).plus(batch)
+        growth = self.pending_growth.plus(batch)
         require_space(self.folder, growth)
         if self.snapshot is None:
             with Applier(self.data) as applier:
                 applier.apply(batch)
             return
         self._journal = self._journal or JournalWriter(self.folder / PARTIAL_JOURNAL_FILE)
-        self._journal.append(encoded)
+        self._journal.append_batch(encoded, batch)
         self._journal.growth = growth
 
     def flush(self) -> None:
@@ -209,6 +251,15 @@ class CopyStore:
         finally:
             os.close(descriptor)
 
+    def _read_snapshot_file(self) -> tuple[Snapshot, int | None] | None:
+        with suppress(StoreError, msgspec.MsgspecError):  # a damaged file: the copy is incomplete
+            content = checksum.read_and_verify(self.folder / SNAPSHOT_FILE, at_most=MIB)
+            if content and self.data.is_dir():
+                snapshot = msgspec.json.decode(content, type=Snapshot)
+                if all((self.data / each.name).is_dir() for each in snapshot.volumes):
+                    return snapshot, msgspec.json.decode(content, type=TreeChecksum).tree_checksum
+        return None
+
     def _encode_snapshot(self, snapshot: Snapshot, tree_checksum: int | None = None) -> bytes:
         if tree_checksum is None:
             tree_checksum = self.tree_checksum()
@@ -222,7 +273,7 @@ class CopyStore:
             try:
                 snapshot = _replay(file, self.data)
             except OSError as error:
-                if error.errno in {errno.ENOSPC, errno.EDQUOT}:
+                if is_out_of_space(error):
                     raise  # it is applied when there is space again
                 problem = error.strerror or str(error)
             except (WireError, msgspec.MsgspecError):
@@ -251,13 +302,29 @@ class CopyStore:
 
 
 def require_space(folder: Path, growth: Growth) -> None:
-    """Raise `StoreError` unless a copy can grow and still leave the reserves free."""
+    """Raise `NoSpaceError` unless a copy can grow and still leave the reserves free."""
     disk = os.statvfs(folder)
     if disk.f_files and disk.f_favail < growth.inodes + RESERVED_INODES:  # Btrfs has no limit
-        raise StoreError(f"not enough disk space: only {disk.f_favail} inodes are free")
+        raise NoSpaceError(f"not enough disk space: only {disk.f_favail} inodes are free")
     if (free := disk.f_bavail * disk.f_frsize) < growth.size + RESERVED_BYTES:
         reserved = f"a copy leaves {RESERVED_BYTES // MIB} MiB free"
-        raise StoreError(f"not enough disk space: {free // MIB} MiB are free, and {reserved}")
+        raise NoSpaceError(f"not enough disk space: {free // MIB} MiB are free, and {reserved}")
+
+
+def has_space(folder: Path, growth: Growth) -> bool:
+    try:
+        require_space(folder, growth)
+    except NoSpaceError:
+        return False
+    return True
+
+
+def is_out_of_space(error: Exception) -> bool:
+    if isinstance(error, sqlite3.OperationalError):
+        return error.sqlite_errorcode == sqlite3.SQLITE_FULL
+    if isinstance(error, OSError):
+        return error.errno in {errno.ENOSPC, errno.EDQUOT}
+    return isinstance(error, NoSpaceError)
 
 
 def _replay(file: BinaryIO, folder: Path) -> Snapshot:
@@ -280,7 +347,11 @@ def _records(file: BinaryIO) -> Iterator[bytes]:
     end = file.seek(0, os.SEEK_END) - CHECKSUM_BYTES
     file.seek(0)
     while file.tell() < end:
-        length = int.from_bytes(file.read(LENGTH_BYTES))
-        if length > BATCH_MAX_BYTES:
-            raise WireError("a record of the journal is too long")
-        yield file.read(length)
+        yield _read_record(file)
+
+
+def _read_record(file: BinaryIO) -> bytes:
+    length = int.from_bytes(file.read(LENGTH_BYTES))
+    if length > BATCH_MAX_BYTES:
+        raise WireError("a record of the journal is too long")
+    return file.read(length)

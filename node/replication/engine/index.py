@@ -27,11 +27,13 @@ from node.replication.engine.operations import (
 
 MIN_FREE_BYTES = 128 * MIB
 """With less free disk space the index stays in memory, so that a full device can be drained."""
-SCHEMA = """
+PRAGMAS = """
 PRAGMA journal_mode = OFF;
 PRAGMA synchronous = OFF;
 PRAGMA cache_size = -512;
 PRAGMA locking_mode = EXCLUSIVE;
+"""
+SCHEMA = """
 CREATE TABLE entries (
     folder BLOB, name BLOB, shape BLOB, attributes BLOB, stamp TEXT, PRIMARY KEY (folder, name)
 ) WITHOUT ROWID;
@@ -52,14 +54,7 @@ class CopyIndex:
     """The entries and block digests of one copy. Methods raise `sqlite3.Error`."""
 
     def __init__(self, folder: Path) -> None:
-        """Create an empty index, in a file of ``folder`` that is deleted at once."""
-        has_room = folder.is_dir() and shutil.disk_usage(folder).free >= MIN_FREE_BYTES
-        path = folder / f"index-{os.urandom(8).hex()}"
-        self._db = sqlite3.connect(path if has_room else ":memory:", check_same_thread=False)
-        try:
-            self._db.executescript(SCHEMA)
-        finally:
-            path.unlink(missing_ok=True)
+        self._db = open_scratch_database(folder, SCHEMA)
 
     def close(self) -> None:
         self._db.close()
@@ -74,12 +69,12 @@ class CopyIndex:
         row = self._db.execute(query, (folder, name)).fetchone()
         return IndexEntry(*row) if row else None
 
-    def is_filled(self, path: bytes) -> bool:
-        """Return whether there is anything but folders below a folder."""
-        below = "folder = ? OR (folder >= ? AND folder < ?)"
-        query = f"SELECT 1 FROM entries WHERE ({below}) AND shape != ? LIMIT 1"  # noqa: S608 - constant
-        values = (path, path + b"/", path + b"0", encode(Shape("folder")))
-        return self._db.execute(query, values).fetchone() is not None
+    def file_names(self, path: bytes) -> Iterator[bytes]:
+        """Yield the names of the regular files anywhere below a folder."""
+        query = "SELECT name, shape FROM entries WHERE folder = ? OR (folder >= ? AND folder < ?)"
+        for name, shape in self._db.execute(query, (path, path + b"/", path + b"0")):
+            if msgspec.msgpack.decode(shape, type=Shape).kind == "file":
+                yield name
 
     def set_entry(self, path: bytes, entry: IndexEntry) -> None:
         folder, _, name = path.rpartition(b"/")
@@ -129,6 +124,18 @@ class CopyIndex:
                 folder, _, name = item.path.rpartition(b"/")
                 update = "UPDATE entries SET attributes = ? WHERE folder = ? AND name = ?"
                 self._db.execute(update, (encode(item.attributes), folder, name))
+
+
+def open_scratch_database(folder: Path, schema: str) -> sqlite3.Connection:
+    """Create an empty database, in a file of ``folder`` that is deleted at once."""
+    has_room = folder.is_dir() and shutil.disk_usage(folder).free >= MIN_FREE_BYTES
+    path = folder / f"index-{os.urandom(8).hex()}"
+    database = sqlite3.connect(path if has_room else ":memory:", check_same_thread=False)
+    try:
+        database.executescript(PRAGMAS + schema)
+    finally:
+        path.unlink(missing_ok=True)
+    return database
 
 
 def encode(value: Shape | Attributes) -> bytes:

@@ -30,6 +30,8 @@ from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobRequest, JobResult, PauseNotice
 from node.replication.engine.operations import Operation
+from node.replication.engine.points import exporting, freezing
+from node.replication.engine.points.store import PointStore
 from node.replication.engine.snapshots import SnapshotTaker
 from node.replication.engine.transfer import ReceiverState, Sender, SenderState
 
@@ -51,6 +53,7 @@ class StoreState:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self.points = PointStore(folder)
         self._units: dict[str, UnitState] = {}
 
     def unit(self, name: str) -> UnitState:
@@ -72,7 +75,8 @@ class JobRunner:
         with ExitStack() as stack:
             for each in self._sockets:
                 stack.enter_context(each)
-            stack.enter_context(self._state.lock)
+            if not isinstance(self._job, jobs.PointsJob):
+                stack.enter_context(self._state.lock)
             try:
                 result = self._perform()
             except (OSError, EdgeError, sqlite3.Error, OverflowError) as error:
@@ -95,33 +99,49 @@ class JobRunner:
                 on_pause=self._notify_pause,
             ).run()
         if isinstance(job, jobs.ReceiveJob):
-            return transfer.receive(job, self._sockets[1], state.copy)
+            return transfer.receive(job, self._sockets[1], state.copy, self._store.points)
         if isinstance(job, jobs.BackupJob):
             return self._back_up(job)
-        if isinstance(job, jobs.CheckJob):
-            return markers.check_volumes(self._store.folder, job)
-        if isinstance(job, jobs.PointsJob | jobs.ExportJob):
-            return JobResult(problem="no such version" if isinstance(job, jobs.ExportJob) else "")
+        if isinstance(job, jobs.CheckJob | jobs.PointsJob | jobs.ExportJob):
+            return self._query(job)
         state.copy.token = b""
         self._maintain(job, state.copy.store)
         return JobResult()
 
+    def _query(self, job: jobs.CheckJob | jobs.PointsJob | jobs.ExportJob) -> JobResult:
+        match job:
+            case jobs.CheckJob():
+                return markers.check_volumes(self._store.folder, job)
+            case jobs.PointsJob():
+                return JobResult(points=self._store.points.list_points())
+            case jobs.ExportJob():
+                folder = self._store.points.folder(job.deployment)
+                return exporting.export(job, folder, self._state.copy.store, self._check)
+            case _:
+                assert_never(job)
+
     def _maintain(self, job: jobs.MaintenanceJob, copy: CopyStore) -> None:
+        points = self._store.points
         match job:
             case jobs.InspectJob():
                 copy.recover()
+                points.drop_if_damaged(copy)
             case jobs.RenameJob(source, target):
                 _rename(Path(source), Path(target))
             case jobs.MarkJob(snapshot):
-                copy.mark(snapshot)
+                with freezing.releasing(points, copy, job):
+                    copy.mark(snapshot)
             case jobs.DeleteJob():
-                copy.delete()
+                with freezing.releasing(points, copy, job):
+                    copy.delete()
                 while self._state.senders:
                     self._state.senders.popitem()[1].clear()
             case jobs.RegroupJob():
                 origin = self._store.unit(job.source).copy
                 origin.token = b""
-                regrouping.regroup(job, origin.store, copy)
+                folder = points.folder(job.unit.deployment)
+                with folder.locked():
+                    regrouping.regroup(job, origin.store, copy, folder)
             case _:
                 assert_never(job)
 

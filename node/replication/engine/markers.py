@@ -15,26 +15,64 @@ from msgspec import Struct
 
 from edge import files
 from node.replication.engine import reading
-from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, JobResult
+from node.replication.engine.index import CopyIndex
+from node.replication.engine.jobs import MARKERS_FOLDER, CheckJob, JobResult, SendJob
 from node.replication.engine.operations import BLOCK_BYTES
 from node.replication.engine.slot_file import SlotFile
 from node.replication.lineage import Position
 
+TRANSIENT_SUFFIXES = (b".pid", b".lock")
+"""Programs remove such files when they stop."""
+
 
 class Marker(Struct, frozen=True):
-    """The contents of a marker file."""
+    """The contents of a marker file. The names of volumes are hashed, to fit in one block."""
 
-    position: Position
-    filled: frozenset[bytes]
-    """The volumes that had more than folders. Their names are hashed, to fit in one block."""
+    position: Position = Position()
+    filled: frozenset[bytes] = frozenset()
+    """The volumes that had files."""
+    emptied: frozenset[bytes] = frozenset()
+    """The volumes that have lost their files across a boot. The next boot reports them again."""
+    spools: frozenset[bytes] = frozenset()
+    """The volumes that their workload has emptied before, which are never reported."""
 
 
-def write_marker(store: Path, name: str, position: Position, filled: Iterable[str]) -> bool:
+def record_sync(store: Path, job: SendJob, index: CopyIndex) -> None:
+    """Write a job's marker; ``index`` describes the snapshot that it sends."""
+    old = _read_marker(store, job.marker) or Marker()
+    filled = _hash_names(e for e in job.volumes if _has_data(index.file_names(e.encode())))
+    spools = (old.spools | (old.filled - filled)) & _hash_names(job.volumes)
+    _write_marker(store, job.marker, Marker(job.position, filled, spools=spools))
+
+
+def check_volumes(store: Path, job: CheckJob) -> JobResult:
+    """Compare the volumes with the previous marker, and prepare the next one."""
+    previous = _read_marker(store, job.previous)
+    old = previous or Marker()
+    current = _read_marker(store, job.marker) or Marker()
+    volumes = _hash_names(job.volumes)
+    filled = _hash_names(name for name, folder in job.volumes.items() if _is_filled(folder))
+    spools = (old.spools | current.spools) & volumes
+    emptied: frozenset[bytes] = frozenset()
+    if job.is_boot:
+        emptied = ((old.filled | old.emptied) & volumes) - filled - spools
+    else:
+        existing = _hash_names(name for name, each in job.volumes.items() if Path(each).is_dir())
+        spools |= (old.filled & existing) - filled
+    marker = Marker(current.position, filled, emptied, spools)
+    is_written = bool(job.marker) and _write_marker(store, job.marker, marker)
+    return JobResult(
+        sent=previous.position if previous else None,
+        base=marker.position if is_written else None,
+        emptied=tuple(name for name in sorted(job.volumes) if _hash_names([name]) <= emptied),
+    )
+
+
+def _write_marker(store: Path, name: str, marker: Marker) -> bool:
     """Write a marker durably. If that fails, remove it and return False.
 
     A device with a full disk must still send, but an outdated marker would be false evidence.
     """
-    marker = Marker(position, frozenset(map(_hash_name, filled)))
     file = _marker_file(store, name)
     try:
         if marker != _read_marker(store, name):
@@ -44,22 +82,6 @@ def write_marker(store: Path, name: str, position: Position, filled: Iterable[st
             files.remove(file.path)
         return False
     return True
-
-
-def check_volumes(store: Path, job: CheckJob) -> JobResult:
-    """Compare the volumes with the previous marker, and prepare the next one."""
-    previous = _read_marker(store, job.previous)
-    filled = {name for name, folder in job.volumes.items() if _is_filled(folder)}
-    expected = previous.filled if previous and job.is_boot else frozenset()
-    emptied = sorted(e for e in job.volumes.keys() - filled if _hash_name(e) in expected)
-    current = _read_marker(store, job.marker)
-    base = current.position if current else Position()
-    is_written = bool(job.marker) and write_marker(store, job.marker, base, [*filled, *emptied])
-    return JobResult(
-        sent=previous.position if previous else None,
-        base=base if is_written else None,
-        emptied=tuple(emptied),
-    )
 
 
 def _marker_file(store: Path, name: str) -> SlotFile:
@@ -74,8 +96,12 @@ def _read_marker(store: Path, name: str) -> Marker | None:
         return None
 
 
-def _hash_name(volume: str) -> bytes:
-    return hashlib.sha256(volume.encode()).digest()[:8]
+def _hash_names(volumes: Iterable[str]) -> frozenset[bytes]:
+    return frozenset(hashlib.sha256(each.encode()).digest()[:8] for each in volumes)
+
+
+def _has_data(file_names: Iterable[bytes]) -> bool:
+    return any(not each.endswith(TRANSIENT_SUFFIXES) for each in file_names)
 
 
 def _is_filled(folder: str) -> bool:
@@ -84,7 +110,6 @@ def _is_filled(folder: str) -> bool:
     except (FileNotFoundError, NotADirectoryError):
         return False
     try:
-        kinds = (reading.KINDS.get(stat.S_IFMT(e.st_mode)) for _, e in reading.walk(descriptor))
-        return any(kind not in {None, "folder"} for kind in kinds)
+        return _has_data(path for path, e in reading.walk(descriptor) if stat.S_ISREG(e.st_mode))
     finally:
         os.close(descriptor)

@@ -80,6 +80,12 @@ class Digests(_Operation, frozen=True, tag=4):
     digests: Annotated[bytes, Meta(max_length=CHUNK_BYTES // BLOCK_BYTES * DIGEST_BYTES)]
 
 
+class Cut(_Operation, frozen=True, tag=5):
+    """Only a restore point has these: it needs no more of its base's entry than ``size`` bytes."""
+
+    size: Offset
+
+
 Operation = Put | Write | SetAttributes | Delete
 ListingItem = Put | SetAttributes | Digests
 OPERATIONS_DECODER = msgspec.msgpack.Decoder(list[Operation])
@@ -107,7 +113,7 @@ def changed_ranges(old: bytes, new: bytes) -> list[tuple[int, int]]:
     return ranges
 
 
-def encoded_size(item: Operation | ListingItem) -> int:
+def encoded_size(item: Operation | ListingItem | Cut) -> int:
     """Return an upper bound for the size of an encoded item."""
     match item:
         case Write(data=content) | Digests(digests=content) | Put(shape=Shape(target=content)):
@@ -115,7 +121,7 @@ def encoded_size(item: Operation | ListingItem) -> int:
     return 64 + len(item.path)
 
 
-def encode_batch(items: Sequence[Operation | ListingItem]) -> bytes:
+def encode_batch(items: Sequence[Operation | ListingItem | Cut]) -> bytes:
     """Encode and compress some items."""
     return zlib.compress(msgspec.msgpack.encode(items), 1)
 

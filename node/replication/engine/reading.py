@@ -64,9 +64,11 @@ def open_entry(
         os.close(descriptor)
 
 
-def list_folder(descriptor: int, path: bytes) -> Iterator[tuple[bytes, os.stat_result]]:
+def list_folder(
+    descriptor: int, path: bytes, only: Collection[bytes] | None = None
+) -> Iterator[tuple[bytes, os.stat_result]]:
     """Yield the name and status of each entry; raise `StoreError` if it is nested too deeply."""
-    names = os.listdir(descriptor)
+    names = os.listdir(descriptor) if only is None else only
     if names and path.count(b"/") + 2 > MAX_DEPTH:
         raise StoreError(f"{display(path)} is nested more than {MAX_DEPTH} folders deep")
     for name in map(os.fsencode, names):
@@ -88,9 +90,8 @@ def attributes_of(status: os.stat_result) -> Attributes:
     )
 
 
-def data_chunks(descriptor: int, size: int) -> Iterator[int]:
+def data_chunks(descriptor: int, size: int, offset: int = 0) -> Iterator[int]:
     """Yield the numbers of a file's chunks that are not entirely holes."""
-    offset = 0
     while offset < size:
         try:
             offset = os.lseek(descriptor, offset, os.SEEK_DATA)
@@ -109,13 +110,15 @@ def read_chunk(descriptor: int, chunk: int, size: int) -> bytes:
     return os.pread(descriptor, length, chunk * CHUNK_BYTES).ljust(length, b"\0")
 
 
-def list_copy(descriptor: int, path: bytes = b"") -> Iterator[ListingItem]:
-    """Yield everything below a folder, with the digests of the files' blocks.
+def list_copy(
+    descriptor: int, path: bytes = b"", names: Collection[bytes] | None = None
+) -> Iterator[ListingItem]:
+    """Yield everything below a folder or some ``names`` in it, with the files' block digests.
 
     A copy that used to be a volume may have sockets, device files and hard links. A hard link has
     to be replaced, because a write to it would change another file too.
     """
-    for name, listed in list_folder(descriptor, path):
+    for name, listed in list_folder(descriptor, path, names):
         child = path + b"/" + name if path else name
         kind = KINDS.get(stat.S_IFMT(listed.st_mode))
         if kind is None or (kind != "folder" and listed.st_nlink > 1):
@@ -146,17 +149,17 @@ def tree_checksum(descriptor: int, volumes: Collection[bytes] | None = None) -> 
     Unlike `fingerprint`, it covers only what a sync makes durable, so it survives a power cut.
     """
     total = 0
-    for path, status in walk(descriptor):
-        if volumes is not None and path.partition(b"/")[0] not in volumes:
-            continue
+    for path, status in walk(descriptor, names=volumes):
         file = (status.st_size, status.st_mtime_ns) if stat.S_ISREG(status.st_mode) else ()
         total += zlib.crc32(b"%b %a" % (path, file))
     return total
 
 
-def walk(descriptor: int, path: bytes = b"") -> Iterator[tuple[bytes, os.stat_result]]:
-    """Yield the path and status of everything below a folder."""
-    for name, status in list_folder(descriptor, path):
+def walk(
+    descriptor: int, path: bytes = b"", names: Collection[bytes] | None = None
+) -> Iterator[tuple[bytes, os.stat_result]]:
+    """Yield the path and status of everything below a folder, or some ``names`` in it."""
+    for name, status in list_folder(descriptor, path, names):
         child = path + b"/" + name if path else name
         yield child, status
         if stat.S_ISDIR(status.st_mode):

@@ -17,7 +17,8 @@ from edge.errors import StoreError
 from edge.units import MIB
 from node.device import checksum
 from node.replication.engine.copy_store import CopyStore
-from node.replication.engine.jobs import REGROUPS_FOLDER, RegroupJob
+from node.replication.engine.jobs import RegroupJob
+from node.replication.engine.points.folder import PointFolder
 from node.replication.models import Snapshot, Unit, VolumeSpec
 
 DAMAGED_CHECKSUM = -1
@@ -38,7 +39,7 @@ class RegroupPlan(Struct, frozen=True):
     rest: PlannedCopy | None
 
 
-def regroup(job: RegroupJob, source: CopyStore, target: CopyStore) -> None:
+def regroup(job: RegroupJob, source: CopyStore, target: CopyStore, points: PointFolder) -> None:
     """Perform or finish a job; raise `StoreError` rather than overwrite a complete copy."""
     source.recover()
     target.recover()
@@ -46,7 +47,7 @@ def regroup(job: RegroupJob, source: CopyStore, target: CopyStore) -> None:
         if target.snapshot is not None:
             _complete(target, _plan_copy(target, job.unit, target.snapshot.volumes))
         return
-    path = source.folder.parent / REGROUPS_FOLDER / source.folder.name / target.folder.name
+    path = source.regroup_plans / target.folder.name
     if plan := _make_plan(job, source, target):
         target.delete()
         checksum.write(path, msgspec.json.encode(plan))
@@ -56,6 +57,7 @@ def regroup(job: RegroupJob, source: CopyStore, target: CopyStore) -> None:
         _move_volumes(job, plan, source, target)
     if plan and target.snapshot is None:
         _complete(target, plan.moved)
+    _move_points(job, points, target.folder.name, has_moved_copy=plan is not None)
     if job.rest is None:
         source.delete()
     elif plan and plan.rest and source.snapshot is None:
@@ -67,7 +69,21 @@ def regroup(job: RegroupJob, source: CopyStore, target: CopyStore) -> None:
         path.parent.rmdir()
 
 
-def is_moved(job: RegroupJob, volume: VolumeSpec) -> bool:
+def _move_points(
+    job: RegroupJob, points: PointFolder, target: str, *, has_moved_copy: bool
+) -> None:
+    draft = points.draft()
+    for chain in draft.chains:
+        if (
+            chain.copy == job.source
+            and _is_moved(job, chain.volume)
+            and (chain.base or has_moved_copy)
+        ):
+            draft = draft.replace_chain(chain, replace(chain, copy=target))
+    points.save(draft)
+
+
+def _is_moved(job: RegroupJob, volume: VolumeSpec) -> bool:
     """Return whether a job takes a volume out of its source."""
     return job.rest is None or volume.name in job.unit.all_volumes or volume.slot in job.unit.slots
 
@@ -75,7 +91,7 @@ def is_moved(job: RegroupJob, volume: VolumeSpec) -> bool:
 def _make_plan(job: RegroupJob, source: CopyStore, target: CopyStore) -> RegroupPlan | None:
     if source.snapshot is None:
         return None
-    moved = tuple(each for each in source.snapshot.volumes if is_moved(job, each))
+    moved = tuple(each for each in source.snapshot.volumes if _is_moved(job, each))
     rest = tuple(each for each in source.snapshot.volumes if each not in moved)
     if job.rest and not moved:
         return None
@@ -108,7 +124,7 @@ def _move_volumes(
     if not source.data.is_dir():
         return
     present = (VolumeSpec(name=each.name) for each in source.data.iterdir())
-    volumes = plan.moved.snapshot.volumes if plan else [e for e in present if is_moved(job, e)]
+    volumes = plan.moved.snapshot.volumes if plan else [e for e in present if _is_moved(job, e)]
     files.make_folder(target.data)
     for volume in volumes:
         if (source.data / volume.name).exists():

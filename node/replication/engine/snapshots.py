@@ -16,7 +16,7 @@ from edge.units import MIB
 from node.replication.engine import freezer, operations, scanner
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult
-from node.replication.engine.operations import ListingItem, Operation, Write
+from node.replication.engine.operations import Cut, ListingItem, Operation, Write
 from node.replication.engine.scanner import ScanPass, Settler
 
 PAUSE_MAX_BYTES = 32 * MIB
@@ -28,7 +28,7 @@ MAX_SETTLE_WAITS = 3
 """A sync waits for files to settle for at most this many times `scanner.SETTLE_NS`."""
 BATCH_BYTES = MIB
 TOO_FAST = "the volume changes faster than it can be copied"
-ItemT = TypeVar("ItemT", bound=Operation | ListingItem)
+ItemT = TypeVar("ItemT", bound=Operation | ListingItem | Cut)
 
 
 def seconds_since_boot() -> float:

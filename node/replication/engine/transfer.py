@@ -25,6 +25,9 @@ from node.replication.engine.copy_store import CopyStore
 from node.replication.engine.index import CopyIndex
 from node.replication.engine.jobs import JobResult, ReceiveJob, SendJob
 from node.replication.engine.operations import BATCH_MAX_BYTES, Operation
+from node.replication.engine.points.folder import STORAGE_ERRORS
+from node.replication.engine.points.store import PointStore
+from node.replication.engine.points.taking import PointTaker
 from node.replication.engine.snapshots import SnapshotTaker, seconds_since_boot
 
 OPEN, RESET, LISTING, READY, CHANGES, END, DONE, ERROR = (bytes([each]) for each in b"oslrcedx")
@@ -115,8 +118,7 @@ class Sender(Struct, kw_only=True):
         if mode == "snapshot" and not is_unchanged:
             taker.finish_paused(controls)
         if self.job.marker and mode != "precopy" and not is_unchanged:
-            filled = [name for name in self.job.volumes if index.is_filled(name.encode())]
-            markers.write_marker(self.folder, self.job.marker, self.job.position, filled)
+            markers.record_sync(self.folder, self.job, index)
         end = End(None if mode == "precopy" else taker.taken_at - ready_at, is_unchanged)
         channel.send(END, msgspec.msgpack.encode(end), FRAME_TIMEOUT)
         self.state.token = _expect(channel, DONE)[1]
@@ -144,13 +146,15 @@ class Sender(Struct, kw_only=True):
         return self.state.index, bool(body)
 
 
-def receive(job: ReceiveJob, connection: socket.socket, state: ReceiverState) -> JobResult:
-    """Receive one sync; raise `OSError` or `EdgeError` if it fails, and inform the sender."""
+def receive(
+    job: ReceiveJob, connection: socket.socket, state: ReceiverState, points: PointStore
+) -> JobResult:
+    """Receive one sync; raise `STORAGE_ERRORS` if it fails, and inform the sender."""
     channel = None
     try:
         channel = SealedChannel(connection, job.key, HANDSHAKE_TIMEOUT, is_server=True)
-        return _receive(job, channel, state)
-    except (OSError, EdgeError) as error:
+        return _receive(job, channel, state, PointTaker(job, state.store, points))
+    except STORAGE_ERRORS as error:
         state.token = b""
         with suppress(OSError, EdgeError):  # the job's result says what the copy still contains
             state.store.recover()
@@ -167,7 +171,9 @@ def describe_error(error: Exception) -> str:
     return (text or type(error).__name__).encode(errors="replace").decode()[:400]
 
 
-def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> JobResult:
+def _receive(
+    job: ReceiveJob, channel: SealedChannel, state: ReceiverState, taker: PointTaker
+) -> JobResult:
     store, known, state.token = state.store, state.token, b""
     is_known = _expect(channel, OPEN)[1] == known and bool(known)
     if not (is_trusted := is_known and store.fingerprint() == state.fingerprint):
@@ -185,7 +191,7 @@ def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> J
         batch = operations.decode_batch(frame[1], operations.OPERATIONS_DECODER)
         for operation in batch:
             operations.check_operation(operation, volumes)
-        store.receive(frame[1], batch)
+        taker.receive(frame[1], batch)
     try:
         end = msgspec.msgpack.decode(frame[1], type=End)
     except (msgspec.MsgspecError, UnicodeError, RecursionError) as error:
@@ -196,7 +202,9 @@ def _receive(job: ReceiveJob, channel: SealedChannel, state: ReceiverState) -> J
     else:
         taken_at = min(now, ready_at + end.taken_after * (1 - MAX_CLOCK_DRIFT))
         if not end.is_unchanged or store.has_pending_changes:
-            store.commit(replace(job.snapshot, taken_at=wall - (now - taken_at)))
+            taker.commit(replace(job.snapshot, taken_at=wall - (now - taken_at)))
+    if job.freezes_points:
+        taker.freeze()
     token = os.urandom(16)
     with suppress(OSError):  # the copy is up to date even if the sender does not learn that
         channel.send(DONE, token, FRAME_TIMEOUT)

@@ -7,6 +7,7 @@ import pytest
 from node.replication.engine import scanner
 from node.replication.engine.applier import Applier
 from tests.support.replication import Pair, pair_in
+from tests.support.restore_points import History, new_history
 
 
 @pytest.fixture(autouse=True)
@@ -41,3 +42,9 @@ def disk_pair() -> Iterator[Pair]:
 def short_settling(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let the scanner trust file times after a few clock ticks instead of a second."""
     monkeypatch.setattr(scanner, "SETTLE_NS", 25_000_000)
+
+
+@pytest.fixture
+def history() -> Iterator[History]:
+    with new_history() as history:
+        yield history

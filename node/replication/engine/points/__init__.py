@@ -1,0 +1,1 @@
+"""Restore points: earlier states of volumes, stored as reverse deltas against a copy."""

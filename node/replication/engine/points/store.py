@@ -1,0 +1,163 @@
+"""The restore points of all deployments on a device: listing, expiry and making room."""
+
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from edge.units import HOUR
+from node.replication.engine import copy_store
+from node.replication.engine.copy_store import CopyStore, Growth
+from node.replication.engine.jobs import MESSAGE_MAX_BYTES, POINTS_FOLDER, PointInfo
+from node.replication.engine.points import catalogue, trees
+from node.replication.engine.points.catalogue import Catalogue, Chain
+from node.replication.engine.points.folder import STORAGE_ERRORS, PointFolder
+
+CLOCK_INTERVAL = HOUR
+"""Seconds between two writes of an idle catalogue, and between two checks of the frozen bases."""
+LISTING_MAX_BYTES = MESSAGE_MAX_BYTES - 4096
+
+
+class PointStore:
+    """Methods raise `STORAGE_ERRORS`. Listing and making room never wait for another job."""
+
+    def __init__(self, store: Path) -> None:
+        self._store = store
+        self._folders: dict[str, PointFolder] = {}
+        self._checked_at: dict[PointFolder, float] = {}
+        self._lock = threading.Lock()
+
+    def folder(self, deployment: str) -> PointFolder:
+        with self._lock:
+            if deployment not in self._folders:
+                self._folders[deployment] = PointFolder(self._store, deployment)
+            return self._folders[deployment]
+
+    def folder_of(self, copy: CopyStore) -> PointFolder | None:
+        """Return the folder for a copy's points; None if it is incomplete and has none."""
+        if copy.folder.parent != self._store:  # a backup or an export
+            return None
+        if snapshot := copy.read_snapshot():
+            return self.folder(snapshot.unit.deployment)
+        for folder in self._all_folders():
+            if any(each.copy == copy.folder.name for each in folder.saved.chains):
+                return folder
+        return None
+
+    def drop_if_damaged(self, copy: CopyStore) -> None:
+        """Drop a copy's points if `CopyStore.recover` has found it damaged."""
+        if copy.snapshot and copy.snapshot.is_damaged and (folder := self.folder_of(copy)):
+            with folder.locked(), suppress(*STORAGE_ERRORS):
+                folder.save(folder.draft().drop_outdated(copy.folder.name, copy.snapshot))
+
+    def list_points(self) -> tuple[PointInfo, ...]:
+        """Drop the points that have expired, are unusable or lack space, and list the others."""
+        for folder in self._all_folders():
+            with folder.locked(can_wait=False) as is_locked:
+                if is_locked:
+                    self._maintain(folder)
+        while self._stored_bytes() and not copy_store.has_space(self._store, Growth()):
+            if not self.drop_least_valuable():
+                break
+        return _fit_in_message([each.draft() for each in self._all_folders()])
+
+    def make_room(self, growth: Growth) -> None:
+        """Drop points until a copy can grow, unless even all of them would not be enough."""
+        while not copy_store.has_space(self._store, growth):
+            stored = self._stored_bytes()
+            remaining = Growth(growth.size - stored, -copy_store.RESERVED_INODES)
+            if not (stored and copy_store.has_space(self._store, remaining)):
+                return
+            if not self.drop_least_valuable():
+                return
+
+    def drop_least_valuable(self, own: PointFolder | None = None) -> bool:
+        """Drop one point for lack of space, and return whether there was one.
+
+        Points that take no space are spared, except in ``own``, where they are about to grow.
+        """
+        candidates = [
+            (rank, folder is own, stored, point, folder)
+            for folder in self._all_folders()
+            if (stored := _stored_bytes(folder)) or folder is own
+            for point, rank in folder.saved.ranks().items()
+        ]
+        for *_, point, folder in sorted(candidates, key=lambda each: each[:-1], reverse=True):
+            with folder.locked(can_wait=False) as is_locked:
+                if is_locked:
+                    volumes = {each.volume.name for each in folder.saved.chains}
+                    folder.save(folder.draft().drop_points({point}, volumes, catalogue.DISK_FULL))
+                    folder.save(folder.merge_dropped(folder.draft()))
+                    trees.sync_file_system(self._store)  # Btrfs frees the space only then
+                    return True
+        return False
+
+    def _all_folders(self) -> list[PointFolder]:
+        names = set(self._folders)
+        with suppress(FileNotFoundError):
+            names |= {e.name for e in (self._store / POINTS_FOLDER).iterdir() if e.is_dir()}
+        return [self.folder(name) for name in sorted(names)]
+
+    def _stored_bytes(self) -> int:
+        return sum(map(_stored_bytes, self._all_folders()))
+
+    def _maintain(self, folder: PointFolder) -> None:
+        draft = drop_unusable(folder, folder.draft().drop_expired())
+        if abs(draft.clock - self._checked_at.get(folder, -CLOCK_INTERVAL)) >= CLOCK_INTERVAL:
+            self._checked_at[folder] = draft.clock
+            draft = folder.merge_dropped(drop_changed_bases(folder, draft))
+        folder.save(draft)
+        if (draft.chains or draft.dropped) and draft.clock >= folder.saved.clock + CLOCK_INTERVAL:
+            with suppress(*STORAGE_ERRORS):
+                folder.write_catalogue(draft)
+
+
+def drop_unusable(folder: PointFolder, draft: Catalogue) -> Catalogue:
+    """Drop the points whose base or deltas are gone, as far as that shows without reading them."""
+    for name in sorted({each.copy for each in draft.chains if not each.base}):
+        copy = CopyStore(folder.store / name)
+        if not copy.is_interrupted():
+            draft = draft.drop_outdated(name, copy.read_snapshot())
+    missing = [each for each in draft.chains if each.base and not folder.base_of(each).is_dir()]
+    draft = draft.drop_layers(catalogue.kept_layers(missing), catalogue.BASE_CHANGED)
+    for delta in [e.delta for chain in draft.chains for e in chain.layers if e.delta.length]:
+        path = folder.path / delta.name
+        if not path.is_file() or path.stat().st_size < delta.length:
+            draft = draft.drop_delta(delta.name)
+    return draft
+
+
+def drop_changed_bases(folder: PointFolder, draft: Catalogue) -> Catalogue:
+    """Drop the points in whose frozen base files were added, removed or written to."""
+    changed = [each for each in draft.chains if _is_base_changed(folder, each)]
+    return draft.drop_layers(catalogue.kept_layers(changed), catalogue.BASE_CHANGED)
+
+
+def _is_base_changed(folder: PointFolder, chain: Chain) -> bool:
+    if not chain.base or chain.base_checksum is None or chain.next_base:
+        return False
+    return chain.base_checksum != trees.volume_checksum(folder.base_of(chain), chain.volume.name)
+
+
+def _stored_bytes(folder: PointFolder) -> int:
+    return sum(each.stored for each in folder.saved.listing())
+
+
+def _fit_in_message(catalogues: list[Catalogue]) -> tuple[PointInfo, ...]:
+    """List the oldest point first. If there are too many, omit the least valuable ones."""
+    rows: list[tuple[float, float, PointInfo]] = []
+    for listed in catalogues:
+        ranks = listed.ranks()
+        layers = [*(e.layer for e in listed.dropped), *catalogue.kept_layers(listed.chains)]
+        created = {each.point.id: each.created_at - listed.clock for each in layers}
+        for info in listed.listing():
+            rank = float("inf") if info.dropped else ranks[info.id]
+            rows.append((created[info.id], rank, info))
+    size = 0
+    omitted = set()
+    for _, _, info in sorted(rows, key=lambda row: row[1]):
+        if (size := size + len(msgspec.msgpack.encode(info))) > LISTING_MAX_BYTES:
+            omitted.add((info.deployment, info.id))
+    infos = (row[2] for row in sorted(rows, key=lambda row: row[0]))
+    return tuple(each for each in infos if (each.deployment, each.id) not in omitted)
