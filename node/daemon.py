@@ -515,6 +515,8 @@ class _Daemon:
 
     def _reset_init_jobs(self, removed: VolumeStatus) -> None:
         """Let the one-time jobs that populate a volume run again after that volume is removed."""
+        if self.replication.is_replacing(removed.deployment, removed.volume):
+            return  # a migration must not run again on data that an operator has just restored
         deployment = self.agent.ledger.deployments.get(removed.deployment)
         workloads = deployment.workloads if deployment else ()
         for job in volumes.volume_init_jobs(workloads, removed.volume):

@@ -17,6 +17,8 @@ class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
     group: str
     """The same for all volumes of a unit that were set aside together."""
     reason: str
+    empty: tuple[str, ...] = ()
+    """The unit's volumes that were not set aside, because they had no files."""
     seed: str = ""
     """With the fields below: as in `node.replication.models.VolumeSpec`."""
     slot: str = ""

@@ -251,7 +251,9 @@ class Agent:
         """Apply what failover, a reboot and the state of their data require of the replicas."""
         site, deployments = self.site_decision, self.ledger.deployments
         new = (
-            e for e in replicas if e.slot not in site.data.checked and e.deployment in deployments
+            e
+            for e in replicas
+            if site.data.checked.get(e.slot, 0) < e.version and e.deployment in deployments
         )
         unchecked = (
             str(e.slot)

@@ -22,8 +22,8 @@ from node.rollout.update_permits import RevisionChange, needs_update_permit
 class DataDecision(Struct, frozen=True, kw_only=True):
     """What the state of their data allows replicas to do (`node.replication`)."""
 
-    checked: frozenset[str] = frozenset()
-    """The replicas that were considered. In a deployment with ``replicate``, no other may start."""
+    checked: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision that was considered. With ``replicate``, no other may start."""
     waits: Mapping[str, str] = field(default_factory=dict)
     """Replica ID → why it must not start."""
     stops: Mapping[str, str] = field(default_factory=dict)

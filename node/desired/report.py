@@ -6,7 +6,7 @@ from edge import __version__, secret_files, secret_rotation
 from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import Neighbour, ReplicaStatus
-from edge.model.replication import REPLICATION_FEATURE
+from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
 from edge.upgrades import releases
 from node.desired import inventory
 from node.desired.agent import Agent
@@ -27,7 +27,12 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
 ) -> Report:
     """Build a device's status report; ``counter`` is (boot number, sequence number)."""
     device = agent.device
-    features = (secret_files.SECRET_FILES_FEATURE, secret_rotation.FEATURE, REPLICATION_FEATURE)
+    features = (
+        secret_files.SECRET_FILES_FEATURE,
+        secret_rotation.FEATURE,
+        REPLICATION_FEATURE,
+        VERSIONS_FEATURE,
+    )
     packs = (zstd_support.PACKS_FEATURE,) if zstd_support.can_read_packs() else ()
     upgrades = (releases.FEATURE,) if upgrade else ()
     schema = min(schemas.newest_schema(), agent.intake.schema_limit or schemas.newest_schema())

@@ -21,7 +21,7 @@ from node.lease.protocol import LeaseVote
 STATE_FILE = "failover.json"
 LEASE_VOTES_FILE = "promises.json"
 DOWNTIME_FILE, DOWNTIME_TIMERS_FILE = "downtime.json", "downtime-timers.json"
-REPLICATION_FILE = "replication.json"
+REPLICATION_FILE, HISTORY_FILE = "replication.json", "replication-history.json"
 LEASE_VOTES_MAX_BYTES = MIB  # bytes
 
 
@@ -89,8 +89,8 @@ class FailoverStore:
         self.write_state_file(DOWNTIME_FILE, notices)
 
     def has_replication(self) -> bool:
-        """Return whether the device has a role for any replicated or moving data."""
-        return self.has_state_file(REPLICATION_FILE)
+        """Return whether the device has a role for any data, or may have restore points."""
+        return self.has_state_file(REPLICATION_FILE) or self.has_state_file(HISTORY_FILE)
 
     def read_replication(self) -> bytes:
         """Return the saved data roles, or b""; raise `StoreError` if the file is damaged."""

@@ -54,6 +54,11 @@ class ReplicationActivator:
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         return self.service.coordinator.annotate(statuses) if self.service else statuses
 
+    def is_replacing(self, deployment: str, volume: str) -> bool:
+        return self.service is not None and self.service.coordinator.is_replacing(
+            deployment, volume
+        )
+
     def invalidate_volumes(self) -> None:
         """Note that a remote call may have created or removed a volume."""
         if self.service:

@@ -52,12 +52,20 @@ def offer_problem(spec: UnitSpec, snapshot: Snapshot) -> str:
         or deployment_of(unit.id) != unit.deployment
     ):
         return f"does not have this revision of {unit.deployment} yet"
+    return content_problem(snapshot)
+
+
+def content_problem(snapshot: Snapshot) -> str:
+    """Return which part of an offered snapshot does not belong to its unit, or ""."""
+    unit = snapshot.unit
+    if any(deployment_of(each) != unit.deployment for each in unit.slots):
+        return "the replicas belong to several deployments"
     for volume in snapshot.volumes:
         is_anonymous = volume.slot in unit.slots and volume.path.startswith("/")
         is_anonymous = is_anonymous and stored_volumes.is_image_volume_of_replica(
             volume.name, volume.slot
         )
-        if not (is_anonymous if volume.slot else volume.name in unit.volumes):
+        if not (is_anonymous if volume.slot else volume.name in unit.all_volumes):
             return f"volume {volume.name} does not belong to these replicas"
     return ""
 
@@ -78,8 +86,8 @@ def diverged_limit(spec: UnitSpec, stored: Collection[StoredVolume], node: str) 
     for volume in spec.unit.volumes:
         versions = data_moves.diverged_versions(volume, names)
         if len(versions) >= data_moves.MAX_DIVERGED_VOLUMES:
-            name = f"{spec.unit.deployment}/{versions[0]}@{node}"
-            return f"has too many diverged volumes; remove one: edgectl volumes remove {name}"
+            advice = f"compare them with `edgectl volumes --on {node}`, and remove one"
+            return f"has too many diverged volumes; {advice}"
     return ""
 
 

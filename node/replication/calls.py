@@ -1,21 +1,32 @@
 """The operator's commands for copies: list, remove, promote, and back up a volume in use."""
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, suppress
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import asdict, replace
 
 from edge import files
 from edge.errors import ConfigError, EdgeError
-from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, VolumeRequest
+from edge.remote.bodies import (
+    ListedPoint,
+    ListedVolume,
+    PromoteVolumeRequest,
+    VolumeRequest,
+    VolumeVersion,
+)
+from node.replication import podman_volumes, versions
+from node.replication.engine.jobs import DATA_FOLDER
 from node.replication.machine import UnitMachine
 from node.replication.orders import InspectOrder
+from node.replication.records import UnitRecord
 from node.replication.service import ReplicationService
+from node.replication.standby import StandbyRules
 from node.replication.triggers import PROMOTE_REPLY_FILE, PROMOTE_REQUEST_FILE
+from node.replication.versions import VersionPromoter
 
-DELETE_TIMEOUT, INSPECT_TIMEOUT, POLL_INTERVAL = 50.0, 25.0, 0.1
+DELETE_TIMEOUT, INSPECT_TIMEOUT = 50.0, 25.0
 SLOW_CHECK_LIFETIME = 600.0
 """Seconds for which another attempt to promote uses a check that outlasted the first attempt."""
 
@@ -33,39 +44,48 @@ class CopyCommands:
         now = self._coordinator.loop.clock()
         for name, record in sorted(self._coordinator.records.items()):
             machine = self._coordinator.machines.get(name)
-            if record.role != "copy" or machine is None or machine.standby.is_deleted:
+            rules = machine.state if machine else None
+            if record.role != "copy" or not isinstance(rules, StandbyRules) or rules.is_deleted:
                 continue
-            rules = machine.standby
-            age = (
-                max(0.0, now - rules.taken_at)
-                if rules.copy and rules.taken_at is not None
-                else None
-            )
-            for volume in (
-                [e.name for e in rules.copy.volumes] if rules.copy else record.unit.volumes
-            ):
+            names = [e.name for e in rules.copy.volumes] if rules.copy else record.unit.volumes
+            for volume in names:
                 yield ListedVolume(
                     deployment=record.unit.deployment,
                     volume=volume,
                     is_copy=True,
-                    age=age,
+                    age=rules.age(now),
                     is_incomplete=rules.copy is None,
                     is_damaged=rules.copy is not None and rules.copy.is_damaged,
+                    group=record.unit.key,
                 )
+
+    async def copy_folder(self, group: str, volume: str) -> Path:
+        return await self._service.volumes.store_folder() / group / DATA_FOLDER / volume
+
+    async def list_points(self) -> tuple[ListedPoint, ...]:
+        points = await self._service.points.list_points()
+        return tuple(ListedPoint(**asdict(each)) for each in points)
+
+    def export(
+        self, volume: VolumeRequest, version: VolumeVersion
+    ) -> AbstractAsyncContextManager[Path]:
+        job = versions.export_job(volume.deployment, (volume.volume,), version)
+        return self._service.export(job)
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""
-        if not self._coordinator.delete_copy(volume.deployment, volume.volume):
+        if (machine := self._coordinator.delete_copy(volume.deployment, volume.volume)) is None:
             return False
-        inputs = self._coordinator.find_unit(volume.deployment, volume.volume)
-        machine = self._coordinator.machines[inputs.unit.id] if inputs else None
         await _wait_until_idle(machine, DELETE_TIMEOUT)
-        if machine and (machine.order or machine.standby.copy):
+        if machine.order or machine.copy:
             raise ConfigError(f"cannot remove {volume.title} yet; see `edgectl volumes`")
         return True
 
     async def promote(self, request: PromoteVolumeRequest) -> str:
-        """Make this device's version the original; return a line for the user."""
+        """Make a version on this device the original; return a line for the user."""
+        if request.source:
+            await versions.wait_until(lambda: self._coordinator.is_started, INSPECT_TIMEOUT)
+            return await VersionPromoter(self._service, request, request.source).run()
         coordinator = self._coordinator
         inputs = coordinator.find_unit(request.deployment, request.volume)
         machine, expires_at = self._slow_check
@@ -75,7 +95,16 @@ class CopyCommands:
         await _wait_until_idle(machine, INSPECT_TIMEOUT)
         slow = machine if machine and isinstance(machine.order, InspectOrder) else None
         self._slow_check = (slow, coordinator.loop.clock() + SLOW_CHECK_LIFETIME)
+        if inputs and inputs.record and await self._has_files_again(inputs.record):
+            request = replace(request, allow_empty=True)
         return coordinator.promote(request)
+
+    async def _has_files_again(self, record: UnitRecord) -> bool:
+        """Return whether vanished volumes were restored, or their disk was mounted late."""
+        if not (vanished := record.history.vanished):
+            return False
+        local = podman_volumes.unit_volumes(await self._service.volumes.listing(), record.unit)
+        return all(e in local and not podman_volumes.is_empty(local[e].folder) for e in vanished)
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         return self._service.snapshot(folder, slots)
@@ -91,14 +120,11 @@ class CopyCommands:
     async def _promote_and_reply(self, request: PromoteVolumeRequest, reply_file: Path) -> None:
         try:
             reply = (True, await self.promote(request))
-        except ConfigError as error:
+        except EdgeError as error:
             reply = (False, str(error))
         files.write(reply_file, msgspec.json.encode(reply))
 
 
 async def _wait_until_idle(machine: UnitMachine | None, seconds: float) -> None:
     """Wait until a unit has no order in progress, or the time is up."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            while machine and machine.order is not None:  # noqa: ASYNC110 - it has no event
-                await asyncio.sleep(POLL_INTERVAL)
+    await versions.wait_until(lambda: machine is None or machine.order is None, seconds)

@@ -1,10 +1,9 @@
 """Runs every unit's state machine within the failover loop: decide, save, and only then act."""
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable
 from random import Random
 from typing import Protocol
 
-import msgspec
 from msgspec import Struct, field
 from msgspec.structs import replace
 
@@ -12,17 +11,26 @@ from edge.errors import ConfigError, StoreError, TemporaryError
 from edge.model import ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import Slot
-from edge.placement import Load
 from edge.remote.bodies import PromoteVolumeRequest
 from node.containers.stored_volumes import StoredVolume
 from node.desired.decide import DataDecision
-from node.failover import takeover_order
 from node.failover.loop import FailoverLoop
 from node.failover.models import FailoverInput
-from node.replication import admission, records, takeover, units
-from node.replication.inputs import MoveRequest, RecordChange, UnitDecision, UnitInput
+from node.failover.state_store import REPLICATION_FILE
+from node.replication import (
+    constraints,
+    notices,
+    offers,
+    promotion,
+    record_files,
+    reporting,
+    site_units,
+    units,
+)
+from node.replication.constraints import DecidedUnit
+from node.replication.inputs import RecordChange, RevisionInfo, UnitDecision, UnitInput
 from node.replication.machine import CANNOT_SAVE, UnitMachine
-from node.replication.models import Unit
+from node.replication.models import Unit, VolumeSpec
 from node.replication.observation import SiteObservation
 from node.replication.orders import (
     DeleteOrder,
@@ -33,13 +41,16 @@ from node.replication.orders import (
     ReceiveOrder,
     SyncOffer,
 )
+from node.replication.primary import PrimaryRules
 from node.replication.records import UnitRecord
-from node.replication.standby import DAMAGED, StandbyRules
+from node.replication.regrouping import Regroup
+from node.replication.site_units import SiteUnits
+from node.replication.standby import StandbyRules
 from node.replication.units import UnitSpec
+from node.replication.waiting import DAMAGED, OriginalTracker
 
-MAX_CHANGES_PER_STEP = 8
-MOVE_POLL_INTERVAL, POLL_INTERVAL = 0.1, 1.0
-NOT_OBSERVED = "checking its data"
+MAX_CHANGES_PER_STEP = 12
+UNDECIDED = UnitDecision(wait="checking its data", is_checking=True)
 
 
 class VolumeDriver(Driver, Protocol):
@@ -66,19 +77,31 @@ class DataCoordinator(Struct, kw_only=True):
     records: dict[str, UnitRecord] = field(default_factory=dict)
     inputs: dict[str, UnitInput] = field(default_factory=dict)
     """The last input of each unit, by its ID."""
+    reserved: set[str] = field(default_factory=set)
+    """The units that accept no sync, because an operator's command waits for them."""
     _site: SiteObservation | None = None
+    _units: SiteUnits = field(default_factory=SiteUnits)
+    _regrouping: frozenset[str] = frozenset()
+    """The units that rest until their records have followed a change of the manifest."""
+    _revisions: dict[str, RevisionInfo] = field(default_factory=dict)
     _announced: dict[str, bytes] = field(default_factory=dict)
     _reported: tuple[object, float] = ((), 0.0)
 
     def __post_init__(self) -> None:
+        stored: list[UnitRecord] = []
         try:
-            content = self.loop.store.read_replication() or b"[]"
-            stored = msgspec.json.decode(content, type=list[UnitRecord])
-        except (StoreError, msgspec.MsgspecError, UnicodeError) as error:
+            stored = record_files.read_records(self.loop.store)
+            stored = record_files.with_histories(self.loop.store, stored)
+        except StoreError as error:
             # The neighbours' notices still keep this device from starting with old data.
-            self.loop.agent.emit_event("damaged", "replication.json", str(error))
-            stored = []
+            self.loop.agent.emit_event("damaged", REPLICATION_FILE, str(error))
         self.records = {each.unit.id: each for each in stored}
+
+    @property
+    def is_started(self) -> bool:
+        """Return whether the device's containers and volumes are known."""
+        site = self._site
+        return site is not None and site.stored is not None and site.agent.observed.is_complete
 
     def step(self, failover: FailoverInput, now: float) -> FailoverInput:
         """Decide about all units, and return the failover input that follows from that."""
@@ -86,27 +109,33 @@ class DataCoordinator(Struct, kw_only=True):
         self._site = site = SiteObservation(
             agent=loop.agent,
             failover=failover,
+            rules=loop.failover,
             now=now,
-            uptime=now - loop.failover.started_at,
             has_hub=self.has_hub(),
+            is_leaving=loop.is_leaving,
             stored=self.driver.stored_volumes(),
+            announcements=tuple(notices.decode_gossip(failover.view.gossip)),
         )
-        specs, requests, offered = self._find_units(site)
+        self._find_units(site)
+        specs = self._units.specs
         for name in self.machines.keys() - specs.keys():
             if self.machines[name].order is None:
-                del self.machines[name], self.inputs[name]
-        for name, spec in sorted(specs.items()):
-            self._step_unit(site, spec, requests.get(name))
+                del self.machines[name]
+                self.inputs.pop(name, None)
+        decided = [self._step_unit(site, spec) for _, spec in sorted(specs.items())]
         self._announce()
-        self._decide(specs)
+        self.decision = constraints.limit_replicas(decided, loop.agent.assigned)
+        self.wake_at = constraints.next_step_at(decided, loop.clock())
         self._request_report(now)
-        return self._constrain(site, specs, offered)
+        failover = replace(failover, offered=failover.offered | self._units.offered)
+        failover, self.stuck = constraints.limit_failover(decided, failover)
+        return failover
 
     def finish(self, unit: Unit, result: OrderResult) -> None:
         """Record the end of a unit's order."""
         inputs = replace(self.inputs[unit.id], now=self.loop.clock())
         machine, copy = self.machines[unit.id], result.snapshot
-        if copy and copy.is_damaged and copy != machine.standby.copy:
+        if copy and copy.is_damaged and copy != machine.copy:
             self._emit_event(unit, f"the copy {DAMAGED}")
         machine.finish(inputs, result)
         for note in result.notes:
@@ -115,17 +144,16 @@ class DataCoordinator(Struct, kw_only=True):
 
     def accept(self, sender: str, offer: SyncOffer, connection: object) -> None:
         """Start receiving a sync, or raise to refuse it: `TemporaryError` if only for now."""
-        site, unit = self._site, offer.snapshot.unit
-        if site is None or site.stored is None or not site.agent.observed.is_complete:
+        site = self._site
+        if site is None or not self.is_started:
             raise TemporaryError("is still starting")
-        spec = units.describe_unit(unit, site.agent.ledger.deployments)
-        inputs = self._refresh_input(site, spec, None)
-        if problem := admission.offer_problem(spec, offer.snapshot) or self._sender_problem(
-            site, spec, inputs, sender
-        ):
-            raise TemporaryError(problem)  # the documents may be on their way
-        if problem := self._capacity_problem(site, spec, inputs, offer):
-            raise ConfigError(problem)
+        spec, offer = offers.match_offer(site, self._units.specs.values(), offer)
+        unit, inputs = offer.snapshot.unit, self._refresh_input(site, spec)
+        offers.require_acceptable(site, spec, inputs, sender, offer)
+        others = (each for each in self.records.values() if each.unit.id != unit.id)
+        is_in_use = any(each.role != "copy" and each.unit.shares_volume(unit) for each in others)
+        if unit.id in self._regrouping | self.reserved or (is_in_use and spec.settings):
+            raise TemporaryError("is busy with its own version of the data")
         machine = self.machines[unit.id]
         if isinstance(machine.order, ReceiveOrder):
             self.driver.cancel(unit)  # its sender has given up
@@ -133,12 +161,13 @@ class DataCoordinator(Struct, kw_only=True):
         self.loop.wakeup.set()
         if isinstance(change, str):
             raise TemporaryError(change)
-        if not self._save(inputs, change):
+        if not self._save(unit, change):
             raise ConfigError(CANNOT_SAVE)
-        if inputs.record is None or self.records[unit.id].role != "copy":
+        state, record = machine.state, self.records[unit.id]
+        if not (inputs.record and record.role == "copy" and isinstance(state, StandbyRules)):
             raise TemporaryError("is preparing its copy")
-        self.inputs[unit.id] = replace(inputs, record=self.records[unit.id])
-        self._start(machine, unit, ReceiveOrder(offer, connection))
+        self.inputs[unit.id] = replace(inputs, record=record)
+        self._start(machine, unit, ReceiveOrder(offer, connection, state.age(self.loop.clock())))
 
     def inspect_copy(self, deployment: str, volume: str) -> UnitMachine | None:
         """Check the files of a copy whose original is lost; return its machine, if there is one."""
@@ -146,291 +175,248 @@ class DataCoordinator(Struct, kw_only=True):
         if inputs is None or inputs.record is None or inputs.record.role != "copy":
             return None
         machine = self.machines[inputs.unit.id]
-        if machine.standby.lost_at is None:
+        if machine.original.lost_at is None and inputs.unit.id not in self.reserved:
             return None
-        if machine.order is None:
-            self._start(machine, inputs.unit, InspectOrder())
+        if machine.order is None and inputs.unit.id not in self._regrouping:
+            self._start(machine, inputs.unit, InspectOrder(inputs.record.history.regrouping))
         return machine
 
-    def promote(self, request: PromoteVolumeRequest) -> str:
-        """Make this device's version of a volume the original; raise `ConfigError` if it cannot."""
-        deployment, volume = request.deployment, request.volume
-        inputs = self.find_unit(deployment, volume) or self._find_stopped_unit(request)
-        if inputs is None:
-            problem = f"cannot promote {deployment}/{volume}"
-            raise ConfigError(f"{problem}: no replicated workload at this site uses it now")
-        change = self.machines[inputs.unit.id].promote(inputs, request)
-        if not self._save(inputs, change):
-            raise ConfigError(
-                f"cannot promote {inputs.volume_name}: the device cannot save its state"
-            )
+    def promote(
+        self, request: PromoteVolumeRequest, volumes: tuple[VolumeSpec, ...] | None = None
+    ) -> str:
+        """Make a version of a volume the original; raise `ConfigError` if that is not possible.
+
+        ``volumes`` describes the request's source, unless that is the device's copy.
+        """
+        inputs = self.require_unit(request)
+        machine, problem = self.machines[inputs.unit.id], f"cannot promote {inputs.volume_name}"
+        if inputs.unit.id in self._regrouping:
+            raise ConfigError(f"{problem}: {promotion.BUSY}")
+        if volumes is not None:
+            change = promotion.choose_version(machine, inputs, request, volumes)
+        elif request.source:
+            change = promotion.choose_copy(machine, inputs, request)
+        else:
+            change = promotion.promote(machine, inputs, request)
+        if not self._save(inputs.unit, change):
+            raise ConfigError(f"{problem}: the device {CANNOT_SAVE}")
+        machine.restart()
         self.loop.wakeup.set()
         return change.event
 
-    def delete_copy(self, deployment: str, volume: str) -> bool:
-        """Begin to delete the copy that contains a volume; return False if there is none."""
-        inputs = self.find_unit(deployment, volume)
-        if inputs is None or inputs.record is None or inputs.record.role != "copy":
-            return False
-        if inputs.record.has_moved or self.machines[inputs.unit.id].order is not None:
-            raise ConfigError(
-                f"cannot remove {inputs.volume_name}: the copy is in use; try again shortly"
-            )
-        self._start(self.machines[inputs.unit.id], inputs.unit, DeleteOrder())
-        return True
+    def delete_copy(self, deployment: str, volume: str) -> UnitMachine | None:
+        """Begin to delete a copy of a volume, a retired one first; return None if there is none."""
+        for inputs in reversed(self._units_with(deployment, volume)):
+            record, machine = inputs.record, self.machines[inputs.unit.id]
+            if record is None or record.role != "copy":
+                continue
+            if record.has_moved or machine.order or inputs.unit.id in self._regrouping:
+                advice = "the copy is in use; try again shortly"
+                raise ConfigError(f"cannot remove {inputs.volume_name}: {advice}")
+            self._start(machine, inputs.unit, DeleteOrder(not record.history.is_retired))
+            return machine
+        return None
 
     def find_unit(self, deployment: str, volume: str) -> UnitInput | None:
-        """Return the current input of the unit that has a volume."""
-        for name, inputs in self.inputs.items():
-            copy = self.machines[name].standby.copy
-            names = (*inputs.unit.volumes, *(each.name for each in (copy.volumes if copy else ())))
-            if inputs.unit.deployment == deployment and volume in names:
-                return replace(inputs, record=self.records.get(name), new_epoch=self._new_epoch())
-        return None
+        """Return the current input of the unit whose replicas use a volume."""
+        return next((e for e in self._units_with(deployment, volume) if not e.is_detached), None)
 
-    def _find_stopped_unit(self, request: PromoteVolumeRequest) -> UnitInput | None:
-        if (site := self._site) is None or site.stored is None:
-            return None
-        for spec in units.replicated_units(site.agent.ledger.deployments, request.slots):
-            if spec.unit.deployment == request.deployment and request.volume in spec.unit.volumes:
-                return self._refresh_input(site, spec, None)
-        return None
+    def require_unit(self, request: PromoteVolumeRequest) -> UnitInput:
+        """Return the input of the unit to promote, even if it is stopped; raise `ConfigError`."""
+        if inputs := self.find_unit(request.deployment, request.volume):
+            return inputs
+        site = self._site
+        if site and site.stored is not None:
+            find = units.local_units if request.source else units.replicated_units
+            for spec in find(site.agent.ledger.deployments, request.slots):
+                unit = spec.unit
+                if unit.deployment == request.deployment and request.volume in unit.volumes:
+                    return self._refresh_input(site, spec)
+        kind = "workload" if request.source else "replicated workload"
+        raise ConfigError(f"cannot promote {request.reference}: no {kind} at this site uses it now")
+
+    def is_replacing(self, deployment: str, volume: str) -> bool:
+        """Return whether a volume is gone only until another version of it takes its place."""
+        inputs = self.find_unit(deployment, volume)
+        if inputs is None or (record := inputs.record) is None or not inputs.local.is_assigned:
+            return False
+        is_leaving = record.has_moved or (record.role == "demoting" and record.snapshot)
+        return record.history.is_chosen or not (record.role == "primary" or is_leaving)
 
     def statuses(self) -> tuple[DataStatus, ...]:
         """Return the units' entries for the status report."""
         now = self.loop.clock()
-        units_now = (
-            (self.machines[k], replace(v, now=now)) for k, v in sorted(self.inputs.items())
+        statuses = (
+            reporting.build_status(self.machines[name], replace(inputs, now=now))
+            for name, inputs in sorted(self.inputs.items())
         )
-        return tuple(filter(None, (machine.status(inputs) for machine, inputs in units_now)))
+        return tuple(filter(None, statuses))
 
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         """Add to each replica's status why its data is behind or has not moved."""
         notes = {slot: each.note for each in self.statuses() for slot in each.slots}
         return tuple(replace(e, reason=e.reason or notes.get(e.slot, "")) for e in statuses)
 
-    def _find_units(
-        self, site: SiteObservation
-    ) -> tuple[dict[str, UnitSpec], dict[str, MoveRequest], frozenset[Slot]]:
-        """Return the units, their move requests, and the drained replicas that have no data."""
-        agent, ledger = site.agent, site.agent.ledger
-        deployments, node = ledger.deployments, ledger.nodes.get(ledger.me)
-        specs = {k: units.describe_unit(v.unit, deployments) for k, v in self.records.items()}
-        slots = (*site.failover.planned, *agent.assigned)
-        replicated = {each.unit.id: each for each in units.replicated_units(deployments, slots)}
-        requests: dict[str, MoveRequest] = {}
-        offered: set[str] = set()
-        anonymous = site.anonymous_volume_users()
-        for local in units.local_units(deployments, agent.assigned):
-            name = local.unit.id
-            spec, deployment = replicated.get(name, local), deployments[local.unit.deployment]
-            request = units.find_move_request(spec, deployment, node, agent.assigned, ledger.names)
-            is_leaving = self.loop.is_leaving and ledger.me not in site.failover.in_downtime
-            if (
-                not (request and request.is_due)
-                and is_leaving
-                and spec.settings
-                and spec.anchors[0] in site.failover.movable
-            ):
-                request = MoveRequest(number=0)
-            if request is None:
-                continue
-            if units.has_data(spec, anonymous):
-                specs[name], requests[name] = spec, request
-            elif site.stored is not None and node and units.is_drained_with_data(spec, node):
-                offered.update(spec.unit.slots)
-        return specs | replicated, requests, frozenset(map(Slot, offered))
+    def _units_with(self, deployment: str, volume: str) -> list[UnitInput]:
+        matches = []
+        for name, inputs in self.inputs.items():
+            copy = self.machines[name].copy
+            names = (*inputs.unit.all_volumes, *(e.name for e in (copy.volumes if copy else ())))
+            if inputs.unit.deployment == deployment and volume in names:
+                record = self.records.get(name)
+                matches.append(replace(inputs, record=record, new_epoch=self._new_epoch()))
+        return sorted(matches, key=lambda each: each.is_detached)
 
-    def _refresh_input(
-        self, site: SiteObservation, spec: UnitSpec, request: MoveRequest | None
-    ) -> UnitInput:
-        name = spec.unit.id
-        self.machines.setdefault(name, UnitMachine(standby=StandbyRules(lost_at=site.now)))
-        inputs = site.unit_input(spec, self.records.get(name), self._owner(site, spec))
-        self.inputs[name] = replace(inputs, request=request, new_epoch=self._new_epoch())
-        return self.inputs[name]
+    def _find_units(self, site: SiteObservation) -> None:
+        """Find the units, and make the records follow them as far as that is possible now."""
+        while True:
+            joinable = [name for name in self.records if self._is_undisputed(name)]
+            self._units = site_units.find_units(site, self.records.values(), joinable)
+            if not any(map(self._regroup, self._units.regroups)):
+                break
+        moving = {
+            e.history.regrouping.source for e in self.records.values() if e.history.regrouping
+        }
+        pending = [self.records[name] for each in self._units.regroups for name in each.old]
+        pending += [record for each in self._units.regroups for record in each.new]
+        self._regrouping = frozenset(
+            name
+            for name, spec in self._units.specs.items()
+            if spec.unit.key in moving
+            or any(e.unit.id == name or e.unit.shares_volume(spec.unit) for e in pending)
+            if not (name in self.records and self.records[name].is_in_transit)
+        )
 
-    def _owner(self, site: SiteObservation, spec: UnitSpec) -> str:
-        slot = Slot(spec.anchors[0])
-        owner = self.loop.failover.ownership.owner_device_id(slot)
-        return owner or site.failover.planned.get(slot, ("", 0))[0]
+    def _is_undisputed(self, name: str) -> bool:
+        """Return whether a unit's original is here, is checked, and has no rival."""
+        machine, inputs = self.machines.get(name), self.inputs.get(name)
+        if not (machine and inputs and isinstance(state := machine.state, PrimaryRules)):
+            return False
+        is_moving = state.move or self.records[name].peer
+        return state.has_begun and not (state.start_condition or is_moving or inputs.primary)
+
+    def _regroup(self, change: Regroup) -> bool:
+        """Replace records and their machines; return False if they are still at work."""
+        old = [self.records[name] for name in change.old]
+        involved = [each.unit for each in (*old, *change.new)]
+        busy = [e for e in involved if e.id in self.machines and self.machines[e.id].order]
+        for unit in busy:
+            self.driver.cancel(unit)
+        deployment = involved[0].deployment
+        related = (each for each in self.records.values() if each.unit.deployment == deployment)
+        is_moving = any(each.history.regrouping for each in related)
+        if busy or is_moving or any(each.is_in_transit for each in old) or not change.is_ready:
+            return False
+        if not self._write(change.old, change.new):
+            return False
+        source = self.machines.get(change.old[0])
+        for unit in involved:
+            self.machines.pop(unit.id, None)
+            self.inputs.pop(unit.id, None)
+        if source:
+            self.machines |= {each.unit.id: source.successor() for each in change.new}
+        return True
+
+    def _refresh_input(self, site: SiteObservation, spec: UnitSpec) -> UnitInput:
+        unit, record = spec.unit, self.records.get(spec.unit.id)
+        if unit.id not in self.machines:
+            original = OriginalTracker(lost_at=site.now, writes_ended_at=site.now)
+            self.machines[unit.id] = UnitMachine(original=original)
+        self.inputs[unit.id] = replace(
+            site.unit_input(spec, record),
+            request=self._units.requests.get(unit.id),
+            newest=self._newest_revision(unit.deployment),
+            local_original=self._verified_original(unit) if spec.is_detached else None,
+            new_epoch=self._new_epoch(),
+        )
+        return self.inputs[unit.id]
+
+    def _newest_revision(self, name: str) -> RevisionInfo:
+        if (deployment := self.loop.agent.ledger.deployments.get(name)) is None:
+            return RevisionInfo()
+        if name not in self._revisions or self._revisions[name].number != deployment.version:
+            self._revisions[name] = units.describe_revision(deployment)
+        return self._revisions[name]
+
+    def _verified_original(self, unit: Unit) -> UnitRecord | None:
+        for name, record in self.records.items():
+            has_all = {*unit.volumes} <= {*record.unit.all_volumes}
+            is_verified = self._is_undisputed(name) and not record.history.marks.is_unverified
+            if has_all and record.unit.shares_volume(unit) and is_verified:
+                return record
+        return None
 
     def _new_epoch(self) -> int:
         return self.rng.getrandbits(63)
 
-    def _step_unit(
-        self, site: SiteObservation, spec: UnitSpec, request: MoveRequest | None
-    ) -> None:
-        inputs, name = self._refresh_input(site, spec, request), spec.unit.id
+    def _step_unit(self, site: SiteObservation, spec: UnitSpec) -> DecidedUnit:
+        inputs, name = self._refresh_input(site, spec), spec.unit.id
         machine = self.machines[name]
-        if not site.agent.observed.is_complete:
-            machine.decision = UnitDecision(wait=NOT_OBSERVED)
-            return
+        if not site.agent.observed.is_complete or name in self._regrouping:
+            machine.decision = replace(UNDECIDED, stop=machine.decision.stop)
+            return DecidedUnit(machine, inputs)
         for _ in range(MAX_CHANGES_PER_STEP):
             result = machine.step(inputs)
             if isinstance(result, UnitDecision):
                 machine.decision = result
                 break
-            if not self._save(inputs, result):
-                if self._is_stored_unchanged():
-                    machine.abandon_move(inputs)
-                wait = (
-                    ""
-                    if inputs.record and inputs.record.role == "primary"
-                    else "cannot save the state of its data"
-                )
-                machine.decision = replace(
-                    machine.decision, order=None, wait=machine.decision.wait or wait
-                )
+            if not self._save(spec.unit, result):
+                is_unchanged = record_files.is_stored(self.loop.store, self.records.values())
+                machine.hold_unsaved(inputs, is_disk_unchanged=is_unchanged)
                 break
-            machine.decision = UnitDecision(wait=NOT_OBSERVED)
+            machine.decision = UNDECIDED
             inputs = self.inputs[name] = replace(inputs, record=result.record)
+        allowed = machine.updates.allowed_revision(inputs)
+        machine.decision = replace(machine.decision, allowed_revision=allowed)
         if machine.order is None and machine.decision.order is not None:
             self._start(machine, spec.unit, machine.decision.order)
         elif not machine.is_order_wanted(inputs):
             self.driver.cancel(spec.unit)
+        return DecidedUnit(machine, inputs)
 
     def _start(self, machine: UnitMachine, unit: Unit, order: Order) -> None:
         machine.order = order
         self.driver.start(unit, order)
 
-    def _save(self, inputs: UnitInput, change: RecordChange) -> bool:
+    def _save(self, unit: Unit, change: RecordChange) -> bool:
         """Save a unit's record and log the change; return False if the disk refuses."""
-        unit, agent = inputs.unit, self.loop.agent
-        new = {k: v for k, v in self.records.items() if k != unit.id}
-        new |= {unit.id: change.record} if change.record else {}
-        try:
-            if new != self.records:
-                self.loop.store.write_replication(_encode_records(new.values()))
-        except StoreError as error:
-            agent.emit_event("failed", "store", str(error))
+        if not self._write([unit.id], [change.record] if change.record else []):
             return False
-        self.records = new
         if change.event:
             cause = "" if change.lag is None else f"lag {change.lag:.1f}"
             self._emit_event(unit, change.event, cause)
         return True
 
-    def _is_stored_unchanged(self) -> bool:
-        """Return whether a failed write has left the old records. It may fail after its rename."""
+    def _write(self, removed: Collection[str], added: Iterable[UnitRecord]) -> bool:
+        new = {name: each for name, each in self.records.items() if name not in removed}
+        new |= {each.unit.id: each for each in added}
+        if new == self.records:
+            return True
         try:
-            return self.loop.store.read_replication() == _encode_records(self.records.values())
-        except StoreError:
+            record_files.write_records(self.loop.store, self.records.values(), new.values())
+        except StoreError as error:
+            self.loop.agent.emit_event("failed", "store", str(error))
             return False
+        self.records = new
+        return True
 
     def _emit_event(self, unit: Unit, text: str, cause: str = "") -> None:
         agent = self.loop.agent
         service = units.describe_unit(unit, agent.ledger.deployments).anchors[0]
         agent.emit_event("replication", service, text, cause=cause)
 
-    def _sender_problem(
-        self, site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str
-    ) -> str:
-        """Only the replicas' device may send, or the one that had the data before.
-
-        Stopped replicas have no device, so the one that announces the original may send.
-        """
-        owner = self._owner(site, spec) or (inputs.primary.device if inputs.primary else "")
-        is_known = sender in {owner, inputs.record.peer if inputs.record else ""}
-        is_awaited = inputs.local.is_assigned and admission.may_have_data(
-            site.agent.ledger, spec, sender
-        )
-        return "" if is_known or is_awaited else "has not learned yet where the workload runs"
-
-    def _capacity_problem(
-        self, site: SiteObservation, spec: UnitSpec, inputs: UnitInput, offer: SyncOffer
-    ) -> str:
-        agent, failover = site.agent, site.failover
-        if problem := admission.volume_conflict(spec, agent.replicas()):
-            return problem
-        is_return = bool(offer.return_reason)
-        if inputs.local.is_assigned or is_return:
-            return ""
-        if offer.mode == "snapshot" and (
-            problem := admission.diverged_limit(spec, site.stored or (), inputs.name(inputs.me))
-        ):
-            return problem
-        node = failover.nodes.get(inputs.me)
-        if (
-            node is None
-            or self.loop.is_leaving
-            or (offer.mode != "snapshot" and inputs.me in failover.in_downtime)
-        ):
-            return "is shutting down or not in the site's plan"
-        owners = {k: v.device for k, v in self.loop.failover.ownership.owners.items()}
-        load = takeover_order.loads_by_device(owners, failover.movable).get(inputs.me)
-        sealed = frozenset(agent.device.secret_versions())
-        return admission.fit_problem(spec.workloads, replace(node, sealed=sealed), load or Load())
-
     def _announce(self) -> None:
-        notices = ((v.unit.key, self.machines[k].notice(v)) for k, v in self.inputs.items())
-        bodies = {records.NOTICE_KEY_PREFIX + k: msgspec.msgpack.encode(v) for k, v in notices if v}
-        for key in sorted(self._announced.keys() - bodies.keys()):
-            self.loop.mesh.withdraw(key)
-        for key, body in sorted(bodies.items()):
+        bodies: dict[str, bytes] = {}
+        for name, inputs in sorted(self.inputs.items()):
+            if notice := reporting.build_notice(self.machines[name], inputs):
+                details = reporting.build_details(self.machines[name], inputs)
+                bodies |= notices.encode_entries(inputs.unit, notice, details)
+        for key, body in bodies.items():  # first, so that a renamed unit is never missing
             if body != self._announced.get(key):
                 self.loop.mesh.announce(key, body)
+        for key in sorted(self._announced.keys() - bodies.keys()):
+            self.loop.mesh.withdraw(key)
         self._announced = bodies
-
-    def _decide(self, specs: dict[str, UnitSpec]) -> None:
-        """Combine the units' decisions for the reconciler, and find the next time to decide."""
-        pairs = [(s, self.machines[k].decision) for k, e in specs.items() for s in e.unit.slots]
-        copies = (
-            self.inputs[k] for k, e in self.records.items() if e.role == "copy" and k in specs
-        )
-        self.decision = DataDecision(
-            checked=frozenset(self.loop.agent.assigned),
-            waits={slot: each.wait for slot, each in pairs if each.wait},
-            stops={slot: each.stop for slot, each in pairs if each.stop},
-            handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
-            standby=frozenset(slot for e in copies if e.exists for slot in e.unit.slots),
-            stored=frozenset(slot for e in self.records.values() for slot in e.unit.slots),
-        )
-        now, times = self.loop.clock(), []
-        for machine in (self.machines[name] for name in specs):
-            decision, is_idle = machine.decision, machine.order is None
-            if is_idle and decision.move in {"copying", "stopping"}:
-                times.append(now + MOVE_POLL_INTERVAL)
-            elif decision.is_timed:
-                times.append(now + POLL_INTERVAL)
-            elif is_idle and decision.wake_at is not None:
-                times.append(max(decision.wake_at, now + MOVE_POLL_INTERVAL))
-        self.wake_at = min(times, default=None)
-
-    def _constrain(
-        self, site: SiteObservation, specs: dict[str, UnitSpec], offered: frozenset[Slot]
-    ) -> FailoverInput:
-        """Keep the failover rules from moving replicas away from their data."""
-        held: set[Slot] = set()
-        stuck: set[Slot] = set()
-        released: set[Slot] = set()
-        received: set[Slot] = set()
-        holders: dict[Slot, tuple[str, ...]] = {}
-        for name, spec in specs.items():
-            machine, inputs = self.machines[name], self.inputs[name]
-            slots, owner = [Slot(each) for each in spec.unit.slots], self._owner(site, spec)
-            received.update(slots if machine.has_received(inputs) else ())
-            if machine.decision.hand_to:
-                released.update(slots)
-            elif owner == inputs.me and machine.primary and (spec.settings or inputs.request):
-                held.update(slots)
-                stuck.update(() if machine.primary.move else slots)
-            elif owner != inputs.me and spec.settings:
-                takeover_at = machine.standby.takeover_at(inputs)
-                order = takeover.takeover_candidates(
-                    inputs, machine.notice(inputs), owner, takeover_at
-                )
-                held.update(slots if order is None else ())
-                holders |= dict.fromkeys(slots, order or ())
-        self.stuck, failover = frozenset(stuck), site.failover
-        return replace(
-            failover,
-            held=failover.held | held,
-            offered=failover.offered | offered,
-            released=frozenset(released),
-            received=frozenset(received),
-            copy_holders=holders,
-        )
 
     def _request_report(self, now: float) -> None:
         statuses = self.statuses()
@@ -444,7 +430,3 @@ class DataCoordinator(Struct, kw_only=True):
         if is_due or essence != self._reported[0]:
             self._reported = (essence, now)
             self.loop.request_report()
-
-
-def _encode_records(unit_records: Collection[UnitRecord]) -> bytes:
-    return msgspec.json.encode([*unit_records]) if unit_records else b""

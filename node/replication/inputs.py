@@ -7,8 +7,9 @@ from msgspec import Struct
 from edge.model import Failover
 from edge.model.replication import MoveState, Replicate
 from node.replication.models import Unit
+from node.replication.notices import DataHold, Notice, NoticeDetails
 from node.replication.orders import Order
-from node.replication.records import Notice, UnitRecord
+from node.replication.records import Cause, UnitRecord
 
 
 class PeerData(Struct, frozen=True, kw_only=True):
@@ -18,6 +19,17 @@ class PeerData(Struct, frozen=True, kw_only=True):
     notice: Notice
     is_present: bool
     """Whether the neighbour can be reached, and is able to run containers."""
+    details: NoticeDetails = NoticeDetails()
+
+
+class RevisionInfo(Struct, frozen=True, kw_only=True):
+    """What decides whether a revision needs a restore point."""
+
+    number: int = 0
+    spec: int = 0
+    """A hash of its workloads, without their number and place."""
+    runs_jobs: bool = False
+    """Whether it has a job that runs once for each revision."""
 
 
 class LocalReplicas(Struct, frozen=True, kw_only=True):
@@ -41,10 +53,17 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     """Whether Podman has any of its volumes; None until they have been listed."""
     missing_volumes: tuple[str, ...] = ()
     """The named volumes that Podman does not have."""
+    removed_volumes: tuple[str, ...] = ()
+    """The volumes of earlier revisions that it does not have any more."""
     stop_time: float = 0.0
     """The most seconds that the containers may take to stop."""
     start_time: float = 0.0
     """The longest ``start_period`` of their health checks."""
+    revision: int = 0
+    """The highest revision of the deployment's replicas here, including those of other units."""
+    has_healthy_revision: bool = False
+    """Whether all of those replicas are healthy at that revision."""
+    has_failed_revision: bool = False
 
 
 class MoveRequest(Struct, frozen=True, kw_only=True):
@@ -74,14 +93,32 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     failover: Failover = "none"
     owner: str = ""
     """The device that the replicas belong to, or "" if that is unknown."""
+    owner_term: int = 0
+    other_owners: frozenset[str] = frozenset()
+    """The owner, and later ones that the hub, a voter or a neighbour names; never this device."""
+    is_part: bool = False
+    """Whether the replicas' other volumes still have a history of their own."""
+    is_detached: bool = False
+    """Whether the replicas use another record, so that this one only keeps its data."""
+    local_original: UnitRecord | None = None
+    """For a retired copy: this device's verified original of its volumes."""
+    newest: RevisionInfo = RevisionInfo()
     local: LocalReplicas = LocalReplicas()
     peers: tuple[PeerData, ...] = ()
+    """One for each neighbour with a notice."""
+    copies: tuple[PeerData, ...] = ()
+    """The reachable neighbours' copies, including retired ones."""
     request: MoveRequest | None = None
     receivers: tuple[str, ...] = ()
     """The neighbours that may get the data, in order of preference."""
     refusals: Mapping[str, str] = {}
     """Device ID → why it may not get the data."""
+    own_refusal: str = ""
     reachable: frozenset[str] = frozenset()
+    in_contact: frozenset[str] = frozenset()
+    """The neighbours that have been reachable long enough for their notices to be current."""
+    heard: frozenset[str] = frozenset()
+    """Those that have been so long enough for a missing notice to mean that they have none."""
     absent_on_purpose: frozenset[str] = frozenset()
     """The neighbours that have announced a reboot, and are within its deadline."""
     shut_down: frozenset[str] = frozenset()
@@ -93,6 +130,12 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     """Seconds since the daemon started."""
     has_met_peers: bool = True
     """Whether the neighbours' gossip has had time to arrive since the daemon started."""
+    has_awaited_site: bool = True
+    """Whether neighbours that boot a little later, and the hub, have had time to answer too."""
+    is_boot: bool = False
+    """Whether the original has not been used or checked since the daemon started."""
+    is_busy: bool = False
+    """Whether an order is in progress."""
     is_isolated: bool = False
     """Whether this device reaches less than half of its site."""
     has_hub: bool = False
@@ -108,6 +151,24 @@ class UnitInput(Struct, frozen=True, kw_only=True):
         present = (each for each in self.unit.volumes if each not in self.local.missing_volumes)
         volume = next(present, self.unit.volumes[0] if self.unit.volumes else "VOLUME")
         return f"{self.unit.deployment}/{volume}@{self.name(self.me)}"
+
+    def promote_command(self, node: str = "") -> str:
+        """Return the command that promotes the data of a named neighbour, or of this device."""
+        volume, _, own = self.volume_name.partition("@")
+        return f"edgectl volumes promote {volume}@{node or own}"
+
+    def cause(self, reason: str) -> Cause:
+        """Return a new cause for setting volumes aside."""
+        return Cause(f"{self.new_epoch:016x}", reason)
+
+    def is_old_release(self, device: str) -> bool:
+        """Return whether a neighbour's notice is from a release without restore points."""
+        return any(e.device == device and not e.notice.keeps_points for e in self.peers)
+
+    @property
+    def copy_epochs(self) -> frozenset[int]:
+        """Return the epochs of the neighbours' copies, including those that are away."""
+        return frozenset(e.notice.position.epoch for e in self.peers if e.notice.role == "copy")
 
     @property
     def primary(self) -> PeerData | None:
@@ -145,6 +206,12 @@ class UnitDecision(Struct, frozen=True, kw_only=True):
     """Why they must stop, or ""."""
     is_waiting: bool = False
     """Whether to ask the neighbours for the data."""
+    is_checking: bool = False
+    """Whether it is still unknown if the original here is current."""
+    hold: DataHold = ""
+    newer_on: str = ""
+    allowed_revision: int | None = None
+    """While an update waits for its restore point: the highest revision that may start."""
     hand_to: str = ""
     """The device that the hub should assign the replicas to."""
     move: MoveState = ""

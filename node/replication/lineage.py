@@ -1,18 +1,22 @@
 """The history of a unit's data, which shows whether a copy may be overwritten.
 
-Each time a device begins to write from a copy, a new *epoch* begins. Syncs are numbered within an
-epoch. Data descends from a copy if everything in that copy was also in the data's own past.
+A new *epoch* with a random ID begins each time a device takes up the original: at a promotion, and
+at each start of its daemon. So two starts from one disk image never share an epoch. Syncs are
+numbered within an epoch. Data descends from a copy if all of that copy was in the data's own past.
 """
 
+from collections.abc import Container, Iterable
 from typing import Annotated
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from edge.names import Counter
 
 MAX_ANCESTORS = 32
-"""A copy that is more epochs behind counts as diverged, which errs on the side of keeping it."""
-EpochId = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
+"""A copy from a forgotten epoch counts as diverged, which errs on the side of keeping it."""
+EPOCH_LIMIT, EPOCH_STEP_LIMIT = 1 << 63, 1 << 40
+EpochId = Annotated[int, Meta(ge=0, le=EPOCH_LIMIT - 1)]
 
 
 class Position(Struct, frozen=True, array_like=True):
@@ -32,12 +36,42 @@ class Lineage(Struct, frozen=True, kw_only=True):
     ancestors: Annotated[tuple[Position, ...], Meta(max_length=MAX_ANCESTORS)] = ()
     """The newest comes last."""
 
-    def branch(self, sync: int, epoch: int, generation: int) -> "Lineage":
-        """Return the lineage of a new epoch that begins from one snapshot of this one."""
-        ancestors = (*self.ancestors, Position(self.epoch, sync))[-MAX_ANCESTORS:]
+    def branch(
+        self, sync: int, epoch: int, generation: int, in_use: Container[int] = ()
+    ) -> "Lineage":
+        """Return the lineage of a new epoch that begins from one snapshot of this one.
+
+        ``in_use`` has the epochs of the neighbours' copies, which are forgotten last.
+        """
+        ancestors = _trim((*self.ancestors, Position(self.epoch, sync)), in_use)
         return Lineage(epoch=epoch, generation=generation, ancestors=ancestors)
+
+    def resume(self, sent: Position | None, random: int, in_use: Container[int]) -> "Lineage":
+        """Return the next epoch of the same original, whose disk contains the sync ``sent``.
+
+        With None, this epoch has had no sync. The ID grows by a random step, because copies of one
+        generation are ranked by their epochs.
+        """
+        epoch = (self.epoch + 1 + random % EPOCH_STEP_LIMIT) % EPOCH_LIMIT
+        if sent is None:
+            return replace(self, epoch=epoch)
+        epochs = [*(each.epoch for each in self.ancestors), self.epoch]
+        past = (*self.ancestors[: epochs.index(sent.epoch)], sent) if sent.epoch in epochs else ()
+        return replace(self, epoch=epoch, ancestors=_trim(past, in_use))
+
+    def join(self, other: "Lineage", sync: int, in_use: Container[int]) -> "Lineage":
+        """Return this lineage with the past of another one, up to that one's snapshot ``sync``."""
+        past = (*other.ancestors, Position(other.epoch, sync), *self.ancestors)
+        return replace(self, ancestors=_trim(past, in_use))
 
     def descends_from(self, copy: Position, sync: int) -> bool:
         """Return whether this epoch's snapshot ``sync`` has all the history of a copy."""
         past = (*self.ancestors, Position(self.epoch, sync))
         return any(each.epoch == copy.epoch and copy.sync <= each.sync for each in past)
+
+
+def _trim(positions: Iterable[Position], in_use: Container[int]) -> tuple[Position, ...]:
+    kept = list(dict.fromkeys(positions))
+    while len(kept) > MAX_ANCESTORS:
+        kept.remove(next((each for each in kept[:-1] if each.epoch not in in_use), kept[0]))
+    return tuple(kept)

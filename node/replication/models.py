@@ -1,9 +1,11 @@
 """What is replicated, and what a copy contains. Both processes store and exchange these types."""
 
 import hashlib
+from collections.abc import Container
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
+from msgspec.structs import replace
 
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES
 from edge.names import Counter, Name, Short, SlotName, Text, deployment_of
@@ -17,7 +19,7 @@ class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Replicas of one deployment whose volumes are copied and moved together."""
 
     id: Short
-    """The first replica's ID, or a name for a `together` group that no revision changes."""
+    """The first replica's ID, or a name for a `together` group. Edits change it (`regrouping`)."""
     slots: Annotated[tuple[SlotName, ...], Meta(min_length=1, max_length=MAX_UNIT_REPLICAS)]
     volumes: Annotated[tuple[Name, ...], Meta(max_length=MAX_UNIT_VOLUMES)] = ()
     """The named volumes. The replicas' anonymous volumes belong to the unit too."""
@@ -27,6 +29,18 @@ class Unit(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def all_volumes(self) -> tuple[str, ...]:
         return (*self.volumes, *self.unmounted)
+
+    def shares_volume(self, other: "Unit") -> bool:
+        is_disjoint = {*self.all_volumes}.isdisjoint(other.all_volumes)
+        return not is_disjoint and self.deployment == other.deployment
+
+    def limited_to(self, names: Container[str]) -> "Unit":
+        """Return the unit with only some of its volumes."""
+        return replace(
+            self,
+            volumes=tuple(each for each in self.volumes if each in names),
+            unmounted=tuple(each for each in self.unmounted if each in names),
+        )
 
     @property
     def deployment(self) -> str:
@@ -59,7 +73,14 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     boot: EpochId = 0
     """A random number."""
     boot_series: EpochId = 0
+    is_unverified: bool = False
+    """Whether the replicas have not been healthy since that boot."""
+    applied: Counter = 0
+    """The last revision that was allowed to start."""
     revision: Counter = 0
+    """The last revision that could change the data."""
+    spec: EpochId = 0
+    """The hash of that revision's workloads."""
     update_series: EpochId = 0
     salt: EpochId = 0
     """Changes when an operator chooses another version, so that a new series of updates begins."""
@@ -81,3 +102,12 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     @property
     def position(self) -> Position:
         return Position(self.lineage.epoch, self.sync)
+
+    @property
+    def rank(self) -> tuple[int, int, int]:
+        """Return the order in which versions of the data count, the highest first."""
+        return self.lineage.generation, self.lineage.epoch, self.sync
+
+    def missing_volumes(self, unit: Unit) -> tuple[str, ...]:
+        """Return the volumes that a unit has gained since this snapshot."""
+        return tuple(each for each in unit.volumes if each not in self.unit.all_volumes)

@@ -1,10 +1,11 @@
 """Gathers the input for a unit's decision from the daemon's documents, mesh and containers."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.names import Slot
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
 from netmesh.view import MeshView, Peer
@@ -12,15 +13,20 @@ from node.containers.stored_volumes import StoredVolume
 from node.desired.agent import Agent
 from node.failover import takeover_order
 from node.failover.models import FailoverInput
-from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT
-from node.replication import admission, records
+from node.failover.state_machine import GOSSIP_PROPAGATION_DELAY, STARTUP_WAIT, FailoverStateMachine
+from node.replication import admission
 from node.replication.inputs import LocalReplicas, PeerData, UnitInput
 from node.replication.models import Unit
+from node.replication.notices import Announcement, device_hash
 from node.replication.records import UnitRecord
 from node.replication.units import UnitSpec
+from node.replication.waiting import MIN_UPTIME
 
+FAILING_STATES = frozenset({"backing-off", "failed"})
 LEAVING_SILENCE = 5.0
 """Seconds without a datagram after which a device that is shutting down counts as off."""
+NOTICE_TIMEOUT = 8.0
+"""Seconds of contact after which a neighbour's notices have arrived, even on a lossy link."""
 
 
 class SiteObservation(Struct, frozen=True, kw_only=True):
@@ -28,19 +34,32 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
 
     agent: Agent
     failover: FailoverInput
+    rules: FailoverStateMachine
     now: float
-    uptime: float
     has_hub: bool
+    is_leaving: bool
+    announcements: tuple[Announcement, ...]
     stored: Collection[StoredVolume] | None
     """Podman's volumes, or None until they have been listed."""
 
-    def unit_input(self, spec: UnitSpec, record: UnitRecord | None, owner: str) -> UnitInput:
-        """Return the input for a unit whose replicas belong to the device ``owner``."""
+    @property
+    def uptime(self) -> float:
+        return self.now - self.rules.started_at
+
+    @property
+    def has_met_peers(self) -> bool:
+        return self.uptime >= STARTUP_WAIT or self._has_met_all(self.failover.view)
+
+    def unit_input(self, spec: UnitSpec, record: UnitRecord | None) -> UnitInput:
+        """Return the input for a unit's decision."""
         ledger, view, unit = self.agent.ledger, self.failover.view, spec.unit
         refusals = {e: admission.receiver_refusal(ledger, spec, e) for e in view.peers}
         allowed = (device for device, why in refusals.items() if not why)
         reachable = frozenset(e for e, peer in view.peers.items() if _is_reachable(peer, self.now))
         anchor = spec.workloads.get(spec.anchors[0])
+        owner, term = self._owner(spec)
+        announced = self.announcements_about(spec, {owner, record.peer if record else ""})
+        peers = [self._peer_data(each, reachable) for each in announced]
         return UnitInput(
             me=ledger.me,
             now=self.now,
@@ -51,10 +70,18 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             failover=anchor.failover if anchor else "none",
             owner=owner,
             local=self._local(spec),
-            peers=self._peers(spec, reachable, {owner, record.peer if record else ""}),
+            owner_term=term,
+            other_owners=frozenset(self._owners(spec, announced)) - {"", ledger.me},
+            is_part=spec.is_part,
+            is_detached=spec.is_detached,
+            peers=tuple({each.device: each for each in peers}.values()),
+            copies=tuple(each for each in peers if each.is_present and each.notice.has_copy),
             receivers=tuple(sorted(allowed, key=lambda each: rendezvous_hash(unit.id, each))),
             refusals={device: why for device, why in refusals.items() if why},
+            own_refusal=admission.receiver_refusal(ledger, spec, ledger.me),
             reachable=reachable,
+            in_contact=self._in_contact(reachable, GOSSIP_PROPAGATION_DELAY),
+            heard=self._in_contact(reachable, NOTICE_TIMEOUT),
             absent_on_purpose=self.failover.in_downtime,
             shut_down=frozenset(e for e, peer in view.peers.items() if peer.state == "leaving"),
             leaving_data=frozenset(
@@ -62,7 +89,8 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             ),
             names={ledger.me: self.agent.device.name} | {k: v.name for k, v in view.peers.items()},
             uptime=self.uptime,
-            has_met_peers=self.uptime >= STARTUP_WAIT or self._has_met_all(view),
+            has_met_peers=self.has_met_peers,
+            has_awaited_site=self.uptime >= MIN_UPTIME or self._has_met_all(view),
             is_isolated=takeover_order.network_partition_state(view) == "held",
             has_hub=self.has_hub,
         )
@@ -80,23 +108,52 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             for each in view.peers.values()
         )
 
-    def _peers(
-        self, spec: UnitSpec, reachable: Collection[str], trusted: Collection[str]
-    ) -> tuple[PeerData, ...]:
-        view, key, peers = self.failover.view, records.NOTICE_KEY_PREFIX + spec.unit.key, []
-        for device, entries in sorted(view.gossip.items()):
-            notice = records.decode_notice(entries[key]) if key in entries else None
-            if notice is None or device not in view.peers:
-                continue
-            if device in trusted or admission.may_have_data(self.agent.ledger, spec, device):
-                node = self.failover.nodes.get(device)
-                is_broken = node is not None and bool(node.trouble) and not notice.is_running
-                is_present = device in reachable and not is_broken
-                peers.append(PeerData(device=device, notice=notice, is_present=is_present))
-        return tuple(peers)
+    def announcements_about(self, spec: UnitSpec, trusted: Collection[str]) -> list[Announcement]:
+        """Return the credible announcements about a unit's data, each device's best one last."""
+        unit, key, ledger = spec.unit, spec.unit.key, self.agent.ledger
+        is_unique = spec.settings or not spec.workloads
+        matches = (
+            each
+            for each in self.announcements
+            if (each.is_about(unit) if is_unique else each.key == key)
+            if each.device in self.failover.view.peers
+            if each.device in trusted or admission.may_have_data(ledger, spec, each.device)
+        )
+        return sorted(matches, key=lambda e: (e.device, e.notice.generation, e.key == key))
+
+    def _peer_data(self, announcement: Announcement, reachable: Collection[str]) -> PeerData:
+        device, notice = announcement.device, announcement.notice
+        node = self.failover.nodes.get(device)
+        is_broken = node is not None and bool(node.trouble) and not notice.is_running
+        is_present = device in reachable and not is_broken
+        return PeerData(
+            device=device, notice=notice, is_present=is_present, details=announcement.details
+        )
+
+    def _in_contact(self, reachable: Collection[str], seconds: float) -> frozenset[str]:
+        peers = self.failover.view.peers
+        return frozenset(each for each in reachable if self.now - peers[each].since >= seconds)
+
+    def _owner(self, spec: UnitSpec) -> tuple[str, int]:
+        """Return the device that a unit's replicas belong to, and its term."""
+        slot, ownership = Slot(spec.anchors[0]), self.rules.ownership
+        if device := ownership.owner_device_id(slot):
+            return device, ownership.current_term(slot)
+        return self.failover.planned.get(slot, ("", 0))
+
+    def _owners(self, spec: UnitSpec, announced: Collection[Announcement]) -> Iterator[str]:
+        """Yield the owner, and those of later terms that the hub, voters or neighbours name."""
+        slot, (owner, term) = Slot(spec.anchors[0]), self._owner(spec)
+        named = [self.failover.planned.get(slot), self.rules.leasing.conflicting_holder(slot)]
+        for each in announced:
+            if each.notice.lost_owner and each.key == spec.unit.key:
+                short, lost_term = each.notice.lost_owner
+                named += [(e, lost_term) for e in self.failover.nodes if device_hash(e) == short]
+        yield owner
+        yield from (each[0] for each in named if each and each[1] > term)
 
     def _local(self, spec: UnitSpec) -> LocalReplicas:
-        agent, slots = self.agent, spec.unit.slots
+        agent, slots = self.agent, () if spec.is_detached else spec.unit.slots
         observed, places = agent.observed, agent.assigned
         running = [e for e in observed.containers if e.slot in slots and e.is_running]
         statuses = {each.slot: each for each in observed.statuses if each.slot in slots}
@@ -106,10 +163,10 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             e in statuses and statuses[e].state == "waiting" and statuses[e].reason == stops.get(e)
             for e in services
         )
-        failing = (e for e in statuses.values() if e.state in {"backing-off", "failed"})
+        failing = (e for e in statuses.values() if e.state in FAILING_STATES)
         checks = (each.health for each in spec.workloads.values() if each.health)
         local = LocalReplicas(
-            is_assigned=any(each in places for each in spec.anchors),
+            is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
             is_running=bool(running),
@@ -122,7 +179,21 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             stop_time=max((each.stop_after for each in spec.workloads.values()), default=0.0),
             start_time=max((each.start_period for each in checks), default=0.0),
         )
+        local = self._with_revision(local, spec.unit.deployment)
         return local if self.stored is None else _with_volumes(local, spec.unit, self.stored)
+
+    def _with_revision(self, local: LocalReplicas, deployment: str) -> LocalReplicas:
+        """Add how the deployment's replicas on this device are doing."""
+        places = [each for each in self.agent.assigned.values() if each.deployment == deployment]
+        revision = max((each.version for each in places), default=0)
+        current = {e.slot: e for e in self.agent.observed.statuses if e.version == revision}
+        statuses = [current.get(each.slot) for each in places]
+        return replace(
+            local,
+            revision=revision,
+            has_healthy_revision=all(each and each.healthy for each in statuses),
+            has_failed_revision=any(each and each.state in FAILING_STATES for each in statuses),
+        )
 
 
 def _with_volumes(
@@ -130,7 +201,9 @@ def _with_volumes(
 ) -> LocalReplicas:
     present = {each.volume for each in stored if each.deployment == unit.deployment}
     missing = tuple(each for each in unit.volumes if each not in present)
-    return replace(local, has_volumes=missing != unit.volumes, missing_volumes=missing)
+    removed = tuple(each for each in unit.unmounted if each not in present)
+    has_volumes = missing != unit.volumes
+    return replace(local, has_volumes=has_volumes, missing_volumes=missing, removed_volumes=removed)
 
 
 def _is_reachable(peer: Peer, now: float) -> bool:

@@ -7,7 +7,9 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from node.replication.lineage import Position
 from node.replication.models import Snapshot, SyncMode, Unit
+from node.replication.records import Cause, Regrouping, Replacement
 
 
 class SyncOffer(Struct, frozen=True, kw_only=True):
@@ -17,6 +19,10 @@ class SyncOffer(Struct, frozen=True, kw_only=True):
     mode: SyncMode
     return_reason: str = ""
     """Why the data is sent back to the device that it came from, or ""."""
+    needs_point: bool = False
+    """Whether the data is unverified, so that the receiver must keep its state before the boot."""
+    follows_volumes: bool = False
+    """Whether the sender keeps one history across edits of the manifest; 0.3.0 does not."""
 
 
 class SendOrder(Struct, frozen=True, kw_only=True):
@@ -28,6 +34,8 @@ class SendOrder(Struct, frozen=True, kw_only=True):
     """As in `UnitRecord`. If it is out of date, nothing is sent."""
     verify: bool = False
     """Whether the neighbour must read its whole copy, so that any damage is repaired."""
+    marker: str = ""
+    """The file in which the sync is noted before the neighbour commits it."""
 
 
 class ReceiveOrder(Struct, frozen=True):
@@ -35,22 +43,57 @@ class ReceiveOrder(Struct, frozen=True):
 
     offer: SyncOffer
     connection: object
+    copy_age: float | None = None
+    """Seconds since the present copy was current, for a restore point."""
+
+
+class CheckOrder(Struct, frozen=True, kw_only=True):
+    """Read the original's marker ``previous``, and create or update ``marker``."""
+
+    previous: str
+    marker: str
+    is_boot: bool
+
+
+class DiskCheck(Struct, frozen=True, kw_only=True):
+    """The result of a `CheckOrder`."""
+
+    order: CheckOrder
+    sent: Position | None
+    """The last sync that the volumes contain; None if the marker is missing."""
+    base: Position | None
+    """What the new marker contains; None if it cannot be created."""
+    emptied: tuple[str, ...] = ()
+    """After a boot: the volumes that had files, and have none now."""
 
 
 class InspectOrder(Struct, frozen=True):
     """Finish an interrupted sync, and find out what the copy contains."""
+
+    regrouping: Regrouping | None = None
+    """Where to fetch the copy from first."""
+
+
+class GatherOrder(Struct, frozen=True):
+    """Clear the copy away, and move the volumes that an operator chose to the staging folder."""
+
+    replacement: Replacement
+    cause: Cause
 
 
 class PromoteOrder(Struct, frozen=True):
     """Turn the copy into volumes. Volumes with the same names are kept as diverged."""
 
     snapshot: Snapshot
+    cause: Cause
+    is_staged: bool = False
 
 
 class DemoteOrder(Struct, frozen=True):
     """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
 
     snapshot: Snapshot | None
+    cause: Cause
 
 
 class DiscardOrder(Struct, frozen=True):
@@ -63,14 +106,17 @@ class DivergeOrder(Struct, frozen=True):
     """Turn the copy into diverged volumes."""
 
     snapshot: Snapshot
+    cause: Cause
 
 
 class DeleteOrder(Struct, frozen=True):
     """Delete the copy, if there is one."""
 
+    with_points: bool = False
 
-RoleOrder = PromoteOrder | DemoteOrder | DiscardOrder | DivergeOrder
-Order = SendOrder | ReceiveOrder | InspectOrder | RoleOrder | DeleteOrder
+
+RoleOrder = GatherOrder | PromoteOrder | DemoteOrder | DiscardOrder | DivergeOrder
+Order = SendOrder | ReceiveOrder | CheckOrder | InspectOrder | RoleOrder | DeleteOrder
 
 
 class OrderResult(Struct, frozen=True, kw_only=True):
@@ -87,6 +133,7 @@ class OrderResult(Struct, frozen=True, kw_only=True):
     """When that state was current, in seconds since boot; None if unknown or unchanged."""
     created: dict[str, str] | None = None
     """The volumes' identities, if a `SendOrder` found other ones."""
+    check: DiskCheck | None = None
     notes: tuple[str, ...] = ()
     """What the user should know, such as the names of diverged volumes."""
 

@@ -14,8 +14,9 @@ from msgspec import Struct
 
 from edge.errors import EdgeError, RuntimeFailure
 from edge.placement import data_moves
-from node.containers import container_spec, podman_api
+from node.containers import container_spec, podman_api, set_aside
 from node.containers.podman_api import PodmanApi, PodmanRequest, run_in_thread
+from node.containers.set_aside import SetAside
 from node.containers.stored_volumes import (
     SEED_LABEL,
     SEED_MARKER_SUFFIX,
@@ -72,7 +73,7 @@ def unit_volumes(
             specs[each.name] = VolumeSpec(
                 name=each.name, slot=slot, path=each.path, revision=each.revision
             )
-    for name in unit.volumes:
+    for name in unit.all_volumes:
         volume = listing.podman.get(listing.podman_volume_name(unit.deployment, name))
         if volume and volume.name + SEED_MARKER_SUFFIX not in listing.podman:
             specs[name] = VolumeSpec(name=name, seed=(volume.labels or {}).get(SEED_LABEL, ""))
@@ -81,6 +82,14 @@ def unit_volumes(
         k: LocalVolume(specs[k], e.name, e.mountpoint, e.created_at)
         for k, e in sorted(stored.items())
     }
+
+
+def find_volume(listing: VolumeListing, deployment: str, name: str) -> LocalVolume | None:
+    """Return any volume of a deployment, if it exists."""
+    stored = listing.podman.get(listing.podman_volume_name(deployment, name))
+    if stored is None:
+        return None
+    return LocalVolume(VolumeSpec(name=name), stored.name, stored.mountpoint, stored.created_at)
 
 
 class PodmanVolumes:
@@ -135,6 +144,9 @@ class PodmanVolumes:
             generation = (await self.listing()).next_volume_generation(spec.slot)
             fields = {"slot": spec.slot, "path": spec.path, "name": spec.name, "data": name}
             labels = ImageVolume(**fields, generation=generation, revision=spec.revision).labels
+        return await self._create(name, labels)
+
+    async def _create(self, name: str, labels: dict[str, str]) -> str:
         # Without an explicit owner, Podman resets the top folder's owner and mode at first use.
         body = {"Name": name, "Label": labels, "Labels": labels, "Options": {"o": "uid=0,gid=0"}}
         self.invalidate()
@@ -143,15 +155,17 @@ class PodmanVolumes:
         )
         return str(reply.json()["Mountpoint"])
 
-    async def create_diverged(self, deployment: str, volume: str) -> tuple[str, str]:
+    async def create_diverged(self, deployment: str, origin: SetAside) -> tuple[str, str]:
         """Create an empty volume for diverged data; return its name and folder."""
         existing = (await self.listing()).podman
         for number in count(1):
-            name = data_moves.diverged_volume_name(volume, number)
-            stored = existing.get(container_spec.volume_name(deployment, name))
-            if stored is None:
-                return name, await self.create(deployment, VolumeSpec(name=name))
-            if is_empty(stored.mountpoint):  # a power cut came before it was filled
+            name = data_moves.diverged_volume_name(origin.volume, number)
+            podman_name = container_spec.volume_name(deployment, name)
+            if (stored := existing.get(podman_name)) is None:
+                return name, await self._create(podman_name, origin.labels)
+            label = set_aside.read_label(stored.labels)
+            is_own = label and (label.group, label.volume) == (origin.group, origin.volume)
+            if is_own and is_empty(stored.mountpoint):  # a power cut came before it was filled
                 return name, stored.mountpoint
         raise AssertionError
 

@@ -2,6 +2,8 @@
 
 - Of two originals, the one that is not running and has the lower generation is kept as diverged.
   The failover rules decide which one keeps running, and that one raises its generation.
+- An original that is outdated, restored or emptied neither starts nor syncs (`startup`).
+- After a boot, a sync may replace a copy only if the standby keeps a restore point.
 - The original follows its replicas: it moves to a neighbour that they are assigned to.
 - The target of a move sends the data back if replicas that were healthy do not become so there.
 """
@@ -9,13 +11,25 @@
 from msgspec import Struct
 from msgspec.structs import replace
 
+from node.replication import outdated, startup
 from node.replication.inputs import RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot, SyncMode
 from node.replication.moves import Move, MoveGoal
-from node.replication.orders import DeleteOrder, OrderResult, SendOrder, SyncOffer
-from node.replication.records import MoveFailure, UnitRecord
+from node.replication.orders import (
+    CheckOrder,
+    DeleteOrder,
+    DiskCheck,
+    Order,
+    OrderResult,
+    SendOrder,
+    SyncOffer,
+)
+from node.replication.records import History, MoveFailure, UnitRecord
+from node.replication.restore_points import NO_POINT
 from node.replication.standbys import StandbySchedule
+from node.replication.updates import UpdateGate
+from node.replication.waiting import CHECKING
 
 SYNC_NUMBER_BLOCK = 1 << 24
 """How many sync numbers are reserved with one write, so that an idle volume writes nothing."""
@@ -27,10 +41,14 @@ RESEND_DELAY = 30.0
 """Seconds before the data is offered again to a neighbour that waits for it."""
 RECORD_LINGER = 120.0
 """Seconds for which the record of an unreplicated unit outlasts its purpose, for late news."""
-CHECKING = "checking whether another device has newer data"
+VERIFY_TIME = 20.0
+"""Seconds for which the replicas must be healthy after a boot; a crash loop is, for a moment."""
+CHECK_RETRY_DELAY = 5.0
+MAX_TRACKED_COPIES = 16
+REPLACED = "current until an operator promoted another version"
 
 
-class PrimaryRules(Struct, kw_only=True):
+class PrimaryRules(Struct, kw_only=True, tag="primary"):
     """What a primary remembers since it became one, or since the daemon started."""
 
     schedule: StandbySchedule
@@ -39,7 +57,18 @@ class PrimaryRules(Struct, kw_only=True):
     """0 until a block of numbers has been reserved."""
     move: Move | None = None
     has_failed: bool = False
-    is_cleaned: bool = False
+    has_begun: bool = False
+    """Whether the disk has been checked, and a new epoch has been saved."""
+    start_condition: UnitDecision | None = None
+    """What keeps the replicas from starting, whether or not the record can be saved."""
+    _is_cleaned: bool = False
+    _check: DiskCheck | None = None
+    _check_at: float = 0.0
+    """When to repeat a check that failed; 0 if none did."""
+    _epoch: int | None = None
+    _has_run: bool = False
+    """Whether the replicas have run since the last check."""
+    _healthy_since: float | None = None
     _reserved: int = -1
     _resend_at: float = 0.0
     _rival_since: float | None = None
@@ -47,29 +76,54 @@ class PrimaryRules(Struct, kw_only=True):
     _created: dict[str, str] | None = None
 
     def step(
-        self, inputs: UnitInput, record: UnitRecord, *, is_busy: bool
+        self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``primary``."""
-        if result := self._update_record(inputs, record) or self._resolve_rivals(inputs, record):
-            return result
+        self.has_begun |= record.lineage.epoch == self._epoch
+        new = record
+        if not self.has_begun and (inputs.settings or record.history.marker):
+            if self._check is None or inputs.local.has_volumes is None:
+                return self._check_disk(inputs, record)
+            new = startup.begin_epoch(inputs, record, self._check)
+            self._epoch = new.lineage.epoch
+        new = _with_news(inputs, self._reserve_numbers(new))
+        self.start_condition = _start_condition(inputs, new)
+        if new != record:
+            return RecordChange(new, _describe_new_hold(record, new, self.start_condition))
+        return (
+            self._resolve_rivals(inputs, record)
+            or self.start_condition
+            or self._track_volumes(inputs, record)
+            or self._update_marks(inputs, record, updates)
+            or self._step_in_use(inputs, record)
+        )
+
+    def _step_in_use(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
         if self._has_arrived(inputs, record):
             return RecordChange(replace(record, peer="", may_return=False))
         goal = self._goal(inputs, record)
         if goal is None:
             self.move = None
-            return self._replicate(inputs, record, is_busy=is_busy)
+            return self._replicate(inputs, record)
         if self.move is None or self.move.goal != goal:
-            if is_busy:
+            if inputs.is_busy:
                 return UnitDecision()
             self.move = Move(goal=goal)
-        return self._step_move(inputs, record, self.move, is_busy=is_busy)
+        return self._step_move(inputs, record, self.move)
 
-    def record_sync(self, inputs: UnitInput, order: SendOrder, result: OrderResult) -> None:
-        """Record the end of a sync."""
-        if result.created is not None:
+    def finish(self, inputs: UnitInput, order: Order, result: OrderResult) -> None:
+        """Record the end of an order."""
+        if isinstance(order, CheckOrder):
+            self._check = result.check
+            self._check_at = inputs.now + CHECK_RETRY_DELAY if result.problem else 0.0
+        elif not isinstance(order, SendOrder):
+            self._is_cleaned = isinstance(order, DeleteOrder) and not result.problem
+        elif result.created is not None:
             self._created = result.created
         elif order.offer.mode == "snapshot" and inputs.settings:
             self.schedule.record(order.peer, result, inputs.now, inputs.settings.every)
+            if inputs.record and order.offer.snapshot.marks != inputs.record.history.marks:
+                self.schedule.expedite(inputs.now)
         elif self.move and self.move.target == order.peer:
             self.move.record(result, inputs.now, inputs.name(order.peer))
 
@@ -78,56 +132,84 @@ class PrimaryRules(Struct, kw_only=True):
         if order.peer not in inputs.reachable or order.peer not in inputs.receivers:
             return False
         if order.offer.mode == "snapshot":
-            return inputs.settings is not None
+            # It would otherwise pass the new revision's writes off as the state before them.
+            revision = inputs.record.history.marks.revision if inputs.record else 0
+            return inputs.settings is not None and order.offer.snapshot.marks.revision == revision
         return self.move is not None and not self.move.is_overdue(inputs.now)
 
-    def _update_record(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
-        """Reserve sync numbers, and note changes of the unit and its volumes."""
-        if self._reserved != record.sync or self.next_sync >= record.sync:
-            self.next_sync = max(self.next_sync, record.sync, 1)
-            self._reserved = self.next_sync + SYNC_NUMBER_BLOCK
-            return RecordChange(replace(record, sync=self._reserved))
-        new = replace(record, unit=inputs.unit, term=inputs.local.term or record.term)
-        if self._created is None or self._created == record.created:
+    def _check_disk(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision:
+        """Read the marker. If that fails, the replicas may run, but nothing is synced."""
+        decision = _start_condition(inputs, _with_news(inputs, record))
+        if decision is None and inputs.is_boot and not self._check_at:
+            decision = UnitDecision(wait=CHECKING, is_checking=True)
+        is_due = self._check is None and inputs.now >= self._check_at
+        order = startup.check_order(record, is_boot=inputs.is_boot) if is_due else None
+        return replace(decision or UnitDecision(), order=order)
+
+    def _reserve_numbers(self, record: UnitRecord) -> UnitRecord:
+        if self._reserved == record.sync and self.next_sync < record.sync:
+            return record
+        self.next_sync = max(self.next_sync, record.sync, 1)
+        self._reserved = self.next_sync + SYNC_NUMBER_BLOCK
+        return replace(record, sync=self._reserved)
+
+    def _track_volumes(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
+        """Note changes of the unit and its volumes."""
+        local, unit = inputs.local, inputs.unit
+        held = unit.all_volumes if local.is_assigned else record.unit.all_volumes
+        unit = unit.limited_to({*held} - {*local.removed_volumes})
+        if self._created == record.created:
             self._created = None
-            return RecordChange(new) if new != record else None
         created = self._created
-        new = replace(new, created=created)
-        known = (name for name in record.created if name in created or name in inputs.unit.volumes)
+        if created is None:
+            created = {k: v for k, v in record.created.items() if k not in local.missing_volumes}
+        new = replace(record, unit=unit, term=local.term or record.term, created=created)
+        known = (name for name in record.created if name in created or name in unit.volumes)
         if all(created.get(name) == record.created[name] for name in known):
-            return RecordChange(new)
+            return RecordChange(new) if new != record else None
         lineage = Lineage(epoch=inputs.new_epoch, generation=record.lineage.generation + 1)
         self.schedule.forget_copies()
+        self._has_run = True
         text = "a volume was deleted, so the standbys keep their copies as diverged"
         return RecordChange(replace(new, lineage=lineage), text)
 
-    def _resolve_rivals(
-        self, inputs: UnitInput, record: UnitRecord
-    ) -> RecordChange | UnitDecision | None:
-        lineage, rival = record.lineage, inputs.primary
-        is_outranked = rival and rival.notice.rank[:2] > (lineage.generation, lineage.epoch)
-        has_newer = inputs.settings and inputs.highest_generation > lineage.generation
-        if inputs.local.is_running:
-            if not (rival or has_newer) or (rival and rival.notice.is_running):
-                self._rival_since = None
-            elif self._rival_since is None:
-                self._rival_since = inputs.now
-            elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (
-                is_outranked or has_newer
-            ):
-                return RecordChange(with_highest_generation(inputs, record))
+    def _update_marks(
+        self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
+    ) -> RecordChange | None:
+        """Note that a revision may start, or that the data has proved itself after a boot."""
+        if inputs.settings is None:
             return None
-        self._rival_since = None
-        if rival and is_outranked:
-            text = (
-                f"{inputs.name(rival.device)} has newer data, so the data here is kept as diverged"
-            )
-            return RecordChange(UnitRecord(unit=record.unit, role="demoting"), text)
-        if has_newer:
-            remedy = f"edgectl volumes promote {inputs.volume_name}"
-            wait = f"another device has newer data; to start from the data here: {remedy}"
-            return UnitDecision(wait=wait, is_waiting=inputs.local.is_assigned)
-        return None if inputs.has_met_peers else UnitDecision(wait=CHECKING)
+        can_sync = not (self.move or record.peer)
+        marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
+        if not (inputs.local.is_assigned and inputs.local.is_running and inputs.local.is_healthy):
+            self._healthy_since = None
+        elif self._healthy_since is None:
+            self._healthy_since = inputs.now
+        elif inputs.now >= self._healthy_since + VERIFY_TIME:
+            marks = replace(marks, is_unverified=False)
+        if marks == record.history.marks:
+            return None
+        self.schedule.expedite(inputs.now)
+        return RecordChange(record.with_history(replace(record.history, marks=marks)))
+
+    def _resolve_rivals(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
+        rival, is_running = inputs.primary, inputs.local.is_running
+        is_outranked = _is_outranked(inputs, record)
+        if rival and is_outranked and not rival.notice.is_checking:
+            if rival.notice.is_chosen and rival.device in inputs.receivers:
+                return _demote(inputs, record, REPLACED)
+            if not is_running:
+                return _demote(inputs, record, _describe_loser(inputs, record, rival.device))
+        has_newer = inputs.settings and outdated.newer_peers(inputs, record)
+        is_disputed = (rival or has_newer) and not (rival and rival.notice.is_running)
+        if not (is_running and is_disputed):
+            self._rival_since = None
+        elif self._rival_since is None:
+            self._rival_since = inputs.now
+        elif inputs.now - self._rival_since >= CONFLICT_SETTLE_TIME and (is_outranked or has_newer):
+            self.schedule.expedite(inputs.now)
+            return RecordChange(with_highest_generation(inputs, record))
+        return None
 
     def _has_arrived(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether the move to this device has succeeded."""
@@ -158,7 +240,7 @@ class PrimaryRules(Struct, kw_only=True):
         return None
 
     def _step_move(
-        self, inputs: UnitInput, record: UnitRecord, move: Move, *, is_busy: bool
+        self, inputs: UnitInput, record: UnitRecord, move: Move
     ) -> RecordChange | UnitDecision:
         cause, mode, reason = move.goal.cause, None, record.return_reason
         if cause == "return" and not reason:
@@ -166,8 +248,10 @@ class PrimaryRules(Struct, kw_only=True):
             return RecordChange(replace(record, return_reason=f"{inputs.name(inputs.me)}: {why}"))
         if cause == "request" and inputs.request and inputs.request.blocker:
             move.problem = inputs.request.blocker
-        elif not (is_busy or move.problem or move.snapshot):
+        elif not (inputs.is_busy or move.problem or move.snapshot):
             mode = move.step(inputs, _targets(inputs, record, move.goal))
+        if mode and cause != "request" and _lacks_points(inputs, record, move.target):
+            move.problem = f"{inputs.name(move.target)}: {NO_POINT}"
         if move.snapshot and inputs.local.is_running:
             move.problem = "a container started during the last sync"
         if move.problem:
@@ -189,9 +273,7 @@ class PrimaryRules(Struct, kw_only=True):
         new = replace(record, peer="", may_return=False, return_reason="")
         return record_failure(inputs, new, move.target or move.goal.target, move.problem)
 
-    def _replicate(
-        self, inputs: UnitInput, record: UnitRecord, *, is_busy: bool
-    ) -> RecordChange | UnitDecision:
+    def _replicate(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
         settings, is_on_trial = inputs.settings, bool(record.peer)
         count = settings.copies if settings else 0
         standbys = self.schedule.choose(inputs, record.standbys, count)
@@ -199,21 +281,28 @@ class PrimaryRules(Struct, kw_only=True):
             return RecordChange(replace(record, standbys=standbys))
         if record.failure and not _has_failed(inputs, record) and inputs.local.is_assigned:
             return RecordChange(replace(record, failure=None))
-        is_settled = (
-            inputs.exists and not is_on_trial and self.schedule.is_complete(standbys, count)
-        )
+        is_unverified = settings is not None and record.history.marks.is_unverified
+        is_proven = inputs.exists and not (is_on_trial or is_unverified)
         decision = UnitDecision(
             move="starting" if is_on_trial else "failed" if record.failure else "",
             target=record.failure.target if record.failure else "",
-            is_settled=is_settled,
-            is_timed=is_on_trial,
+            is_settled=is_proven and self.schedule.is_complete(standbys, count),
+            is_timed=is_on_trial or (self._healthy_since is not None and is_unverified),
         )
+        self._has_run |= inputs.local.is_running
+        if self._has_run and not (inputs.local.is_running or inputs.is_busy):
+            self._has_run = False
+            if marker := record.history.marker:  # a clean stop may have emptied a volume
+                order = CheckOrder(previous=marker, marker=marker, is_boot=False)
+                return replace(decision, order=order)
         if settings is None:
             return self._forget_if_unneeded(inputs, record) or decision
-        due = self.schedule.due_times(inputs, standbys, settings.every)
+        due = self.schedule.due_times(inputs, _answering(inputs, record), settings.every)
         first = min(due, key=due.__getitem__, default="")
-        if first and due[first] <= inputs.now and not (is_busy or is_on_trial):
-            return replace(decision, order=self._send(inputs, record, first, "snapshot"))
+        if first and due[first] <= inputs.now and not (inputs.is_busy or is_on_trial):
+            if not _lacks_points(inputs, record, first):
+                return replace(decision, order=self._send(inputs, record, first, "snapshot"))
+            self.schedule.record(first, OrderResult(problem=NO_POINT), inputs.now, settings.every)
         return replace(decision, wake_at=due.get(first))
 
     def _forget_if_unneeded(
@@ -230,21 +319,102 @@ class PrimaryRules(Struct, kw_only=True):
         is_recent = inputs.now < max(self.since, self._needed_at) + RECORD_LINGER
         if is_recent and (has_copies or not local.is_assigned or inputs.uptime < RECORD_LINGER / 4):
             return None
-        return RecordChange(None) if self.is_cleaned else UnitDecision(order=DeleteOrder())
+        return RecordChange(None) if self._is_cleaned else UnitDecision(order=DeleteOrder())
 
     def _send(self, inputs: UnitInput, record: UnitRecord, peer: str, mode: SyncMode) -> SendOrder:
         self.next_sync += 1
         sync = self.next_sync - 1
-        snapshot = Snapshot(unit=inputs.unit, volumes=(), lineage=record.lineage, sync=sync)
-        offer = SyncOffer(snapshot=snapshot, mode=mode, return_reason=record.return_reason)
+        history = record.history
+        has_notice = inputs.notice_of(peer) is not None
+        # Release 0.3.0 refuses volumes that no workload mounts.
+        is_capable = has_notice and not inputs.is_old_release(peer)
+        unit = record.unit if is_capable else replace(record.unit, unmounted=())
+        is_requested = self.move is not None and self.move.goal.cause == "request"
+        offer = SyncOffer(
+            snapshot=Snapshot(
+                unit=unit, volumes=(), lineage=record.lineage, sync=sync, marks=history.marks
+            ),
+            mode=mode,
+            return_reason=record.return_reason,
+            needs_point=history.marks.is_unverified and not is_requested,
+            follows_volumes=True,
+        )
         verify = mode == "precopy" and self.move is not None and self.move.needs_verification
-        return SendOrder(peer=peer, offer=offer, created=record.created, verify=verify)
+        return SendOrder(
+            peer=peer, offer=offer, created=record.created, verify=verify, marker=history.marker
+        )
+
+
+def _with_news(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
+    """Return a record with what the neighbours announce about newer data and about their copies."""
+    if inputs.settings is None:
+        return record
+    copies = {e.device: e.notice.position.epoch for e in inputs.peers if e.notice.role == "copy"}
+    epochs = record.history.copy_epochs | copies
+    epochs = {k: v for k, v in epochs.items() if k in copies or k not in inputs.heard}
+    history = outdated.learn_as_primary(inputs, record)
+    tracked = dict(sorted(epochs.items())[:MAX_TRACKED_COPIES])
+    return record.with_history(replace(history, copy_epochs=tracked))
+
+
+def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
+    if inputs.local.is_running:
+        return None
+    if inputs.settings and (hold := startup.find_hold(inputs, record)):
+        return hold
+    if not inputs.has_met_peers or (inputs.settings and startup.is_checking(inputs, record)):
+        return UnitDecision(wait=CHECKING, is_checking=True)
+    return UnitDecision(wait=CHECKING) if _is_outranked(inputs, record) else None
+
+
+def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
+    """Return whether a neighbour's original counts instead of this one."""
+    rival, lineage, history = inputs.primary, record.lineage, record.history
+    if rival is None:
+        return False
+    is_held = history.vanished or outdated.newer_device(inputs, history)
+    if is_held and rival.notice.is_running and not inputs.local.is_running:
+        return True
+    return rival.notice.rank[:2] > (lineage.generation, lineage.epoch)
+
+
+def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision | None) -> str:
+    is_new = new.history.vanished != old.history.vanished or (
+        new.history.newer_on and not old.history.newer_on
+    )
+    is_fault = condition and condition.hold in {"restored", "vanished"}
+    return condition.wait if condition and is_new and is_fault else ""
+
+
+def _describe_loser(inputs: UnitInput, record: UnitRecord, winner: str) -> str:
+    return f"the original on {inputs.name(inputs.me)} until {inputs.name(winner)} took over" + (
+        ", after files had vanished" if record.history.vanished else ""
+    )
+
+
+def _demote(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:
+    history = History(is_linked=True, cause=inputs.cause(reason))
+    new = UnitRecord(unit=record.unit, role="demoting", history=history)
+    return RecordChange(new, f"the data here is kept as diverged: it was {reason}")
+
+
+def _answering(inputs: UnitInput, record: UnitRecord) -> tuple[str, ...]:
+    """Return the standbys to sync to. Some syncs depend on the release that a notice shows."""
+    if not (record.history.marks.is_unverified or record.unit.unmounted):
+        return record.standbys
+    return tuple(e for e in record.standbys if inputs.notice_of(e) or e in inputs.heard)
+
+
+def _lacks_points(inputs: UnitInput, record: UnitRecord, device: str) -> bool:
+    """Return whether a sync would replace a copy with unverified data, and keep nothing of it."""
+    return record.history.marks.is_unverified and inputs.is_old_release(device)
 
 
 def with_highest_generation(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
-    """Return a record whose data counts as newer than all that the neighbours have announced."""
-    generation = max(inputs.highest_generation, record.lineage.generation) + 1
-    return replace(record, lineage=replace(record.lineage, generation=generation))
+    """Return a record whose data counts as newer than all that this device knows of."""
+    generation = outdated.next_generation(inputs, record.lineage.generation)
+    lineage = replace(record.lineage, generation=generation)
+    return replace(record, lineage=lineage, history=outdated.as_current(inputs, record.history))
 
 
 def record_failure(

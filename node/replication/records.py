@@ -1,18 +1,12 @@
-"""A device's stored role for each unit, and the gossip in which it announces that role."""
+"""A device's stored role for each unit."""
 
-from binascii import crc32
-from contextlib import suppress
-from typing import Annotated, Literal
+from typing import Literal
 
-import msgspec
-from msgspec import Meta, Struct
+from msgspec import Struct
+from msgspec.structs import replace
 
-from edge.names import Counter
 from node.replication.lineage import Lineage, Position
-from node.replication.models import Snapshot, Unit
-
-NOTICE_KEY_PREFIX = "data:"
-"""Followed by `Unit.key`. Releases before 0.3 ignore such gossip entries."""
+from node.replication.models import Marks, Snapshot, Unit
 
 Role = Literal["primary", "released", "copy", "promoting", "demoting", "diverging"]
 """What a device has of a unit.
@@ -32,6 +26,68 @@ class MoveFailure(Struct, frozen=True):
     request: int
     target: str
     problem: str
+
+
+class Cause(Struct, frozen=True):
+    """Why volumes are set aside."""
+
+    group: str = ""
+    """Identifies the volumes that belong together."""
+    reason: str = ""
+
+
+class Regrouping(Struct, frozen=True):
+    """A copy's move from the folder ``source``, which keeps the volumes of ``rest``."""
+
+    source: str
+    unit: Unit
+    rest: Unit | None
+
+
+class Replacement(Struct, frozen=True, kw_only=True):
+    """What has to be moved before the version that an operator chose can be promoted."""
+
+    sources: dict[str, str]
+    """Volume name → the volume that has its data."""
+    copy: Snapshot | None
+    """The device's copy, if it has to be kept as diverged."""
+
+
+class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The part of a record that release 0.3.0 does not know."""
+
+    is_linked: bool = False
+    """Whether the record has followed every change of the manifest."""
+    is_retired: bool = False
+    """Whether another record has taken over its volumes."""
+    regrouping: Regrouping | None = None
+    marks: Marks = Marks()
+    marker: str = ""
+    """The name of the file with the last sync that the volumes contain; "" if there is none."""
+    marker_base: Position = Position()
+    """What that file contained when the epoch began."""
+    copy_epochs: dict[str, int] = {}
+    """Device → the epoch of its copy, which the lineage must not forget."""
+    newer_on: str = ""
+    """The device that has announced newer data, of `newer_generation`."""
+    newer_generation: int = 0
+    later_owners: tuple[str, ...] = ()
+    """The devices that have owned the replicas since this data was current."""
+    former_owners: tuple[str, ...] = ()
+    """The devices that were still on record as owners when this data was current."""
+    unheard: tuple[str, ...] = ()
+    """The devices that were away when the original started. It does not yield to their copies."""
+    vanished: tuple[str, ...] = ()
+    """The volumes that have lost all their files across a boot."""
+    is_chosen: bool = False
+    """Whether an operator has chosen this version, and it has not started yet."""
+    is_staged: bool = False
+    """Whether the data that is being promoted is in the staging folder instead of the copy's."""
+    replacement: Replacement | None = None
+    cause: Cause = Cause()
+
+
+NO_HISTORY = History()
 
 
 class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -60,47 +116,13 @@ class UnitRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """For a copy: the number of a final sync that this device has promised never to promote."""
     has_moved: bool = False
     """For a copy: whether it was the original, and the hub still assigns the replicas here."""
-
-
-class Notice(Struct, frozen=True, array_like=True):
-    """A device's gossip about one unit. A gossip entry holds 128 bytes."""
-
-    role: Literal["primary", "released", "copy", "none"]
-    """``copy`` means a complete one."""
-    generation: Counter = 0
-    position: Position = Position()
-    parent: Position = Position()
-    """For a primary: the snapshot from which its epoch began."""
-    peer: int = 0
-    """The `device_hash` of a move's target."""
-    standbys: Annotated[tuple[int, ...], Meta(max_length=4)] = ()
-    declined: Counter = 0
-    is_running: bool = False
-    is_waiting: bool = False
-    """Whether the replicas are assigned to the device, and cannot start without the data."""
-    is_prepared: bool = False
-    """Whether the device has the replicas' images and secrets."""
-    is_settled: bool = False
-    """Whether a primary needs no copies other than those on its standbys."""
-    has_failed: bool = False
-    """Whether a primary has failed to send its data to the device that waits for it."""
-    may_return: bool = False
-    is_damaged: bool = False
-    """Whether something other than a sync has changed the copy's files."""
+    history: History = NO_HISTORY
 
     @property
-    def rank(self) -> tuple[int, int, int]:
-        """Return the order in which versions of the data count, the highest first."""
-        return self.generation, self.position.epoch, self.position.sync
+    def is_in_transit(self) -> bool:
+        """Return whether folders of the unit are being renamed."""
+        is_changing = self.role in {"promoting", "demoting", "diverging"}
+        return is_changing or self.history.regrouping is not None
 
-
-def device_hash(device: str) -> int:
-    """Return a short form of a device ID, for gossip; 0 for none."""
-    return crc32(device.encode())
-
-
-def decode_notice(body: bytes) -> Notice | None:
-    """Decode a gossip entry; return None if it is missing or malformed."""
-    with suppress(msgspec.MsgspecError, UnicodeError):
-        return msgspec.msgpack.decode(body, type=Notice)
-    return None
+    def with_history(self, history: History) -> "UnitRecord":
+        return replace(self, history=history)

@@ -1,18 +1,28 @@
-"""Turns a copy into volumes and back, by renaming folders. Only `discard` deletes data.
+"""Turns a copy into volumes and back, by renaming folders.
 
-Each function can be repeated from its start after a power cut: a folder that is no longer at its
+Each method can be repeated from its start after a power cut: a folder that is no longer at its
 source has been moved.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from pathlib import Path
+from typing import assert_never
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from node.replication import podman_volumes
-from node.replication.engine.jobs import DATA_FOLDER, DeleteJob, Job, MarkJob, RenameJob
-from node.replication.models import Snapshot, Unit
+from node.containers.set_aside import SetAside
+from node.replication import orders, podman_volumes
+from node.replication.engine import jobs
+from node.replication.engine.jobs import DeleteJob, Job, MarkJob, RenameJob
+from node.replication.models import Snapshot, Unit, VolumeSpec
 from node.replication.podman_volumes import LocalVolume, PodmanVolumes
+from node.replication.records import Cause, Replacement
+
+
+def staging_folder(unit: Unit) -> str:
+    """Return the store's folder for a version that is about to be promoted."""
+    return f"{jobs.STAGED_FOLDER}/{unit.key}"
 
 
 class RoleChanger(Struct, frozen=True, kw_only=True):
@@ -21,80 +31,126 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
     unit: Unit
     volumes: PodmanVolumes
     store: Path
-    run: Callable[[Job], Awaitable[object]]
-    """Runs a job for the unit in the replication process, and raises if it fails."""
+    run_job: Callable[[str, Job], Awaitable[object]]
+    """Runs a job for one of the store's folders in the replication process; raises if it fails."""
 
-    async def promote(self, snapshot: Snapshot) -> list[str]:
-        """Turn the copy into volumes. Volumes that are in the way are kept as diverged."""
-        await self.run(MarkJob(None))
-        staged = [each for each in snapshot.volumes if self._copy_of(each.name).exists()]
-        done = {each.name for each in snapshot.volumes} - {each.name for each in staged}
-        names = tuple(sorted({*self.unit.volumes, *(each.name for each in staged)} - done))
-        listing = await self.volumes.listing()
-        existing = podman_volumes.unit_volumes(
-            listing, Unit(id="", slots=self.unit.slots, volumes=names)
-        )
+    async def perform(self, order: orders.RoleOrder) -> list[str]:
+        match order:
+            case orders.GatherOrder(replacement, cause):
+                return await self._gather(replacement, cause)
+            case orders.PromoteOrder(snapshot, cause, is_staged):
+                source = staging_folder(self.unit) if is_staged else self.unit.key
+                return await self._promote(snapshot, cause, source)
+            case orders.DivergeOrder(snapshot, cause):
+                return await self._diverge(snapshot, cause)
+            case orders.DiscardOrder(snapshot):
+                return await self._discard(snapshot)
+            case orders.DemoteOrder():
+                return await self._demote(order.snapshot, order.cause)
+            case _:
+                assert_never(order)
+
+    async def _gather(self, replacement: Replacement, cause: Cause) -> list[str]:
         notes = []
-        for name, volume in existing.items():
-            if name not in done:
-                notes += await self._keep_as_diverged(volume)
-        for spec in staged:
-            folder = await self.volumes.create(self.unit.deployment, spec)
-            await self.run(RenameJob(str(self._copy_of(spec.name)), folder))
-        await self.run(DeleteJob())
+        if replacement.copy:
+            reason = "a copy from before an operator promoted another version"
+            notes = await self._diverge(replacement.copy, Cause(f"{cause.group}-copy", reason))
+        await self._run(DeleteJob())
+        staging = staging_folder(self.unit)
+        await self.run_job(staging, MarkJob(None))
+        listing = await self.volumes.listing()
+        for name, source in replacement.sources.items():
+            if volume := podman_volumes.find_volume(listing, self.unit.deployment, source):
+                await self._move_out(volume, self._folder(staging, name))
         return notes
 
-    async def demote(self, snapshot: Snapshot | None) -> list[str]:
+    async def _promote(self, snapshot: Snapshot, cause: Cause, source: str) -> list[str]:
+        """Turn a folder of the store into volumes. Volumes in the way are kept as diverged."""
+        await self.run_job(source, MarkJob(None))
+        staged = [each for each in snapshot.volumes if self._folder(source, each.name).exists()]
+        done = {each.name for each in snapshot.volumes} - {each.name for each in staged}
+        names = tuple(sorted({*self.unit.volumes, *(each.name for each in staged)} - done))
+        existing = await self._existing(replace(self.unit, volumes=names, unmounted=()))
+        in_the_way = [volume for name, volume in existing.items() if name not in done]
+        notes = await self._keep_as_diverged(in_the_way, cause)
+        for spec in staged:
+            folder = await self.volumes.create(self.unit.deployment, spec)
+            await self._run(RenameJob(str(self._folder(source, spec.name)), folder))
+        await self.run_job(source, DeleteJob())
+        return notes
+
+    async def _demote(self, snapshot: Snapshot | None, cause: Cause) -> list[str]:
         """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
-        existing = podman_volumes.unit_volumes(await self.volumes.listing(), self.unit)
+        existing, key = await self._existing(self.unit), self.unit.key
         if snapshot is None:
-            notes = [
-                e for volume in existing.values() for e in await self._keep_as_diverged(volume)
-            ]
-            await self.run(DeleteJob())
+            notes = await self._keep_as_diverged(existing.values(), cause)
+            await self._run(DeleteJob())
             return notes
-        moving = [existing[each.name] for each in snapshot.volumes if each.name in existing]
-        await self.run(MarkJob(None))
-        for volume in moving:
-            await self.volumes.remove_users(volume)
-            if not self._copy_of(volume.spec.name).exists() or not podman_volumes.is_empty(
-                volume.folder
-            ):
-                await self.run(RenameJob(volume.folder, str(self._copy_of(volume.spec.name))))
-            await self.volumes.remove(self.unit.deployment, volume)
-        is_whole = all(self._copy_of(each.name).exists() for each in snapshot.volumes)
-        await self.run(MarkJob(snapshot if is_whole else None))
+        await self._run(MarkJob(None))
+        for name in (each.name for each in snapshot.volumes if each.name in existing):
+            await self._move_out(existing[name], self._folder(key, name))
+        is_whole = all(self._folder(key, each.name).exists() for each in snapshot.volumes)
+        await self._run(MarkJob(replace(snapshot, taken_at=0.0) if is_whole else None))
         return []
 
-    async def discard(self, snapshot: Snapshot) -> list[str]:
+    async def _discard(self, snapshot: Snapshot) -> list[str]:
         """Delete the data that a move has left here, whether or not it has become a copy."""
-        await self.run(DeleteJob())
-        existing = podman_volumes.unit_volumes(await self.volumes.listing(), self.unit)
+        await self._run(DeleteJob())
+        existing = await self._existing(self.unit)
         for volume in (existing[each.name] for each in snapshot.volumes if each.name in existing):
             await self.volumes.remove_users(volume)
             await self.volumes.remove(self.unit.deployment, volume)
         return []
 
-    async def diverge(self, snapshot: Snapshot) -> list[str]:
+    async def _diverge(self, snapshot: Snapshot, cause: Cause) -> list[str]:
         """Turn the copy into diverged volumes."""
-        await self.run(MarkJob(None))
-        folders = {each.name: str(self._copy_of(each.name)) for each in snapshot.volumes}
-        notes = [e for name, folder in folders.items() for e in await self._set_aside(name, folder)]
-        await self.run(DeleteJob())
+        await self._run(MarkJob(None))
+        folders = {each: str(self._folder(self.unit.key, each.name)) for each in snapshot.volumes}
+        notes = await self._set_aside(folders, cause)
+        await self._run(DeleteJob())
         return notes
 
-    def _copy_of(self, volume: str) -> Path:
-        return self.store / self.unit.key / DATA_FOLDER / volume
+    async def _run(self, job: Job) -> None:
+        await self.run_job(self.unit.key, job)
 
-    async def _keep_as_diverged(self, volume: LocalVolume) -> list[str]:
+    async def _existing(self, unit: Unit) -> dict[str, LocalVolume]:
+        return podman_volumes.unit_volumes(await self.volumes.listing(), unit)
+
+    def _folder(self, name: str, volume: str) -> Path:
+        return self.store / name / jobs.DATA_FOLDER / volume
+
+    async def _move_out(self, volume: LocalVolume, target: Path) -> None:
         await self.volumes.remove_users(volume)
-        notes = await self._set_aside(volume.spec.name, volume.folder)
+        if not target.exists() or not podman_volumes.is_empty(volume.folder):  # noqa: ASYNC240
+            await self._run(RenameJob(volume.folder, str(target)))
         await self.volumes.remove(self.unit.deployment, volume)
+
+    async def _keep_as_diverged(self, volumes: Collection[LocalVolume], cause: Cause) -> list[str]:
+        for volume in volumes:
+            await self.volumes.remove_users(volume)
+        notes = await self._set_aside({each.spec: each.folder for each in volumes}, cause)
+        for volume in volumes:
+            await self.volumes.remove(self.unit.deployment, volume)
         return notes
 
-    async def _set_aside(self, volume: str, folder: str) -> list[str]:
-        if podman_volumes.is_empty(folder):
-            return []
-        name, target = await self.volumes.create_diverged(self.unit.deployment, volume)
-        await self.run(RenameJob(folder, target))
-        return [f"the data that volume {volume} had here is kept in {self.unit.deployment}/{name}"]
+    async def _set_aside(self, folders: Mapping[VolumeSpec, str], cause: Cause) -> list[str]:
+        deployment, notes = self.unit.deployment, []
+        filled = {k: v for k, v in folders.items() if not podman_volumes.is_empty(v)}
+        empty = tuple(sorted({*self.unit.volumes} & {e.name for e in folders if e not in filled}))
+        for spec, folder in filled.items():
+            origin = SetAside(
+                volume=spec.name,
+                group=cause.group,
+                reason=cause.reason,
+                empty=empty,
+                seed=spec.seed,
+                slot=spec.slot,
+                path=spec.path,
+                revision=spec.revision,
+            )
+            name, target = await self.volumes.create_diverged(deployment, origin)
+            await self._run(RenameJob(folder, target))
+            notes.append(
+                f"the data that volume {spec.name} had here is kept in {deployment}/{name}"
+            )
+        return notes

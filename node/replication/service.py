@@ -24,8 +24,9 @@ from node.replication.engine.jobs import Job, JobRequest, JobResult, Writer
 from node.replication.handshake import Session
 from node.replication.lineage import Position
 from node.replication.models import Snapshot, Unit
-from node.replication.orders import Order, OrderResult, ReceiveOrder, SendOrder
-from node.replication.podman_volumes import PodmanVolumes
+from node.replication.orders import DiskCheck, Order, OrderResult, ReceiveOrder, SendOrder
+from node.replication.podman_volumes import LocalVolume, PodmanVolumes
+from node.replication.point_monitor import PointMonitor
 from node.replication.process import ReplicationProcess
 from node.replication.role_changes import RoleChanger
 from node.runs import clock
@@ -67,8 +68,10 @@ class ReplicationService:
             has_hub=has_hub,
             report_every=settings.uplink_profile.report_every / REPORTS_PER_INTERVAL,
         )
+        self.points = PointMonitor(self.coordinator, self.require, self.spawn)
 
     def stored_volumes(self) -> tuple[StoredVolume, ...] | None:
+        self.points.check_if_due()
         return self.volumes.stored()
 
     def start(self, unit: Unit, order: Order) -> None:
@@ -88,11 +91,8 @@ class ReplicationService:
     @asynccontextmanager
     async def snapshot(self, folder: Path, slots: Iterable[str]) -> AsyncIterator[Path]:
         """Yield a temporary, crash-consistent copy of a volume that these replicas write to."""
-        store, name, slots = (
-            await self.volumes.store_folder(),
-            f"{jobs.BACKUPS_FOLDER}/{os.urandom(8).hex()}",
-            tuple(slots),
-        )
+        store, name = await self.volumes.store_folder(), _new_backup_folder()
+        slots = tuple(slots)
         job = jobs.BackupJob(volumes={"volume": str(folder)}, writers=self._writers(slots))
         try:
             request = JobRequest(store=str(store), name=name, job=job)
@@ -105,12 +105,26 @@ class ReplicationService:
             yield store / name / jobs.DATA_FOLDER / "volume"
         finally:
             self._note_pause(slots, False)  # noqa: FBT003 - as the callback
-            self.spawn(
-                self._delete_backup(JobRequest(store=str(store), name=name, job=jobs.DeleteJob()))
-            )
+            self.discard_folder(name)
 
-    async def _delete_backup(self, request: JobRequest) -> None:
-        await self._process.run(request)
+    @asynccontextmanager
+    async def export(self, job: jobs.ExportJob) -> AsyncIterator[Path]:
+        """Yield a temporary folder with one volume of a copy or a restore point."""
+        name = _new_backup_folder()
+        try:
+            if not (written := (await self.require(name, job)).volumes):
+                raise ConfigError("that version does not have the volume; see `edgectl volumes`")
+            yield await self.volumes.store_folder() / name / jobs.DATA_FOLDER / written[0].name
+        finally:
+            self.discard_folder(name)
+
+    def discard_folder(self, name: str) -> None:
+        """Delete one of the store's temporary folders in the background."""
+
+        async def delete() -> None:
+            await self.require(name, jobs.DeleteJob())
+
+        self.spawn(delete())
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> None:
         """Run work in the background; an exception becomes an event."""
@@ -127,7 +141,8 @@ class ReplicationService:
         self._idle_timer = asyncio.get_running_loop().call_later(IDLE_TIMEOUT, self._stop_if_unused)
 
     def _stop_if_unused(self) -> None:
-        if not any(e.settings and e.record for e in self.coordinator.inputs.values()):
+        has_role = any(e.settings and e.record for e in self.coordinator.inputs.values())
+        if not (has_role or self.points.has_points):
             self._process.stop_if_idle()
 
     async def _admit(self, connection: socket.socket) -> None:
@@ -174,40 +189,51 @@ class ReplicationService:
                 return await self._send(unit, order)
             case ReceiveOrder():
                 return await self._receive(unit, order)
-            case orders.InspectOrder():
-                snapshot = (await self._require(unit, jobs.InspectJob())).snapshot
+            case orders.CheckOrder():
+                return await self._check(unit, order)
+            case orders.InspectOrder(move):
+                if move:
+                    await self.require(unit.key, jobs.RegroupJob(move.source, move.unit, move.rest))
+                snapshot = (await self.require(unit.key, jobs.InspectJob())).snapshot
                 return OrderResult(snapshot=snapshot, taken_at=self._recall_time(unit, snapshot))
-            case orders.DeleteOrder():
-                await self._require(unit, jobs.DeleteJob())
+            case orders.DeleteOrder(with_points):
+                await self.require(unit.key, jobs.DeleteJob(with_points))
                 return OrderResult()
             case _:
                 return await self._change_role(unit, order)
 
     async def _change_role(self, unit: Unit, order: orders.RoleOrder) -> OrderResult:
-        store, run = await self.volumes.store_folder(), partial(self._require, unit)
-        changer = RoleChanger(unit=unit, volumes=self.volumes, store=store, run=run)
+        store = await self.volumes.store_folder()
+        changer = RoleChanger(unit=unit, volumes=self.volumes, store=store, run_job=self.require)
         try:
-            if isinstance(order, orders.PromoteOrder):
-                notes = await changer.promote(order.snapshot)
-            elif isinstance(order, orders.DivergeOrder):
-                notes = await changer.diverge(order.snapshot)
-            elif isinstance(order, orders.DiscardOrder):
-                notes = await changer.discard(order.snapshot)
-            else:
-                notes = await changer.demote(
-                    order.snapshot and replace(order.snapshot, taken_at=0.0)
-                )
+            notes = await changer.perform(order)
         finally:
             self._on_volumes_changed()
+        await self.volumes.listing()  # the next decision must see the new volumes
         return OrderResult(notes=tuple(notes))
 
-    async def _send(self, unit: Unit, order: SendOrder) -> OrderResult:
+    async def _local_volumes(self, unit: Unit) -> dict[str, LocalVolume]:
         containers = [each for each in self._agent.observed.containers if each.slot in unit.slots]
         listing = await self.volumes.listing(is_fresh=not containers)
-        local = podman_volumes.unit_volumes(
-            listing, unit, [v for e in containers for v in e.volumes]
+        mounted = [volume for each in containers for volume in each.volumes]
+        return podman_volumes.unit_volumes(listing, unit, mounted)
+
+    async def _check(self, unit: Unit, order: orders.CheckOrder) -> OrderResult:
+        job = jobs.CheckJob(
+            volumes={name: each.folder for name, each in (await self._local_volumes(unit)).items()},
+            previous=order.previous,
+            marker=order.marker,
+            is_boot=order.is_boot,
         )
+        result = await self.require(unit.key, job)
+        check = DiskCheck(order=order, sent=result.sent, base=result.base, emptied=result.emptied)
+        return OrderResult(check=check)
+
+    async def _send(self, unit: Unit, order: SendOrder) -> OrderResult:
+        local = await self._local_volumes(order.offer.snapshot.unit)
         created = {name: podman_volumes.volume_identity(each) for name, each in local.items()}
+        omitted = {*unit.unmounted} - {*order.offer.snapshot.unit.unmounted}
+        created |= {name: each for name, each in order.created.items() if name in omitted}
         if created != order.created:
             return OrderResult(created=created)
         if not local and order.offer.mode == "snapshot":
@@ -233,10 +259,12 @@ class ReplicationService:
             mode=order.offer.mode,
             writers=self._writers(unit.slots),
             verify=order.verify,
+            marker=order.marker,
+            position=snapshot.position,
         )
         result = await self._run_job(unit, job, session.connection)
         if job.mode == "final" and not result.problem:
-            await self._require(unit, jobs.DeleteJob())  # makes room for the volumes' demotion
+            await self.require(unit.key, jobs.DeleteJob())  # makes room for the volumes' demotion
         known = self._omitted.setdefault(unit.id, set())
         notes = tuple(
             f"not copied: {k}, such as {v}" for k, v in result.omitted.items() if k not in known
@@ -266,7 +294,11 @@ class ReplicationService:
         self._sockets[unit.id] = [session.connection]
         await session.answer()
         job = jobs.ReceiveJob(
-            key=session.key("data"), snapshot=replace(order.offer.snapshot, taken_at=0.0)
+            key=session.key("data"),
+            snapshot=replace(order.offer.snapshot, taken_at=0.0),
+            copy_age=order.copy_age,
+            needs_point=order.offer.needs_point,
+            freezes_points=order.offer.mode == "precopy",
         )
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:
@@ -296,16 +328,16 @@ class ReplicationService:
         ) and clock.is_clock_synchronised(now)
         return now - (wall - snapshot.taken_at) if is_set and snapshot.taken_at else None
 
-    async def _require(self, unit: Unit, job: Job) -> JobResult:
-        if (result := await self._run_job(unit, job)).problem:
+    async def require(self, name: str, job: Job) -> JobResult:
+        """Run a job for one of the store's folders; raise `RuntimeFailure` if it fails."""
+        request = JobRequest(store=str(await self.volumes.store_folder()), name=name, job=job)
+        if (result := await self._process.run(request)).problem:
             raise RuntimeFailure(result.problem)
         return result
 
-    async def _run_job(
-        self, unit: Unit, job: Job, connection: socket.socket | None = None
-    ) -> JobResult:
+    async def _run_job(self, unit: Unit, job: Job, connection: socket.socket) -> JobResult:
         request = JobRequest(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
-        on_start = self._sockets[unit.id].append if connection else lambda _: None
+        on_start = self._sockets[unit.id].append
         return await self._process.run(
             request, connection, partial(self._note_pause, unit.slots), on_start
         )
@@ -321,6 +353,10 @@ class ReplicationService:
 
     def _container_ids(self) -> frozenset[str]:
         return frozenset(each.id for each in self._agent.observed.containers)
+
+
+def _new_backup_folder() -> str:
+    return f"{jobs.BACKUPS_FOLDER}/{os.urandom(8).hex()}"
 
 
 def _describe_connection_error(error: OSError | EdgeError) -> str:

@@ -2,133 +2,166 @@
 
 A copy becomes the original in three ways: its source has released the data to this device, an
 operator promotes it, or the original has been lost for ``failover_after`` and no intact, reachable
-copy is newer. In the last case it must not lack more than ``max_lag``.
+copy is newer. In the last case it must not be outdated, nor lack more than ``max_lag``.
 """
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import units
 from edge.model.replication import Replicate
+from node.replication import outdated, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
-from node.replication.orders import DeleteOrder
-from node.replication.primary import CHECKING
-from node.replication.records import Notice, UnitRecord, device_hash
+from node.replication.notices import device_hash, position_hash
+from node.replication.orders import (
+    DeleteOrder,
+    InspectOrder,
+    Order,
+    OrderResult,
+    ReceiveOrder,
+    SyncOffer,
+)
+from node.replication.records import History, UnitRecord
+from node.replication.waiting import CHECKING, OriginalTracker
 
 ASSIGNMENT_TIMEOUT = 20.0
 """Seconds for which the target of a move waits for the hub, while the replicas run nowhere."""
-MIN_UPTIME = 10.0
-"""Seconds after the daemon's start without a takeover, in which a whole site boots."""
-SHUTDOWN_GRACE = 600.0
-"""Seconds for which a device that was shut down cleanly is expected back."""
 UNUSED_COPY_DELAY = 2.0
 """Seconds after a sync in which a copy stays, because the sender's gossip may lag."""
-DAMAGED = "is damaged, because its files were changed after the last sync"
+CLOCK_RECHECK_INTERVAL = 30.0
 
 
-class StandbyRules(Struct, kw_only=True):
-    """What a device knows about its copy and the original, since the daemon started."""
+class StandbyRules(Struct, kw_only=True, tag="copy"):
+    """What a device knows about its copy, since the daemon started."""
 
-    lost_at: float | None
-    """Since when no reachable device has the original; None while one has."""
     copy: Snapshot | None = None
     taken_at: float | None = None
     """When the copy's data was current, in seconds since boot; None if that is unknown."""
-    received_at: float = 0.0
-    return_reason: str = ""
+    is_inspected: bool = False
     is_deleted: bool = False
-    _holder: str = ""
+    _inspected_at: float = 0.0
+    _is_rechecked: bool = False
+    """Whether the copy has been inspected again since the original was lost."""
+    _received_at: float = 0.0
+    _return_reason: str = ""
     _offered_at: float | None = None
 
-    def observe(self, inputs: UnitInput) -> None:
-        """Track when the original was lost. An isolated device cannot know that."""
-        holders = (e for e in inputs.peers if e.notice.role in {"primary", "released"})
-        holder = max(holders, key=lambda each: (each.is_present, each.notice.rank), default=None)
-        self._holder = holder.device if holder else self._holder
-        is_here = inputs.record is not None and inputs.record.role not in {"copy", "diverging"}
-        own = inputs.record.lineage.generation if inputs.record else 0
-        newest = max(inputs.highest_generation, self.copy.lineage.generation if self.copy else 0)
-        is_current = holder and holder.is_present and holder.notice.generation >= newest
-        if is_current or (is_here and own >= newest):
-            self.lost_at = None
-        elif self.lost_at is None or inputs.is_isolated:
-            self.lost_at = inputs.now
+    @property
+    def is_ready(self) -> bool:
+        return self.is_inspected and not self.is_deleted
 
-    def takeover_at(self, inputs: UnitInput) -> float:
-        """Return when a copy may take the place of the original."""
-        if self.lost_at is None or self._holder in inputs.absent_on_purpose:
-            return float("inf")
-        delay = (inputs.settings or Replicate()).failover_after
-        delay = max(delay, SHUTDOWN_GRACE) if self._holder in inputs.shut_down else delay
-        return max(self.lost_at + delay, inputs.now - inputs.uptime + MIN_UPTIME)
+    def age(self, now: float) -> float | None:
+        """Return the seconds since the copy was current, if that is known."""
+        return None if self.copy is None or self.taken_at is None else max(0.0, now - self.taken_at)
 
-    def lag(self, now: float) -> float:
+    def lag(self, original: OriginalTracker, now: float) -> float:
         """Return the most seconds of writes that the copy lacks."""
-        until = now if self.lost_at is None else self.lost_at
-        return float("inf") if self.taken_at is None else max(0.0, until - self.taken_at)
+        age = self.age(now if original.writes_ended_at is None else original.writes_ended_at)
+        return float("inf") if age is None else age
 
-    def better_copy(self, inputs: UnitInput) -> str:
-        """Return the name of the neighbour with the best copy, or "" if this one is as good."""
-        peers = (e for e in inputs.peers if e.is_present and e.notice.role == "copy")
-        intact = (each for each in peers if not each.notice.is_damaged)
-        best = max(intact, key=lambda each: (each.notice.rank, each.device), default=None)
-        if best is None:
-            return ""
-        if self.copy and not self.copy.is_damaged and _rank(self.copy) >= best.notice.rank:
-            return ""
-        return inputs.name(best.device)
-
-    def step_without_data(self, inputs: UnitInput) -> RecordChange | UnitDecision:
-        """Decide about a replicated unit of which this device has no record."""
-        local = inputs.local
-        if not local.is_assigned:
-            return UnitDecision(wait="its data is on another device", is_timed=False)
-        if local.is_running:
-            return RecordChange(new_primary(inputs))
-        if not inputs.has_met_peers or local.has_volumes is None:
-            return UnitDecision(wait=CHECKING)
-        is_known = any(each.notice.role != "none" for each in inputs.peers)
-        is_complete = local.has_volumes and not local.missing_volumes
-        if not is_known and (is_complete or local.term <= 1):
-            return RecordChange(new_primary(inputs))
-        return self._wait(inputs)
-
-    def step(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | UnitDecision:
+    def step(
+        self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
+    ) -> RecordChange | UnitDecision:
         """Decide about a unit whose role is ``copy``."""
+        if self._needs_inspection(inputs, original):
+            order = InspectOrder(record.history.regrouping)
+            return UnitDecision(order=order, wait="checking its copy")
+        if change := self._update_record(inputs, record):
+            return change
+        if record.history.is_retired:
+            return self._step_retired(inputs, original)
+        if self.copy and (result := self._step_complete(inputs, record, original, self.copy)):
+            return result
+        decision = self._wait(inputs, record, original)
+        if self._is_unneeded(inputs, record):
+            return replace(decision, order=DeleteOrder())
+        is_needed = inputs.settings or self.copy or record.has_moved or original.lost_at is None
+        return decision if is_needed or not inputs.has_met_peers else UnitDecision()
+
+    def finish(self, inputs: UnitInput, order: Order, result: OrderResult) -> None:
+        """Record the end of an order."""
+        if isinstance(order, ReceiveOrder):
+            self.is_inspected = False  # a failed sync may have been committed, or be half applied
+            self._received_at = inputs.now
+        if result.problem:
+            return
+        if isinstance(order, DeleteOrder):
+            self.copy = None
+            self.is_deleted = True
+            return
+        new = result.snapshot
+        is_same = new and self.copy and new.position == self.copy.position and not new.is_damaged
+        times = (result.taken_at, self.taken_at if is_same else None)
+        self.taken_at = max((each for each in times if each is not None), default=None)
+        self.copy = new
+        self.is_inspected = True
+        self._inspected_at = inputs.now
+
+    def admit(self, inputs: UnitInput, sender: str, offer: SyncOffer) -> RecordChange | str:
+        """Return the record with which a sync is received, or why it is refused for now."""
+        copy, new = self.copy, offer.snapshot
+        self._return_reason = offer.return_reason
+        if copy is None:
+            return accept_sync(inputs.record, sender, offer)
+        if new.lineage.descends_from(copy.position, new.sync):
+            if {each.name for each in copy.volumes}.intersection(new.missing_volumes(inputs.unit)):
+                return f"does not have this revision of {inputs.unit.deployment} yet"
+            return accept_sync(inputs.record, sender, offer)
+        if inputs.settings and new.lineage.generation <= copy.lineage.generation:
+            return "has a newer copy of the data"
+        return _diverge(inputs, copy, f"a copy with writes that {inputs.name(sender)} lacked")
+
+    def _needs_inspection(self, inputs: UnitInput, original: OriginalTracker) -> bool:
+        is_due = inputs.now >= original.takeover_at(inputs)
+        if not inputs.is_busy:
+            is_undated = self.copy and self.taken_at is None and original.lost_at is not None
+            if is_undated and inputs.now >= self._inspected_at + CLOCK_RECHECK_INTERVAL:
+                self.is_inspected = False  # the clock may have been set by now
+            if is_due and not self._is_rechecked:
+                self.is_inspected = False  # the copy may have been deleted since the last sync
+        self._is_rechecked = is_due and (self._is_rechecked or not self.is_inspected)
+        return not self.is_inspected
+
+    def _update_record(self, inputs: UnitInput, record: UnitRecord) -> RecordChange | None:
         if self.is_deleted:
             return RecordChange(None)
-        if record.has_moved and not inputs.local.is_assigned:
-            return RecordChange(replace(record, has_moved=False))
-        if self.copy and (source := self.released_source(inputs, record)):
-            return self._accept_release(inputs, record, source, self.copy)
-        self._offered_at = None
-        if self.copy and self._may_take_over(inputs, record, self.copy):
-            lag = self.lag(inputs.now)
-            text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
-            return RecordChange(promotion(inputs, record, self.copy), text, lag)
-        if self._is_unneeded(inputs, record):
-            return replace(self._wait(inputs), order=DeleteOrder())
-        is_needed = inputs.settings or self.copy or record.has_moved or self.lost_at is None
-        return self._wait(inputs) if is_needed or not inputs.has_met_peers else UnitDecision()
+        history = record.history
+        if self.copy and inputs.settings:
+            history = outdated.learn_as_copy(inputs, record, self.copy)
+        new = replace(
+            record,
+            has_moved=record.has_moved and inputs.local.is_assigned,
+            history=replace(history, regrouping=None),
+        )
+        return RecordChange(new) if new != record else None
 
-    def released_source(self, inputs: UnitInput, record: UnitRecord) -> PeerData | None:
-        """Return the neighbour that has released its data to this device's copy, if any."""
-        for peer in inputs.peers:
-            notice = peer.notice
-            is_ours = notice.role == "released" and notice.peer == device_hash(inputs.me)
-            is_open = notice.position.sync != record.declined
-            is_newest = notice.generation >= inputs.highest_generation
-            if (
-                is_ours
-                and is_open
-                and is_newest
-                and self.copy
-                and notice.position == self.copy.position
-            ):
-                return peer
-        return None
+    def _step_complete(
+        self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker, copy: Snapshot
+    ) -> RecordChange | UnitDecision | None:
+        if source := released_source(inputs, record, copy):
+            return self._accept_release(inputs, record, source, copy)
+        self._offered_at = None
+        lag = self.lag(original, inputs.now)
+        is_fresh = lag <= (inputs.settings or Replicate()).max_lag
+        is_due = inputs.now >= original.takeover_at(inputs)
+        if is_fresh and is_due and _may_take_over(inputs, record, copy):
+            text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
+            return RecordChange(promotion(inputs, record, copy), text, lag)
+        return _diverge_on_verdict(inputs, copy)
+
+    def _step_retired(
+        self, inputs: UnitInput, original: OriginalTracker
+    ) -> RecordChange | UnitDecision:
+        """Delete a surplus copy if the original has all of it, or else keep it as diverged."""
+        copy, own = self.copy, inputs.local_original
+        is_contained = copy and own and own.lineage.descends_from(copy.position, own.sync)
+        if copy is None or is_contained or _is_superseded(inputs, copy):
+            return UnitDecision(order=DeleteOrder(), hold="retired")
+        if own:
+            return _diverge(inputs, copy, "a copy from before a change of the manifest")
+        decision = UnitDecision(hold="retired", is_timed=original.lost_at is not None)
+        return _diverge_on_verdict(inputs, copy) or decision
 
     def _accept_release(
         self, inputs: UnitInput, record: UnitRecord, source: PeerData, copy: Snapshot
@@ -137,38 +170,13 @@ class StandbyRules(Struct, kw_only=True):
         if inputs.local.is_fully_assigned and not copy.is_damaged:
             new = replace(promotion(inputs, record, copy), peer=source.device)
             new = replace(
-                new, may_return=source.notice.may_return, return_reason=self.return_reason
+                new, may_return=source.notice.may_return, return_reason=self._return_reason
             )
             return RecordChange(new, f"data moved here from {name}, with all of its writes")
         self._offered_at = self._offered_at or inputs.now
         if source.is_present and inputs.now >= self._offered_at + ASSIGNMENT_TIMEOUT:
             return RecordChange(replace(record, declined=copy.sync))
         return UnitDecision(wait=f"moving here from {name} with its data")
-
-    def _may_take_over(self, inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> bool:
-        is_wanted = inputs.local.is_assigned or any(
-            each.is_present and each.notice.is_waiting for each in inputs.peers
-        )
-        if not is_wanted or inputs.failover == "none" or record.has_moved:
-            return False
-        own = (_rank(copy), inputs.me)
-        is_best = all(
-            each.notice.generation <= copy.lineage.generation
-            and (
-                not each.is_present
-                or each.notice.role != "copy"
-                or each.notice.is_damaged
-                or (each.notice.rank, each.device) < own
-            )
-            for each in inputs.peers
-        )
-        is_fresh = self.lag(inputs.now) <= (inputs.settings or Replicate()).max_lag
-        return (
-            is_best
-            and is_fresh
-            and inputs.now >= self.takeover_at(inputs)
-            and not inputs.is_isolated
-        )
 
     def _is_unneeded(self, inputs: UnitInput, record: UnitRecord) -> bool:
         """Return whether the primary has all of the copy's history, and enough other copies."""
@@ -178,53 +186,133 @@ class StandbyRules(Struct, kw_only=True):
         if (
             record.has_moved
             or (self.copy and _may_be_assigned_late(inputs, self.copy, primary))
-            or (inputs.local.is_assigned and not _starts_empty(inputs))
-            or inputs.now < self.received_at + UNUSED_COPY_DELAY
+            or (inputs.local.is_assigned and not waiting.starts_empty(inputs))
+            or inputs.now < self._received_at + UNUSED_COPY_DELAY
         ):
             return False
-        if self.copy is None:
-            return True
-        own, parent = self.copy.position, primary.notice.parent
-        is_ancestor = own.epoch == parent.epoch and own.sync <= parent.sync
-        return is_ancestor or own.epoch == primary.notice.position.epoch
+        return self.copy is None or _is_superseded(inputs, self.copy)
 
-    def _wait(self, inputs: UnitInput) -> UnitDecision:
-        """Ask for the data, or hand the replicas to the neighbour that keeps it."""
-        primary, is_assigned = inputs.primary, inputs.local.is_assigned
-        if is_assigned and _starts_empty(inputs):
-            return UnitDecision(wait="discarding the copy of a cancelled move", is_timed=True)
-        is_kept = primary and (primary.notice.is_running or primary.notice.has_failed)
-        return UnitDecision(
-            wait=self._wait_reason(inputs),
-            is_waiting=is_assigned,
-            hand_to=primary.device if primary and is_kept and is_assigned else "",
-            is_timed=is_assigned or self.lost_at is not None,
-        )
+    def _wait(
+        self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
+    ) -> UnitDecision:
+        lag, history = self.lag(original, inputs.now), record.history
+        decision = waiting.wait_for_data(inputs, original, self.copy, lag)
+        device = outdated.newer_device(inputs, history)
+        if not (device and self.copy and inputs.settings) or original.lost_at is None:
+            return decision
+        reason = waiting.describe_outdated(inputs, device, is_proven=bool(history.newer_on))
+        return replace(decision, wait=reason, hold="outdated", newer_on=device)
 
-    def _wait_reason(self, inputs: UnitInput) -> str:
-        holder = inputs.name(self._holder) or "the device with its data"
-        if self.lost_at is None:
-            return f"waiting for its data from {holder}"
-        promote = f"edgectl volumes promote {inputs.volume_name}"
-        if better := self.better_copy(inputs):
-            command = promote_command(inputs, better)
-            return f"{holder} is lost; to start from the copy on {better}: {command}"
-        if self.copy is None:
-            peers = sorted(inputs.peers, key=lambda each: each.notice.is_damaged)
-            copies = [inputs.name(each.device) for each in peers if each.notice.role == "copy"]
-            if copies:
-                command = promote_command(inputs, copies[0])
-                return f"{holder} is lost; to start from a copy: {command}"
-            if inputs.local.has_volumes:
-                return f"{holder} is lost; to start from the volumes here: {promote}"
-            return f"no reachable device has its data; to start without it: {promote} --empty"
-        if self.copy.is_damaged:
-            state, promote = DAMAGED, f"{promote} --allow-damaged"
-        elif self.taken_at is None:
-            state = "is of unknown age"
-        else:
-            state = f"lacks at most {units.format_duration(round(self.lag(inputs.now)))}"
-        return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+
+def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordChange | UnitDecision:
+    """Decide about a unit of which this device has no record."""
+    local = inputs.local
+    if inputs.settings is None:
+        is_due = inputs.request and inputs.request.is_due and local.is_assigned
+        return RecordChange(new_primary(inputs)) if is_due else UnitDecision()
+    if not local.is_assigned:
+        return UnitDecision(wait="its data is on another device", is_timed=False)
+    is_known = any(each.notice.has_data for each in inputs.peers)
+    if local.is_running and not (is_known and (inputs.is_part or not local.has_volumes)):
+        return RecordChange(new_primary(inputs))
+    if not inputs.has_awaited_site or local.has_volumes is None:
+        return UnitDecision(wait=CHECKING)
+    is_complete = local.has_volumes and not local.missing_volumes
+    if not is_known and (is_complete or local.term <= 1):
+        return RecordChange(new_primary(inputs))
+    return waiting.wait_for_data(inputs, original)
+
+
+def accept_sync(record: UnitRecord | None, sender: str, offer: SyncOffer) -> RecordChange:
+    """Return the change with which a device begins to receive a sync."""
+    unit = offer.snapshot.unit
+    record = record or UnitRecord(unit=unit, role="copy")
+    history = replace(record.history, is_linked=offer.follows_volumes)
+    return RecordChange(replace(record, unit=unit, peer=sender, history=history))
+
+
+def released_source(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> PeerData | None:
+    """Return the neighbour that has released its data to this device's copy, if any."""
+    for peer in inputs.peers:
+        notice = peer.notice
+        is_ours = notice.role == "released" and notice.peer == device_hash(inputs.me)
+        is_open = notice.position.sync != record.declined
+        is_newest = notice.generation >= inputs.highest_generation
+        if is_ours and is_open and is_newest and notice.position == copy.position:
+            return peer
+    return None
+
+
+def new_primary(inputs: UnitInput) -> UnitRecord:
+    """Return the record of an original that descends from no copy."""
+    own = inputs.record.lineage.generation if inputs.record else 0
+    return UnitRecord(
+        unit=inputs.unit,
+        role="primary",
+        lineage=Lineage(epoch=inputs.new_epoch, generation=outdated.next_generation(inputs, own)),
+        term=inputs.local.term,
+        history=outdated.as_current(inputs, History(is_linked=True)),
+    )
+
+
+def promotion(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> UnitRecord:
+    """Return the record with which a copy begins to become the original."""
+    generation = outdated.next_generation(inputs, copy.lineage.generation)
+    cause = inputs.cause("an unused volume that a promoted copy replaced")
+    return UnitRecord(
+        unit=record.unit,
+        role="promoting",
+        lineage=copy.lineage.branch(copy.sync, inputs.new_epoch, generation, inputs.copy_epochs),
+        snapshot=copy,
+        history=outdated.as_current(inputs, History(is_linked=True, marks=copy.marks, cause=cause)),
+    )
+
+
+def _may_take_over(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> bool:
+    is_wanted = inputs.local.is_assigned or any(
+        each.is_present and each.notice.is_waiting for each in inputs.peers
+    )
+    if not is_wanted or inputs.failover == "none" or record.has_moved or inputs.is_isolated:
+        return False
+    history = record.history
+    if outdated.newer_device(inputs, history) or outdated.awaits_owner(inputs, history):
+        return False
+    is_best = not any(_is_better(each, copy, inputs.me) for each in inputs.peers)
+    return is_best and not copy.missing_volumes(inputs.unit)
+
+
+def _is_better(peer: PeerData, copy: Snapshot, me: str) -> bool:
+    notice = peer.notice
+    if notice.generation != copy.lineage.generation:
+        return notice.generation > copy.lineage.generation
+    if notice.role == "none":
+        return notice.hold == "outdated"  # then so is a copy of that original
+    is_usable = peer.is_present and notice.role == "copy" and not notice.is_damaged
+    return is_usable and (notice.rank, peer.device) > (copy.rank, me)
+
+
+def _is_superseded(inputs: UnitInput, copy: Snapshot) -> bool:
+    primary, own = inputs.primary, copy.position
+    if primary is None or not primary.notice.is_settled or not primary.details.covers(inputs.unit):
+        return False
+    parent = primary.notice.parent
+    is_parent = own.epoch == parent.epoch and own.sync <= parent.sync
+    is_recent = is_parent or own.epoch == primary.notice.position.epoch
+    return is_recent or position_hash(own) in primary.details.superseded
+
+
+def _diverge_on_verdict(inputs: UnitInput, copy: Snapshot) -> RecordChange | None:
+    primary = inputs.primary
+    if primary is None or position_hash(copy.position) not in primary.details.diverged:
+        return None
+    return _diverge(inputs, copy, f"a copy with writes that {inputs.name(primary.device)} lacked")
+
+
+def _diverge(inputs: UnitInput, copy: Snapshot, reason: str) -> RecordChange:
+    assert inputs.record is not None  # noqa: S101 - a copy has one
+    history = replace(inputs.record.history, cause=inputs.cause(reason))
+    record = UnitRecord(unit=inputs.record.unit, role="diverging", snapshot=copy, history=history)
+    return RecordChange(record, f"{reason} is kept as diverged")
 
 
 def _may_be_assigned_late(inputs: UnitInput, copy: Snapshot, source: PeerData) -> bool:
@@ -235,34 +323,4 @@ def _may_be_assigned_late(inputs: UnitInput, copy: Snapshot, source: PeerData) -
     was_sent_back = copy.position.epoch != source.notice.position.epoch
     is_target = source.notice.peer == device_hash(inputs.me) and not was_sent_back
     is_elsewhere = inputs.owner not in {"", inputs.me, source.device}
-    return is_target and not (inputs.settings or is_elsewhere or _starts_empty(inputs))
-
-
-def _starts_empty(inputs: UnitInput) -> bool:
-    """Return whether a drain leaves the unreplicated original on the neighbour that has it."""
-    primary = inputs.primary
-    if primary is None or inputs.settings or (inputs.record and inputs.record.has_moved):
-        return False
-    return primary.device in inputs.leaving_data
-
-
-def promote_command(inputs: UnitInput, name: str) -> str:
-    """Return the command that promotes a neighbour's copy."""
-    return f"edgectl volumes promote {inputs.volume_name.partition('@')[0]}@{name}"
-
-
-def _rank(copy: Snapshot) -> tuple[int, int, int]:
-    return Notice("copy", copy.lineage.generation, copy.position).rank
-
-
-def new_primary(inputs: UnitInput) -> UnitRecord:
-    """Return the record of an original that descends from no copy."""
-    lineage = Lineage(epoch=inputs.new_epoch, generation=inputs.highest_generation + 1)
-    return UnitRecord(unit=inputs.unit, role="primary", lineage=lineage, term=inputs.local.term)
-
-
-def promotion(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> UnitRecord:
-    """Return the record with which a copy begins to become the original."""
-    generation = max(inputs.highest_generation, copy.lineage.generation) + 1
-    lineage = copy.lineage.branch(copy.sync, inputs.new_epoch, generation)
-    return UnitRecord(unit=record.unit, role="promoting", lineage=lineage, snapshot=copy)
+    return is_target and not (inputs.settings or is_elsewhere or waiting.starts_empty(inputs))

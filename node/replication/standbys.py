@@ -3,12 +3,15 @@
 A standby stays for as long as its syncs work, because a new one needs a full copy.
 """
 
+from collections.abc import Collection
+
 from msgspec import Struct, field
 
 from edge.model.replication import CopyStatus, Replicate
 from edge.text_utils import join_truncated
 from node.replication.inputs import UnitInput
 from node.replication.orders import OrderResult
+from node.replication.restore_points import NO_POINT
 
 NEW_STANDBY_TIMEOUT, STANDBY_TIMEOUT = 6.0, 180.0
 """Seconds of failures after which another device is tried: before and after a complete copy.
@@ -46,9 +49,9 @@ class StandbyState(Struct):
         delay = RETRY_REFUSAL_AFTER if self.is_refused else RETRY_CANDIDATE_AFTER
         return (self.failing_since or 0.0) + delay
 
-    def due_at(self, every: float) -> float:
+    def due_at(self, every: float, fresh_after: float) -> float:
         """Return when the next sync is due."""
-        if self.taken_at is None:
+        if self.taken_at is None or self.taken_at < fresh_after:
             return self.retry_at
         gone_at = float("inf") if self.missing_since is None else self.missing_since
         return max(self.retry_at, min(self.taken_at + every, gone_at + MISSING_COPY_TIMEOUT))
@@ -70,6 +73,28 @@ class StandbySchedule(Struct):
     inherited: tuple[str, ...] = ()
     """The standbys from before the daemon started, which probably have a copy."""
     states: dict[str, StandbyState] = field(default_factory=dict)
+    _fresh_after: float = float("-inf")
+
+    def expedite(self, since: float) -> None:
+        """Make a sync due at once for each standby whose copy is from before ``since``."""
+        if since > self._fresh_after:
+            self._fresh_after = since
+            for state in self.states.values():
+                state.retry_at = 0.0
+
+    def is_catching_up(self, inputs: UnitInput, standbys: Collection[str]) -> bool:
+        """Return whether an expedited sync is outstanding, and may succeed."""
+        states = (self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable)
+        able = (e for e in states if not e.is_refused and e.problem != NO_VOLUMES)
+        return any(each.taken_at is None or each.taken_at < self._fresh_after for each in able)
+
+    def lag(self, standbys: Collection[str], since: float, now: float) -> float | None:
+        """Return the age of the newest copy: 0 if it is from after ``since``, None if unknown."""
+        times = (self.states.get(each, StandbyState()).taken_at for each in standbys)
+        newest = max((each for each in times if each is not None), default=None)
+        if newest is None:
+            return None
+        return 0.0 if newest >= since else round(now - newest, 1)
 
     def choose(self, inputs: UnitInput, current: tuple[str, ...], count: int) -> tuple[str, ...]:
         """Return the devices that should have a copy."""
@@ -106,7 +131,7 @@ class StandbySchedule(Struct):
     ) -> dict[str, float]:
         """Return when each reachable standby's next sync is due."""
         states = {e: self.states.get(e, StandbyState()) for e in standbys if e in inputs.reachable}
-        return {device: state.due_at(every) for device, state in states.items()}
+        return {device: state.due_at(every, self._fresh_after) for device, state in states.items()}
 
     def record(self, device: str, result: OrderResult, now: float, every: float) -> None:
         """Record the end of a sync."""
@@ -155,7 +180,7 @@ class StandbySchedule(Struct):
             for device in standbys
             if (state := self.states.get(device)) and state.problem
             if state.problem != NO_VOLUMES or not inputs.local.is_assigned
-            if state.failures > 1 or state.problem == UNREACHABLE
+            if state.failures > 1 or state.problem == UNREACHABLE or NO_POINT in state.problem
         ]
         if len(standbys) < count and inputs.has_met_peers:
             others = dict.fromkeys(set(inputs.receivers) - inputs.reachable, UNREACHABLE)

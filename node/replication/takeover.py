@@ -1,7 +1,7 @@
 """Decides which devices may take over a replicated unit, and when."""
 
 from node.replication.inputs import UnitInput
-from node.replication.records import Notice, device_hash
+from node.replication.notices import Notice, device_hash
 
 
 def takeover_candidates(
@@ -19,7 +19,8 @@ def takeover_candidates(
     ranked = sorted(notices, key=lambda device: (notices[device].rank, device), reverse=True)
     usable = [e for e in ranked if e in present and notices[e].generation == newest]
     if originals := [each for each in usable if notices[each].role == "primary"]:
-        return None if owner in originals else tuple(originals)
+        is_undecided = any(notices[each].is_checking for each in originals)
+        return None if owner in originals or is_undecided else tuple(originals)
     for source in notices.values():
         if source.role == "released" and source.generation == newest:
             for device in usable:
@@ -33,5 +34,6 @@ def takeover_candidates(
                     return (device,) if is_going else None
     if inputs.now < takeover_at:
         return None
-    holders = (each for each in usable if notices[each].role in {"copy", "released"})
+    current = (each for each in usable if not notices[each].hold)
+    holders = (each for each in current if notices[each].role in {"copy", "released"})
     return tuple(sorted(holders, key=lambda device: notices[device].is_damaged))

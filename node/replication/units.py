@@ -1,16 +1,19 @@
 """Groups replicas into units, and finds the signed requests to move them."""
 
+import hashlib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
+import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.documents import Deployment, Node
 from edge.model import ReplicaPlace, Workload
 from edge.model.replication import MAX_UNIT_REPLICAS, MAX_UNIT_VOLUMES, Replicate
-from edge.names import deployment_of, parts_of, workload_of
-from edge.placement import colocation, data_moves, volumes
+from edge.names import deployment_of, numbered_slot, parts_of, site_slot, workload_of
+from edge.placement import colocation, data_moves, slot_kinds, volumes
 from edge.text_utils import join_truncated
-from node.replication.inputs import MoveRequest
+from node.replication.inputs import MoveRequest, RevisionInfo
 from node.replication.models import Unit
 
 
@@ -21,6 +24,9 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
     workloads: Mapping[str, Workload] = {}
     """Replica ID → its workload; empty if the revision has none of them."""
     settings: Replicate | None = None
+    is_part: bool = False
+    is_detached: bool = False
+    """Both as in `UnitInput`."""
 
     @property
     def anchors(self) -> tuple[str, ...]:
@@ -61,6 +67,42 @@ def local_units(deployments: Mapping[str, Deployment], slots: Iterable[str]) -> 
         for group in _groups(deployment, members):
             if not all("@" in slot for slot in group):
                 yield describe_unit(_unit(deployment, group), deployments)
+
+
+def declared_units(deployment: Deployment, site: str) -> Iterator[UnitSpec]:
+    """Yield the units that a deployment's single replicas form at a site, even if none runs."""
+    slots = []
+    for workload in deployment.workloads:
+        separator = slot_kinds.replica_id_separator(workload)
+        if separator == "~":
+            slots.append(site_slot(deployment.name, workload.name, site))
+        elif separator == "." and slot_kinds.max_replicas(workload) <= 1:
+            slots.append(numbered_slot(deployment.name, workload.name, 1))
+    return local_units({deployment.name: deployment}, slots)
+
+
+def is_first_replica(unit: Unit) -> bool:
+    """Return whether a unit's replicas are ones that can be replicated."""
+    return all(slot.endswith(".1") or "~" in slot for slot in unit.slots)
+
+
+def groups_alike(one: Deployment, other: Deployment) -> bool:
+    """Return whether two revisions have the same units."""
+    first, second = (
+        [each.unit for each in declared_units(revision, "site") if each.unit.volumes]
+        for revision in (one, other)
+    )
+    return first == second
+
+
+def describe_revision(deployment: Deployment) -> RevisionInfo:
+    workloads = [replace(each, replicas=1, prefer={}) for each in deployment.workloads]
+    digest = hashlib.sha256(msgspec.json.encode(workloads, order="deterministic")).digest()
+    return RevisionInfo(
+        number=deployment.version,
+        spec=int.from_bytes(digest[:7]),
+        runs_jobs=any(each.run and each.run.is_once for each in deployment.workloads),
+    )
 
 
 def has_data(spec: UnitSpec, with_anonymous_volumes: Collection[str]) -> bool:

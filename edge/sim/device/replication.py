@@ -11,9 +11,9 @@ from edge.errors import EdgeError, TemporaryError
 from edge.sim.device.context import DaemonContext
 from edge.sim.device.volumes import SimCopy
 from node.containers.stored_volumes import StoredVolume
-from node.replication import orders, standbys
+from node.replication import orders, restore_points, role_changes, standbys
 from node.replication.coordinator import DataCoordinator
-from node.replication.models import Unit, VolumeSpec
+from node.replication.models import Snapshot, Unit, VolumeSpec
 from node.replication.orders import Order, OrderResult, SendOrder
 
 STEP_SECONDS = (0.01, 0.6)
@@ -30,6 +30,8 @@ class SimTransfer:
     receiver: "SimDriver"
     order: SendOrder
     is_cancelled: bool = False
+    accepted: orders.SyncOffer | None = None
+    """The offer under the name that the unit has on the receiver."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,6 +58,7 @@ class SimDriver:
         elif isinstance(order, orders.ReceiveOrder):
             assert isinstance(order.connection, SimTransfer)  # noqa: S101 - from `_offer`
             self._transfers[unit.id] = order.connection
+            order.connection.accepted = order.offer
         else:
             self._after_step(partial(self._perform, unit, order))
 
@@ -83,6 +86,13 @@ class SimDriver:
             self.on_volumes_changed()
 
     def _maintain(self, unit: Unit, order: Order) -> OrderResult:
+        if isinstance(order, orders.CheckOrder):
+            return OrderResult(check=self.context.storage.check(unit, order))
+        if isinstance(order, orders.InspectOrder):
+            return self._inspect(unit, order)
+        return self._change_folders(unit, order)
+
+    def _change_folders(self, unit: Unit, order: Order) -> OrderResult:
         storage = self.context.storage
         now = self.context.kernel.now
         if isinstance(order, orders.PromoteOrder | orders.DemoteOrder | orders.DiscardOrder):
@@ -91,10 +101,11 @@ class SimDriver:
             if not self.context.containers.remove_volume_users(unit.deployment, names):
                 return OrderResult(problem="a container is using the volume")
         match order:
-            case orders.InspectOrder():
-                return self._inspect(unit)
             case orders.PromoteOrder():
-                storage.promote(unit, order.snapshot, now)
+                folder = role_changes.staging_folder(unit) if order.is_staged else unit.key
+                storage.promote(unit, order.snapshot, now, folder)
+            case orders.GatherOrder():
+                storage.gather(unit, order.replacement, now)
             case orders.DemoteOrder():
                 storage.demote(unit, order.snapshot, now)
             case orders.DiscardOrder():
@@ -107,7 +118,9 @@ class SimDriver:
                 raise AssertionError(order)
         return OrderResult()
 
-    def _inspect(self, unit: Unit) -> OrderResult:
+    def _inspect(self, unit: Unit, order: orders.InspectOrder) -> OrderResult:
+        if order.regrouping:
+            self.context.storage.regroup(order.regrouping)
         copy = self.context.storage.copies.get(unit.key, SimCopy())
         is_dated = copy.snapshot is not None and not copy.snapshot.is_damaged
         taken_at = self.local_time(copy.taken_at) if is_dated else None
@@ -117,12 +130,13 @@ class SimDriver:
         return simulated - self.context.booted_at
 
     def _offer(self, unit: Unit, order: SendOrder, attempts: int) -> None:
-        local = self.context.storage.find_volumes(unit.deployment, unit.volumes)
+        local = self.context.storage.find_volumes(unit.deployment, unit.all_volumes)
         created = {name: volume.identity for name, volume in local.items()}
         if created != order.created:
             self.coordinator.finish(unit, OrderResult(created=created))
             self.wake()
             return
+        local = {k: v for k, v in local.items() if k in order.offer.snapshot.unit.all_volumes}
         if not local and order.offer.mode == "snapshot":
             self.finish(unit, OrderResult(problem=standbys.NO_VOLUMES))
             return
@@ -147,6 +161,8 @@ class SimDriver:
             kernel = self.context.kernel
             files = {name: volume.files for name, volume in local.items()}
             copy = SimCopy(files=files, snapshot=snapshot, taken_at=kernel.now)
+            if order.marker and order.offer.mode != "precopy":
+                self.context.storage.write_marker(order.marker, unit, snapshot.position)
             delay = self.rng.uniform(*STEP_SECONDS)
             kernel.after(delay, partial(self._complete, unit, transfer, copy))
         receiver.wake()
@@ -154,12 +170,15 @@ class SimDriver:
     def _complete(self, unit: Unit, transfer: SimTransfer, copy: SimCopy) -> None:
         """Commit a sync if both ends are still there. The acknowledgement may be lost."""
         receiver, offer = transfer.receiver, transfer.order.offer
+        accepted = transfer.accepted or offer
+        remote_unit = accepted.snapshot.unit
         is_connected = self.is_alive() and self.context.connect(transfer.order.peer) is receiver
         if transfer.is_cancelled or not is_connected or receiver.context.disk.is_full:
             self.finish(unit, BROKEN)
-            receiver.finish(unit, BROKEN)
+            receiver.finish(remote_unit, BROKEN)
             return
-        receiver.finish(unit, receiver.receive(unit, offer, copy))
+        copy.snapshot = accepted.snapshot
+        receiver.finish(remote_unit, receiver.receive(remote_unit, accepted, copy))
         if self.rng.random() < self.context.loss() / 4:
             self.finish(unit, BROKEN)
             return
@@ -175,6 +194,28 @@ class SimDriver:
         before = copies.get(unit.key, SimCopy())
         if offer.mode == "precopy":
             return OrderResult(snapshot=before.snapshot)
+        self._take_points(before, offer.snapshot)
         copies[unit.key] = copy
         self.context.oracle.audit_sync(self.context.spec.name, before.files, copy.files)
+        self._drop_surplus_points(offer.snapshot)
         return OrderResult(snapshot=copy.snapshot, taken_at=self.local_time(copy.taken_at))
+
+    def _take_points(self, copy: SimCopy, new: Snapshot) -> None:
+        for point in restore_points.due_points(copy.snapshot, new) if copy.snapshot else ():
+            name = f"{point.id} {new.unit.key}"
+            kept = SimCopy(files=dict(copy.files), taken_at=copy.taken_at, point=point)
+            self.context.storage.points[name] = kept
+
+    def _drop_surplus_points(self, new: Snapshot) -> None:
+        """Keep the points that the policy values. Simulated ones never exceed their size or age."""
+        points = self.context.storage.points
+        related = {
+            name: each.point
+            for name, each in points.items()
+            if each.point and each.point.deployment == new.unit.deployment
+            if each.files.keys() <= {*new.unit.all_volumes}
+        }
+        kept = restore_points.by_priority(list(related.values()))
+        for name in (name for name, point in related.items() if point not in kept):
+            del points[name]
+            self.context.oracle.audit(self.context.spec.name, "a newer restore point")

@@ -7,10 +7,17 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import count
 
+from msgspec.structs import replace
+
 from edge.model import VolumeStatus
 from edge.placement import data_moves
 from node.containers.stored_volumes import StoredVolume
+from node.replication.lineage import Position
 from node.replication.models import Snapshot, Unit
+from node.replication.orders import CheckOrder, DiskCheck
+from node.replication.records import Regrouping, Replacement
+from node.replication.restore_points import RestorePoint
+from node.replication.role_changes import staging_folder
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +53,7 @@ class SimCopy:
     """What the copy contains; None while it is not complete."""
     taken_at: float = 0.0
     """When the rows were current, in simulated time."""
+    point: RestorePoint | None = None
 
 
 @dataclass(slots=True, kw_only=True)
@@ -58,6 +66,8 @@ class SimStorage:
     """By folder name, which is a `Unit.key`."""
     points: dict[str, SimCopy] = field(default_factory=dict)
     """Restore points by ID. Drop one that exceeds its bounds in `DataOracle.allow_loss`."""
+    markers: dict[str, tuple[Position, frozenset[str]]] = field(default_factory=dict)
+    """Name → the last sync that was sent, and the volumes that had files."""
     inventory: tuple[VolumeStatus, ...] = ()
     """The volumes as last reported, with the replica that used each."""
 
@@ -83,24 +93,64 @@ class SimStorage:
         """Return a volume, after creating it if it is missing."""
         return self.volumes.setdefault((deployment, name), SimVolume(identity=f"{name} {now}"))
 
-    def promote(self, unit: Unit, snapshot: Snapshot, now: float) -> None:
-        """Turn the copy into volumes. Volumes that are in the way are kept as diverged."""
-        copy = self.copies.pop(unit.key, SimCopy())
+    def write_marker(self, name: str, unit: Unit, position: Position) -> None:
+        volumes = self.find_volumes(unit.deployment, unit.all_volumes).items()
+        self.markers[name] = (position, frozenset(k for k, v in volumes if not v.files.is_empty))
+
+    def check(self, unit: Unit, order: CheckOrder) -> DiskCheck:
+        """Read one marker, and create or update another."""
+        sent, before = self.markers.get(order.previous, (None, frozenset()))
+        base, _ = self.markers.get(order.marker, (Position(), ()))
+        self.write_marker(order.marker, unit, base)
+        filled = self.markers[order.marker][1]
+        existing = self.find_volumes(unit.deployment, unit.all_volumes)
+        emptied = (before - filled).intersection(existing if order.is_boot else ())
+        self.markers[order.marker] = (base, filled | emptied)
+        return DiskCheck(order=order, sent=sent, base=base, emptied=tuple(sorted(emptied)))
+
+    def regroup(self, move: Regrouping) -> None:
+        """Move a copy, or some of its volumes, to the folder of another unit."""
+        source = self.copies.get(move.source)
+        if source is None or source.snapshot is None or source.snapshot.unit == move.rest:
+            return
+        del self.copies[move.source]
+        for unit in filter(None, (move.unit, move.rest)):
+            is_whole = move.rest is None
+            files = {k: v for k, v in source.files.items() if is_whole or k in unit.all_volumes}
+            specs = tuple(each for each in source.snapshot.volumes if each.name in files)
+            snapshot = replace(source.snapshot, unit=unit, volumes=specs)
+            self.copies[unit.key] = SimCopy(
+                files=files, snapshot=snapshot, taken_at=source.taken_at
+            )
+
+    def promote(self, unit: Unit, snapshot: Snapshot, now: float, folder: str) -> None:
+        """Turn a folder into volumes. Volumes that are in the way are kept as diverged."""
+        copy = self.copies.pop(folder, SimCopy())
         names = {each.name for each in snapshot.volumes}
         staged = names & copy.files.keys()
         self.diverge_volumes(unit.deployment, staged | (set(unit.volumes) - names), now)
         for name in sorted(staged):
             self.ensure_volume(unit.deployment, name, now).files = copy.files[name]
 
+    def gather(self, unit: Unit, replacement: Replacement, now: float) -> None:
+        """Clear the copy away, and stage the volumes that an operator chose."""
+        if replacement.copy:
+            self.diverge_copy(unit, replacement.copy, now)
+        self.copies.pop(unit.key, None)
+        staged = self.copies.setdefault(staging_folder(unit), SimCopy())
+        for name, source in replacement.sources.items():
+            if volume := self.volumes.pop((unit.deployment, source), None):
+                staged.files[name] = volume.files
+
     def demote(self, unit: Unit, snapshot: Snapshot | None, now: float) -> None:
         """Turn the volumes into a copy of ``snapshot``, or with None into diverged volumes."""
         if snapshot is None:
-            self.diverge_volumes(unit.deployment, unit.volumes, now)
+            self.diverge_volumes(unit.deployment, unit.all_volumes, now)
             self.copies.pop(unit.key, None)
             return
         files = self.copies.get(unit.key, SimCopy()).files
         names = {each.name for each in snapshot.volumes}
-        for name, volume in self.find_volumes(unit.deployment, names & set(unit.volumes)).items():
+        for name, volume in self.find_volumes(unit.deployment, names & {*unit.all_volumes}).items():
             if name not in files or not volume.files.is_empty:
                 files[name] = volume.files
             del self.volumes[unit.deployment, name]
@@ -110,7 +160,7 @@ class SimStorage:
     def discard(self, unit: Unit, snapshot: Snapshot) -> None:
         """Delete the data that a move has left here."""
         self.copies.pop(unit.key, None)
-        for name in {each.name for each in snapshot.volumes} & set(unit.volumes):
+        for name in {each.name for each in snapshot.volumes} & {*unit.all_volumes}:
             self.volumes.pop((unit.deployment, name), None)
 
     def diverge_copy(self, unit: Unit, snapshot: Snapshot, now: float) -> None:

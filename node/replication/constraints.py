@@ -1,0 +1,96 @@
+"""Combines the units' decisions into limits for the reconciler and for the failover rules."""
+
+from collections.abc import Collection, Mapping
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.model import ReplicaPlace
+from edge.names import Slot
+from node.desired.decide import DataDecision
+from node.failover.models import FailoverInput
+from node.replication import reporting, takeover, updates
+from node.replication.inputs import UnitInput
+from node.replication.machine import UnitMachine
+from node.replication.primary import PrimaryRules
+
+MOVE_POLL_INTERVAL, POLL_INTERVAL = 0.1, 1.0
+
+
+class DecidedUnit(Struct, frozen=True):
+    """A unit's machine after a step, and that step's input."""
+
+    machine: UnitMachine
+    inputs: UnitInput
+
+
+def limit_replicas(
+    decided: Collection[DecidedUnit], assigned: Mapping[str, ReplicaPlace]
+) -> DataDecision:
+    """Return which replicas must wait or stop."""
+    in_use = [each for each in decided if not each.inputs.is_detached]
+    pairs = [(slot, each.machine.decision) for each in in_use for slot in each.inputs.unit.slots]
+    stored = [each.inputs for each in in_use if each.inputs.record]
+    copies = (each for each in stored if each.exists and each.record and each.record.role == "copy")
+    waits: dict[str, str] = {}
+    for each in in_use:
+        name, allowed = each.inputs.unit.deployment, each.machine.decision.allowed_revision
+        if allowed is not None:
+            later = (e for e in assigned.values() if e.deployment == name and e.version > allowed)
+            waits |= {place.slot: updates.WAITING for place in later}
+    return DataDecision(
+        checked={slot: each.version for slot, each in assigned.items()},
+        waits=waits | {slot: each.wait for slot, each in pairs if each.wait},
+        stops={slot: each.stop for slot, each in pairs if each.stop},
+        handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
+        standby=frozenset(slot for each in copies for slot in each.unit.slots),
+        stored=frozenset(slot for each in stored for slot in each.unit.slots),
+    )
+
+
+def next_step_at(decided: Collection[DecidedUnit], now: float) -> float | None:
+    """Return when to decide again, if nothing happens meanwhile."""
+    times = []
+    for machine in (each.machine for each in decided):
+        decision, is_idle = machine.decision, machine.order is None
+        if is_idle and decision.move in {"copying", "stopping"}:
+            times.append(now + MOVE_POLL_INTERVAL)
+        elif is_idle and decision.wake_at is not None:
+            times.append(max(decision.wake_at, now + MOVE_POLL_INTERVAL))
+        if decision.is_timed or decision.allowed_revision is not None:
+            times.append(now + POLL_INTERVAL)
+    return min(times, default=None)
+
+
+def limit_failover(
+    decided: Collection[DecidedUnit], failover: FailoverInput
+) -> tuple[FailoverInput, frozenset[Slot]]:
+    """Keep replicas from leaving their data; also return the local ones whose data stays."""
+    held: set[Slot] = set()
+    stuck: set[Slot] = set()
+    released: set[Slot] = set()
+    received: set[Slot] = set()
+    holders: dict[Slot, tuple[str, ...]] = {}
+    for each in (each for each in decided if not each.inputs.is_detached):
+        machine, inputs, state = each.machine, each.inputs, each.machine.state
+        slots, is_owner = [*map(Slot, inputs.unit.slots)], inputs.owner == inputs.me
+        received.update(slots if machine.has_received(inputs) else ())
+        if machine.decision.hand_to:
+            released.update(slots)
+        elif is_owner and isinstance(state, PrimaryRules) and (inputs.settings or inputs.request):
+            held.update(slots)
+            stuck.update(() if state.move else slots)
+        elif not is_owner and inputs.settings:
+            notice = reporting.build_notice(machine, inputs)
+            takeover_at = machine.original.takeover_at(inputs)
+            order = takeover.takeover_candidates(inputs, notice, inputs.owner, takeover_at)
+            held.update(slots if order is None else ())
+            holders |= dict.fromkeys(slots, order or ())
+    limited = replace(
+        failover,
+        held=failover.held | held,
+        released=frozenset(released),
+        received=frozenset(received),
+        copy_holders=holders,
+    )
+    return limited, frozenset(stuck)

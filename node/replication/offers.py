@@ -1,0 +1,87 @@
+"""Checks a neighbour's offer of a sync against this device's documents, units and capacity."""
+
+from collections.abc import Collection
+
+from msgspec.structs import replace
+
+from edge.errors import ConfigError, TemporaryError
+from edge.placement import Load
+from node.failover import takeover_order
+from node.replication import admission, units
+from node.replication.inputs import UnitInput
+from node.replication.observation import SiteObservation
+from node.replication.orders import SyncOffer
+from node.replication.units import UnitSpec
+
+
+def match_offer(
+    site: SiteObservation, specs: Collection[UnitSpec], offer: SyncOffer
+) -> tuple[UnitSpec, SyncOffer]:
+    """Return the local unit that has an offer's volumes, and the offer under that unit's name.
+
+    The sender may be at another revision. Raises `TemporaryError`, as documents may be on the way.
+    """
+    sent, deployments = offer.snapshot.unit, site.agent.ledger.deployments
+    local = [each for each in specs if each.settings and each.unit.shares_volume(sent)]
+    named = [each for each in local if each.unit.id == sent.id]
+    spec = units.describe_unit(sent, deployments)
+    if not local or (named and not offer.follows_volumes):
+        if problem := admission.offer_problem(spec, offer.snapshot):
+            raise TemporaryError(problem)
+        return next(iter(named), spec), offer
+    is_joined = named and all(each.is_part for each in local)
+    if not offer.follows_volumes or not (len(local) == 1 or is_joined):
+        raise TemporaryError(f"does not have this revision of {sent.deployment} yet")
+    spec = (named or local)[0]
+    mounted = {name for each in local for name in each.unit.volumes}
+    unit = replace(
+        spec.unit,
+        volumes=tuple(sorted(mounted.intersection(sent.all_volumes))),
+        unmounted=tuple(sorted({*sent.all_volumes} - mounted)),
+    )
+    if problem := admission.content_problem(offer.snapshot):
+        raise TemporaryError(problem)
+    return spec, replace(offer, snapshot=replace(offer.snapshot, unit=unit))
+
+
+def require_acceptable(
+    site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str, offer: SyncOffer
+) -> None:
+    """Raise if this device must not receive a sync: `TemporaryError` if only for now."""
+    if not _may_send(site, spec, inputs, sender):
+        raise TemporaryError("has not learned yet where the workload runs")
+    if problem := _capacity_problem(site, spec, inputs, offer):
+        raise ConfigError(problem)
+
+
+def _may_send(site: SiteObservation, spec: UnitSpec, inputs: UnitInput, sender: str) -> bool:
+    """Only the replicas' device may send, or the one that had the data before.
+
+    Stopped replicas have no device, so the one that announces the original may send.
+    """
+    owner = inputs.owner or (inputs.primary.device if inputs.primary else "")
+    if sender in {owner, inputs.record.peer if inputs.record else ""}:
+        return True
+    return inputs.local.is_assigned and admission.may_have_data(site.agent.ledger, spec, sender)
+
+
+def _capacity_problem(
+    site: SiteObservation, spec: UnitSpec, inputs: UnitInput, offer: SyncOffer
+) -> str:
+    agent, failover = site.agent, site.failover
+    if problem := admission.volume_conflict(spec, agent.replicas()):
+        return problem
+    if inputs.local.is_assigned or offer.return_reason:
+        return ""
+    if offer.mode == "snapshot" and (
+        problem := admission.diverged_limit(spec, site.stored or (), inputs.name(inputs.me))
+    ):
+        return problem
+    node = failover.nodes.get(inputs.me)
+    is_rebooting = offer.mode != "snapshot" and inputs.me in failover.in_downtime
+    if node is None or site.is_leaving or is_rebooting:
+        return "is shutting down or not in the site's plan"
+    owners = {k: v.device for k, v in site.rules.ownership.owners.items()}
+    load = takeover_order.loads_by_device(owners, failover.movable).get(inputs.me)
+    sealed = frozenset(agent.device.secret_versions())
+    return admission.fit_problem(spec.workloads, replace(node, sealed=sealed), load or Load())

@@ -1,0 +1,113 @@
+"""What a device knows about data that is newer than its own, and whether it may still start.
+
+There is proof and there is suspicion. A neighbour's notice proves that newer data exists. A later
+owner of the replicas may or may not have written, which its own notice shows once it is reachable.
+Both are stored, because the neighbours may all be off after the next boot.
+"""
+
+from msgspec.structs import replace
+
+from node.replication.inputs import PeerData, UnitInput
+from node.replication.lineage import Lineage
+from node.replication.models import Snapshot
+from node.replication.records import History, UnitRecord
+
+
+def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
+    """Return an original's history with the news of this step."""
+    history = record.history
+    newer = newer_peers(inputs, record)
+    if inputs.local.is_running:
+        if not inputs.local.is_assigned:
+            return _note_owners(inputs, history, record.lineage.generation)
+        # The failover rules decide between replicas that have both run.
+        unheard = _unheard(inputs, history, {each.device for each in newer})
+        return as_current(inputs, replace(history, is_chosen=False, unheard=unheard))
+    generation = record.lineage.generation
+    for peer in newer:
+        if peer.notice.generation > generation or peer.device not in history.unheard:
+            history = _note_newer(history, peer)
+    return _note_owners(inputs, history, generation)
+
+
+def learn_as_copy(inputs: UnitInput, record: UnitRecord, copy: Snapshot) -> History:
+    """Return a copy's history with the news of this step."""
+    history, primary, lineage = record.history, inputs.primary, copy.lineage
+    is_in_sync = primary and primary.notice.rank[:2] == (lineage.generation, lineage.epoch)
+    if primary and is_in_sync and not primary.notice.is_checking:
+        return as_current(inputs, history)
+    if history.newer_generation <= lineage.generation:
+        history = replace(history, newer_on="", newer_generation=0)
+    for peer in inputs.peers:
+        if peer.notice.generation > lineage.generation:
+            history = _note_newer(history, peer)
+    return _note_owners(inputs, history, lineage.generation, record.peer)
+
+
+def as_current(inputs: UnitInput, history: History) -> History:
+    """Return the history of data that is the newest, whichever owners are on record now."""
+    former = tuple(sorted(inputs.other_owners))
+    return replace(history, newer_on="", newer_generation=0, later_owners=(), former_owners=former)
+
+
+def newer_peers(inputs: UnitInput, record: UnitRecord) -> list[PeerData]:
+    """Return the neighbours whose data would count instead of an original."""
+    return [each for each in inputs.peers if _is_newer(each, record.lineage, record.sync)]
+
+
+def newer_device(inputs: UnitInput, history: History) -> str:
+    """Return the device that has newer data, or may have it and cannot be asked; or ""."""
+    absent = (each for each in history.later_owners if each not in inputs.reachable)
+    return history.newer_on or next(absent, "")
+
+
+def awaits_owner(inputs: UnitInput, history: History) -> bool:
+    """Return whether a later owner has not announced yet what it has."""
+    return not all(_has_answered(inputs, each) for each in history.later_owners)
+
+
+def next_generation(inputs: UnitInput, own: int) -> int:
+    """Return a generation above all that are known, and above those of unheard later owners."""
+    history = inputs.record.history if inputs.record else History()
+    unknown = sum(each not in inputs.reachable for each in history.later_owners)
+    return max(inputs.highest_generation, history.newer_generation, own) + unknown + 1
+
+
+def _unheard(inputs: UnitInput, history: History, newer: set[str]) -> tuple[str, ...]:
+    """Return the devices without whose answer the replicas have run after a boot."""
+    devices = set(history.unheard)
+    if history.marks.is_unverified:
+        devices |= inputs.names.keys() - inputs.reachable - {inputs.me}
+    silent = (e for e in devices if e in inputs.names and not _has_answered(inputs, e))
+    return tuple(sorted({*silent, *newer}))
+
+
+def _is_newer(peer: PeerData, lineage: Lineage, sync: int) -> bool:
+    notice = peer.notice
+    if notice.role != "copy":
+        return notice.generation > lineage.generation
+    is_ancestor = lineage.descends_from(notice.position, sync)
+    return notice.generation >= lineage.generation and not is_ancestor
+
+
+def _note_newer(history: History, peer: PeerData) -> History:
+    if peer.notice.generation <= history.newer_generation:
+        return history
+    return replace(history, newer_on=peer.device, newer_generation=peer.notice.generation)
+
+
+def _note_owners(inputs: UnitInput, history: History, generation: int, sender: str = "") -> History:
+    former = inputs.other_owners.intersection(history.former_owners)
+    later = set(inputs.other_owners - former - {sender})
+    for device in history.later_owners:
+        notice = inputs.notice_of(device)
+        if not _has_answered(inputs, device) or (notice and notice.generation > generation):
+            later.add(device)
+    return replace(history, later_owners=tuple(sorted(later)), former_owners=tuple(sorted(former)))
+
+
+def _has_answered(inputs: UnitInput, device: str) -> bool:
+    notice = inputs.notice_of(device)
+    if notice is None:
+        return device in inputs.heard
+    return device in inputs.in_contact and (notice.role == "primary" or not notice.is_checking)

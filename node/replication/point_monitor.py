@@ -1,0 +1,51 @@
+"""Has the replication process expire restore points, and reports those that it drops early."""
+
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+from edge.errors import EdgeError
+from node.failover.state_store import HISTORY_FILE
+from node.replication.coordinator import DataCoordinator
+from node.replication.engine.jobs import POINTS_FOLDER, Job, JobResult, PointInfo, PointsJob
+
+CHECK_INTERVAL = 60.0
+
+
+class PointMonitor:
+    """Points outlive their unit's record, so they are looked after for the whole device."""
+
+    def __init__(
+        self,
+        coordinator: DataCoordinator,
+        run_job: Callable[[str, Job], Awaitable[JobResult]],
+        spawn: Callable[[Coroutine[Any, Any, None]], None],
+    ) -> None:
+        self._coordinator, self._run_job, self._spawn = coordinator, run_job, spawn
+        self._check_at = 0.0
+        self._reported: set[str] = set()
+        self.has_points = False
+
+    def check_if_due(self) -> None:
+        loop = self._coordinator.loop
+        if loop.clock() >= self._check_at:
+            self._check_at = loop.clock() + CHECK_INTERVAL
+            if self.has_points or loop.store.has_replication():
+                self._spawn(self._check())
+
+    async def list_points(self) -> tuple[PointInfo, ...]:
+        """Return the points, including recently dropped ones; raise `EdgeError` on failure."""
+        points = (await self._run_job(POINTS_FOLDER, PointsJob())).points
+        self.has_points = bool(points)
+        dropped = {each.id: each for each in points if each.dropped}
+        for point in (each for each in dropped.values() if each.id not in self._reported):
+            text = f"a restore point of volume {point.volume} was dropped: {point.dropped}"
+            self._coordinator.loop.agent.emit_event("replication", point.deployment, text)
+        self._reported = set(dropped)
+        return points
+
+    async def _check(self) -> None:
+        with suppress(EdgeError):  # it is repeated
+            if not (await self.list_points() or self._coordinator.records):
+                # While this file exists, the daemon loads replication at its start.
+                self._coordinator.loop.store.write_state_file(HISTORY_FILE, b"")

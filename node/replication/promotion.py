@@ -1,0 +1,174 @@
+"""Decides about an operator's `promote`. Functions raise `ConfigError` to refuse it."""
+
+from msgspec.structs import replace
+
+from edge.errors import ConfigError
+from edge.remote.bodies import PromoteVolumeRequest
+from edge.text_utils import join_truncated
+from node.replication import outdated, primary, standby, waiting
+from node.replication.inputs import RecordChange, UnitInput
+from node.replication.lineage import Lineage
+from node.replication.machine import UnitMachine
+from node.replication.models import Marks, Snapshot, VolumeSpec
+from node.replication.records import Replacement, UnitRecord
+from node.replication.standby import StandbyRules
+
+BUSY = "the device is working on that data; try again shortly"
+
+
+def promote(machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest) -> RecordChange:
+    """Return the change that makes the device's own data the original, in place of a lost one."""
+    record, rival = inputs.record, inputs.primary
+    if rival and (rival.notice.is_running or not record or record.role == "copy"):
+        why = f"{inputs.name(rival.device)} has the original, and is online"
+        raise _refusal(inputs, f"{why}; to replace it, choose a version with --from")
+    if record and record.role in {"primary", "released"}:
+        return _promote_original(inputs, record, request)
+    _require_idle(machine, inputs)
+    if record and machine.copy:
+        return _promote_copy(machine, inputs, request)
+    if not (request.allow_empty or inputs.local.has_volumes):
+        advice = _intact_copy_advice(inputs, None) or "--empty starts without data"
+        raise _refusal(inputs, f"the device has no complete copy; {advice}")
+    if inputs.local.missing_volumes and not request.allow_empty:
+        missing = join_truncated(inputs.local.missing_volumes)
+        advice = "restore that too, or use --empty to start without it"
+        raise _refusal(inputs, f"the device lacks volume {missing}; {advice}")
+    source = "from the volumes here" if inputs.local.has_volumes else "without data"
+    return RecordChange(standby.new_primary(inputs), f"promoted by an operator; it starts {source}")
+
+
+def choose_copy(
+    machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest
+) -> RecordChange:
+    """Return the change that makes the copy the original, even in place of one that is in use."""
+    require_replaceable(inputs)
+    _require_idle(machine, inputs)
+    if machine.copy is None:
+        raise _refusal(inputs, "the device has no complete copy")
+    change = _promote_copy(machine, inputs, request)
+    assert change.record is not None  # noqa: S101 - a promotion has one
+    history = replace(change.record.history, is_chosen=True)
+    return replace(change, record=change.record.with_history(history))
+
+
+def choose_version(
+    machine: UnitMachine,
+    inputs: UnitInput,
+    request: PromoteVolumeRequest,
+    volumes: tuple[VolumeSpec, ...],
+) -> RecordChange:
+    """Return the change that makes other volumes, or staged ones, the original."""
+    require_replaceable(inputs)
+    record, copy, rival = inputs.record, machine.copy, inputs.primary
+    if record and record.role != "primary":
+        _require_idle(machine, inputs)
+    names = {each.name for each in volumes}
+    missing = sorted({*inputs.unit.volumes} - names)
+    if missing and not request.allow_empty:
+        advice = "if it was empty or did not exist yet, add --empty"
+        raise _refusal(inputs, f"that version lacks volume {join_truncated(missing)}; {advice}")
+    own = copy.lineage if copy else record.lineage if record else Lineage()
+    generation = outdated.next_generation(inputs, own.generation)
+    new = replace(standby.new_primary(inputs), role="promoting")
+    lineage = replace(new.lineage, generation=generation)
+    is_redundant = rival and rival.notice.is_settled and rival.notice.position.epoch == own.epoch
+    sources = request.source.volumes if request.source else {}
+    history = replace(
+        new.history,
+        marks=_with_new_series(
+            copy.marks if copy else (record or new).history.marks, lineage.epoch
+        ),
+        is_chosen=True,
+        is_staged=True,
+        cause=inputs.cause(primary.REPLACED),
+        replacement=Replacement(
+            sources={k: v for k, v in sources.items() if k != v and k in names},
+            copy=None if is_redundant else copy,
+        ),
+    )
+    snapshot = Snapshot(unit=inputs.unit, volumes=volumes, lineage=lineage, sync=0)
+    new = replace(new, lineage=lineage, snapshot=snapshot, history=history)
+    return RecordChange(new, "an operator promoted another version; the previous one is set aside")
+
+
+def require_replaceable(inputs: UnitInput) -> None:
+    """Refuse if the device with the original would not give it up."""
+    if (rival := inputs.primary) is None or inputs.settings is None:
+        return
+    name = inputs.name(rival.device)
+    if not rival.notice.keeps_points:
+        advice = "upgrade it, or power it off"
+        raise _refusal(inputs, f"edge-node on {name} is too old to give up its data; {advice}")
+    for device in (rival.device, inputs.me):
+        if why := inputs.own_refusal if device == inputs.me else inputs.refusals.get(device):
+            raise _refusal(inputs, f"the data cannot move, because {inputs.name(device)} {why}")
+
+
+def _with_new_series(marks: Marks, salt: int) -> Marks:
+    series = marks.update_series ^ marks.salt ^ salt
+    return replace(marks, salt=salt, update_series=series, is_unverified=False)
+
+
+def _promote_original(
+    inputs: UnitInput, record: UnitRecord, request: PromoteVolumeRequest
+) -> RecordChange:
+    history = record.history
+    new = replace(record, role="primary", peer="", snapshot=None, may_return=False)
+    text = "an operator promoted the data here"
+    if history.vanished:
+        if not request.allow_empty:
+            advice = _intact_copy_advice(inputs, None) or "--empty starts without them"
+            volumes = join_truncated(history.vanished)
+            raise _refusal(inputs, f"the files of volume {volumes} have vanished; {advice}")
+        text += "; the standbys keep their copies as diverged"
+        return RecordChange(standby.new_primary(inputs), text)
+    if device := outdated.newer_device(inputs, history):
+        text += f"; any newer data on {inputs.name(device)} will be kept as diverged"
+    return RecordChange(primary.with_highest_generation(inputs, new), text)
+
+
+def _promote_copy(
+    machine: UnitMachine, inputs: UnitInput, request: PromoteVolumeRequest
+) -> RecordChange:
+    record, state, copy = inputs.record, machine.state, machine.copy
+    assert record and copy and isinstance(state, StandbyRules)  # noqa: S101, PT018 - as checked
+    promoted = standby.promotion(inputs, record, copy)
+    if copy.is_damaged and not request.allow_damaged:
+        last_resort = "restore a backup, or use --allow-damaged to start from it anyway"
+        advice = _intact_copy_advice(inputs, copy) or last_resort
+        raise _refusal(inputs, f"the copy {waiting.DAMAGED}; {advice}")
+    if copy.is_damaged:
+        text = "an operator promoted a damaged copy; files may be missing or changed"
+        return RecordChange(promoted, text)
+    text, lag = "an operator promoted a copy", state.lag(machine.original, inputs.now)
+    newer = inputs.name(outdated.newer_device(inputs, record.history))
+    is_dated = lag != float("inf") and not newer
+    if is_dated:
+        text += f" that lacks at most the last {lag:.1f} s of writes"
+    if newer := waiting.better_copy(inputs, copy) or newer:
+        text += f"; the newer data on {newer} is kept as diverged"
+    if missing := copy.missing_volumes(inputs.unit):
+        text += f"; volume {join_truncated(missing)} is not in the copy, and starts empty"
+    return RecordChange(promoted, text, lag if is_dated else None)
+
+
+def _require_idle(machine: UnitMachine, inputs: UnitInput) -> None:
+    record, state = inputs.record, machine.state
+    if record is None:
+        return
+    if record.role == "copy" and machine.problem and not machine.order:
+        why = f"the device cannot check its copy: {machine.problem}"
+        raise _refusal(inputs, f"{why}; fix that, or use another copy or a backup")
+    is_ready = record.role == "copy" and isinstance(state, StandbyRules) and state.is_inspected
+    if machine.order or not is_ready:
+        raise _refusal(inputs, BUSY)
+
+
+def _intact_copy_advice(inputs: UnitInput, own: Snapshot | None) -> str:
+    name = waiting.better_copy(inputs, own)
+    return name and f"{name} has an intact copy: run `{inputs.promote_command(name)}`"
+
+
+def _refusal(inputs: UnitInput, reason: str) -> ConfigError:
+    return ConfigError(f"cannot promote {inputs.volume_name}: {reason}")

@@ -1,0 +1,99 @@
+"""How a primary takes up its original, and whether the replicas may start from it.
+
+Before a standby commits a sync, its number is written to a *marker* on the volumes' own disk. So a
+restored disk has an old marker, and its next epoch does not descend from the later syncs.
+"""
+
+import hashlib
+
+from msgspec.structs import replace
+
+from edge.text_utils import join_truncated
+from node.replication import outdated, waiting
+from node.replication.inputs import UnitDecision, UnitInput
+from node.replication.lineage import Position
+from node.replication.models import Marks, Unit
+from node.replication.orders import CheckOrder, DiskCheck
+from node.replication.records import UnitRecord
+
+STANDBY_CHECK_TIMEOUT = 60.0
+"""Seconds after the daemon's start for which it waits while a standby inspects its copy."""
+
+
+def check_order(record: UnitRecord, *, is_boot: bool) -> CheckOrder:
+    return CheckOrder(
+        previous=record.history.marker, marker=_marker_name(record.unit), is_boot=is_boot
+    )
+
+
+def begin_epoch(inputs: UnitInput, record: UnitRecord, check: DiskCheck) -> UnitRecord:
+    """Return the record with which the original is used, after a check of its disk."""
+    history, is_boot = record.history, check.order.is_boot
+    in_use = {*history.copy_epochs.values(), *inputs.copy_epochs}
+    lineage = record.lineage.resume(_last_sync(record, check), inputs.new_epoch, in_use)
+    history = replace(
+        history,
+        is_linked=True,
+        marker=check.order.marker if check.base is not None else "",
+        marker_base=check.base or Position(),
+    )
+    if is_boot:
+        gone = record.created.keys() & set(inputs.local.missing_volumes)
+        vanished = {*history.vanished, *check.emptied, *gone}
+        marks = _after_boot(history.marks, inputs.new_epoch)
+        history = replace(history, marks=marks, vanished=tuple(sorted(vanished)))
+    return replace(record, lineage=lineage, history=history)
+
+
+def find_hold(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
+    """Return why stopped replicas must not start from the original, if they must not."""
+    history, is_assigned = record.history, inputs.local.is_assigned
+    if history.vanished:
+        reason = _describe_vanished(inputs, history.vanished)
+        return UnitDecision(wait=reason, hold="vanished", is_waiting=is_assigned)
+    if device := outdated.newer_device(inputs, history):
+        is_restored = history.newer_generation == record.lineage.generation
+        return UnitDecision(
+            wait=waiting.describe_outdated(inputs, device, is_proven=bool(history.newer_on)),
+            hold="restored" if is_restored else "outdated",
+            newer_on=device,
+            is_waiting=is_assigned,
+        )
+    return None
+
+
+def is_checking(inputs: UnitInput, record: UnitRecord) -> bool:
+    """Return whether news of newer data may be about to arrive."""
+    if not inputs.has_awaited_site or outdated.awaits_owner(inputs, record.history):
+        return True
+    present = (each.notice for each in inputs.peers if each.is_present)
+    is_inspecting = any(each.is_checking and each.role == "none" for each in present)
+    arriving = inputs.reachable.intersection(record.standbys) - inputs.heard
+    is_silent = any(inputs.notice_of(each) is None for each in arriving)
+    return (is_inspecting or is_silent) and inputs.uptime < STANDBY_CHECK_TIMEOUT
+
+
+def _marker_name(unit: Unit) -> str:
+    text = " ".join((unit.deployment, *sorted(unit.all_volumes)))
+    return hashlib.sha256(text.encode()).hexdigest()[:20]
+
+
+def _last_sync(record: UnitRecord, check: DiskCheck) -> Position | None:
+    """Return the last sync that the disk contains; None if there was none in this epoch."""
+    history = record.history
+    if not history.marker or (check.sent is None and not check.order.is_boot):
+        return Position(record.lineage.epoch, record.sync - 1) if record.sync else None
+    return None if check.sent == history.marker_base else check.sent or Position()
+
+
+def _after_boot(marks: Marks, boot: int) -> Marks:
+    series = marks.boot_series if marks.is_unverified else boot
+    return replace(marks, boot=boot, boot_series=series, is_unverified=True)
+
+
+def _describe_vanished(inputs: UnitInput, volumes: tuple[str, ...]) -> str:
+    problem = f"all files of volume {join_truncated(volumes)} vanished while the device was off"
+    if name := waiting.better_copy(inputs, None):
+        return f"{problem}; to start from the copy on {name}: {inputs.promote_command(name)}"
+    remedy = f"bring a standby online, or to start without them: {inputs.promote_command()} --empty"
+    return f"{problem}; {remedy}"

@@ -1,0 +1,90 @@
+"""Holds a new revision back until the standbys have the state from before it.
+
+The primary syncs, changes its `Marks`, and only then lets the revision start. The next sync makes
+each standby keep its copy as a restore point. A neighbour with other replicas of the deployment,
+such as a migration job, asks for the same through its notice.
+"""
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from node.replication.inputs import RevisionInfo, UnitInput
+from node.replication.models import Marks
+from node.replication.records import UnitRecord
+from node.replication.standbys import StandbySchedule
+
+SYNC_TIMEOUT, UPDATE_TIMEOUT = 25.0, 28.0
+"""Seconds for which a primary, and a neighbour, hold an update. Both stay below the stated 30."""
+WAITING = "saving a restore point before the update"
+
+
+class UpdateGate(Struct):
+    """One device's wait for a unit's restore point."""
+
+    marked_revision: int = 0
+    """On a primary: the last revision before which a sync was marked, since the daemon started."""
+    lag: float | None = None
+    """How old that sync was; None if that is unknown."""
+    _revision: int = 0
+    _since: float = 0.0
+    _has_succeeded: bool = True
+    """Whether the last revision has become healthy here, and has not failed since."""
+
+    def allowed_revision(self, inputs: UnitInput) -> int | None:
+        """Return the highest revision that may start on this device; None for any."""
+        record, primary = inputs.record, inputs.primary
+        if record and record.role == "primary":
+            applied = record.history.marks.applied
+        else:
+            applied = primary.notice.revision if primary else 0
+        if not (inputs.settings and 0 < applied < inputs.local.revision):
+            return None
+        is_overdue = self._waited(inputs.local.revision, inputs.now) >= UPDATE_TIMEOUT
+        return None if is_overdue else applied
+
+    def next_marks(
+        self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule, *, can_sync: bool
+    ) -> Marks:
+        """Return a primary's marks, which change when a new revision may start."""
+        marks, new = record.history.marks, inputs.newest
+        self._observe_outcome(inputs, marks)
+        if not marks.applied:
+            number = inputs.local.revision or new.number
+            return replace(marks, applied=number, revision=number, spec=new.spec)
+        asked = (e.notice.revision for e in inputs.peers if e.notice.role != "primary")
+        wanted = min(new.number, max((inputs.local.revision, *asked)))
+        if wanted <= marks.applied:
+            return marks
+        if new.spec == marks.spec and self._has_succeeded and not new.runs_jobs:
+            return replace(marks, applied=wanted)  # it only stops, starts or moves replicas
+        is_overdue = self._waited(wanted, inputs.now) >= SYNC_TIMEOUT
+        standbys = [each for each in record.standbys if not inputs.is_old_release(each)]
+        schedule.expedite(self._since)
+        if can_sync and not is_overdue and schedule.is_catching_up(inputs, standbys):
+            return marks
+        self.lag = schedule.lag(standbys, self._since, inputs.now)
+        self.marked_revision = wanted
+        series = self._series(marks, new)
+        self._has_succeeded = False
+        return replace(marks, applied=wanted, revision=wanted, spec=new.spec, update_series=series)
+
+    def _waited(self, revision: int, now: float) -> float:
+        if revision > self._revision:
+            self._revision = revision
+            self._since = now
+        return now - self._since
+
+    def _observe_outcome(self, inputs: UnitInput, marks: Marks) -> None:
+        local = inputs.local
+        if not local.is_assigned or local.revision > marks.applied:
+            return
+        if local.has_failed_revision or local.revision < marks.applied:
+            self._has_succeeded = False
+        elif local.has_healthy_revision:
+            self._has_succeeded = True
+
+    def _series(self, marks: Marks, new: RevisionInfo) -> int:
+        """Name the series after the last good revision. A retry or an undo continues it."""
+        is_undo = new.spec ^ marks.salt == marks.update_series
+        is_continued = not self._has_succeeded or is_undo or new.spec == marks.spec
+        return marks.update_series if is_continued else marks.spec ^ marks.salt

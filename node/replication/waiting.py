@@ -1,0 +1,134 @@
+"""What a device without the original knows about it, and why its replicas wait."""
+
+from msgspec import Struct
+
+from edge import units
+from edge.model.replication import Replicate
+from node.replication.inputs import UnitDecision, UnitInput
+from node.replication.models import Snapshot
+
+MIN_UPTIME = 10.0
+"""Seconds after the daemon's start without a takeover, in which a whole site boots."""
+SHUTDOWN_GRACE = 600.0
+"""Seconds for which a device that was shut down cleanly is expected back."""
+CHECKING = "checking whether another device has newer data"
+DAMAGED = "is damaged, because its files were changed after the last sync"
+
+
+class OriginalTracker(Struct, kw_only=True):
+    """Where a unit's original is and when it was lost, as seen since the daemon started."""
+
+    lost_at: float | None
+    """Since when no reachable device has the original; None while one has."""
+    writes_ended_at: float | None
+    """Like `lost_at`, but a device that returns and does not start the replicas does not count."""
+    holder: str = ""
+
+    def observe(self, inputs: UnitInput, copy: Snapshot | None) -> None:
+        """Track when the original was lost. An isolated device cannot know that."""
+        holders = (e for e in inputs.peers if e.notice.role in {"primary", "released"})
+        holder = max(holders, key=lambda each: (each.is_present, each.notice.rank), default=None)
+        self.holder = holder.device if holder else self.holder
+        is_here = inputs.record is not None and inputs.record.role not in {"copy", "diverging"}
+        own = inputs.record.lineage.generation if inputs.record else 0
+        newest = max(inputs.highest_generation, copy.lineage.generation if copy else 0)
+        if is_here and own >= newest:
+            self.lost_at = self.writes_ended_at = None
+        elif holder and holder.is_present and holder.notice.generation >= newest:
+            self.lost_at = None
+            self.writes_ended_at = self.writes_ended_at if holder.notice.is_checking else None
+        elif inputs.is_isolated or self.writes_ended_at is None:
+            self.lost_at = self.writes_ended_at = inputs.now
+        elif self.lost_at is None:
+            self.lost_at = inputs.now
+
+    def takeover_at(self, inputs: UnitInput) -> float:
+        """Return when a copy may take the place of the original."""
+        if self.lost_at is None or self.holder in inputs.absent_on_purpose:
+            return float("inf")
+        delay = (inputs.settings or Replicate()).failover_after
+        delay = max(delay, SHUTDOWN_GRACE) if self.holder in inputs.shut_down else delay
+        if any(each.is_present and each.notice.hold == "restored" for each in inputs.peers):
+            delay = 0.0  # the original is back, and has less than the copy
+        return max(self.lost_at + delay, inputs.now - inputs.uptime + MIN_UPTIME)
+
+
+def better_copy(inputs: UnitInput, own: Snapshot | None) -> str:
+    """Return the name of the neighbour with the best copy, or "" if ``own`` is as good."""
+    peers = (e for e in inputs.peers if e.is_present and e.notice.role == "copy")
+    intact = (each for each in peers if not each.notice.is_damaged)
+    best = max(intact, key=lambda each: (each.notice.rank, each.device), default=None)
+    if best is None or (own and not own.is_damaged and own.rank >= best.notice.rank):
+        return ""
+    return inputs.name(best.device)
+
+
+def wait_for_data(
+    inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None = None, lag: float = 0.0
+) -> UnitDecision:
+    """Ask for the data, or hand the replicas to the neighbour that keeps it."""
+    primary, is_assigned = inputs.primary, inputs.local.is_assigned
+    if is_assigned and starts_empty(inputs):
+        return UnitDecision(wait="discarding the copy of a cancelled move", is_timed=True)
+    is_kept = primary and (primary.notice.is_running or primary.notice.has_failed)
+    can_follow = is_assigned and not inputs.is_part
+    return UnitDecision(
+        wait=_describe_wait(inputs, original, copy, lag),
+        is_waiting=is_assigned,
+        hand_to=primary.device if primary and is_kept and can_follow else "",
+        is_timed=is_assigned or original.lost_at is not None,
+    )
+
+
+def starts_empty(inputs: UnitInput) -> bool:
+    """Return whether a drain leaves the unreplicated original on the neighbour that has it."""
+    primary = inputs.primary
+    if primary is None or inputs.settings or (inputs.record and inputs.record.has_moved):
+        return False
+    return primary.device in inputs.leaving_data
+
+
+def describe_outdated(inputs: UnitInput, device: str, *, is_proven: bool) -> str:
+    """Return why the data here does not start, given the device that has newer data."""
+    name, notice = inputs.name(device), inputs.notice_of(device)
+    if notice and notice.role == "copy" and (best := better_copy(inputs, None)):
+        remedy = f"to start from it: {inputs.promote_command(best)}"
+        return f"the data here is older than the copy on {best}; {remedy}"
+    fact = "has newer data" if is_proven else "took over later, and may have newer data"
+    remedy = f"to start from the older data here without its writes: {inputs.promote_command()}"
+    return f"{name} {fact}; {'' if notice else 'bring it back, or '}{remedy}"
+
+
+def _describe_wait(
+    inputs: UnitInput, original: OriginalTracker, copy: Snapshot | None, lag: float
+) -> str:
+    holder = inputs.name(original.holder) or "the device with its data"
+    if original.lost_at is None:
+        return f"waiting for its data from {holder}"
+    promote = inputs.promote_command()
+    if better := better_copy(inputs, copy):
+        remedy = f"to start from the copy on {better}, without the writes since its last sync"
+        return f"{holder} is lost; {remedy}: {inputs.promote_command(better)}"
+    if copy is None:
+        return _describe_wait_without_copy(inputs, holder)
+    if missing := copy.missing_volumes(inputs.unit):
+        state = f"lacks volume {missing[0]}, which would start empty"
+    elif copy.is_damaged:
+        state, promote = DAMAGED, f"{promote} --allow-damaged"
+    elif lag == float("inf"):
+        state = "is of unknown age"
+    else:
+        state = f"lacks at most {units.format_duration(round(lag))}"
+    return f"{holder} is lost, and the copy here {state}; to start from it: {promote}"
+
+
+def _describe_wait_without_copy(inputs: UnitInput, holder: str) -> str:
+    promote = inputs.promote_command()
+    for peer in sorted(inputs.peers, key=lambda each: each.notice.is_damaged):
+        if peer.notice.role == "copy" or peer.notice.hold in {"outdated", "restored"}:
+            command = inputs.promote_command(inputs.name(peer.device))
+            return f"{holder} is lost; to start from an older copy: {command}"
+    if inputs.local.has_volumes:
+        return f"{holder} is lost; to start from the volumes here, which may be older: {promote}"
+    versions = "`edgectl volumes` lists any older versions"
+    return f"no reachable device has its data ({versions}); to start without it: {promote} --empty"
