@@ -9,9 +9,12 @@ from edge.documents import Deployment
 from edge.model import VolumeStatus, Workload
 from edge.model.replication import CopyStatus, DataStatus
 from edge.names import NodeName, Slot, deployment_of, workload_of
-from edge.placement import colocation, data_moves, volumes
+from edge.placement import colocation, data_moves, replicated, volumes
+from edge.placement.replicated import Holder, Recovery
 from edge.text_utils import join_truncated
 from edge.units import format_duration
+
+MAX_NAMED_VOLUMES = 3  # in one message
 
 
 class DeviceData(Struct, frozen=True, kw_only=True):
@@ -66,6 +69,8 @@ class DivergedVolume(Struct, frozen=True, kw_only=True):
 
     name: str
     """The name that `edgectl` accepts: ``deployment/volume@device``."""
+    version_of: str
+    """The name, in the same form, under which the workload mounts the volume."""
     site: str
 
     @property
@@ -75,9 +80,18 @@ class DivergedVolume(Struct, frozen=True, kw_only=True):
 
     @property
     def advice(self) -> str:
-        """Return the commands that inspect and remove the volume."""
-        inspect = f"edgectl cp volume/{self.name}:/ ./diverged"
-        return f"inspect it with `{inspect}`, then run `edgectl volumes remove {self.name}`"
+        """Return how to compare the volume with the current one, and how to go back to it."""
+        return replicated.version_advice(self.version_of)
+
+
+class VanishedVolume(Struct, frozen=True, kw_only=True):
+    """A unit that a device neither starts nor syncs, because a volume lost all of its files."""
+
+    name: str
+    """``deployment/volume@device``, with the unit's first volume."""
+    site: str
+    summary: str
+    advice: str
 
 
 def replicating_workload(deployment: Deployment, workload: Workload) -> Workload | None:
@@ -148,53 +162,61 @@ def find_diverged_volumes(
                 continue
             if not volumes.workloads_owning_volume(deployment.workloads, stored.volume):
                 name = f"{stored.deployment}/{stored.volume}@{device.name}"
-                yield DivergedVolume(name=name, site=device.site)
+                origin = f"{stored.deployment}/{_origin(deployment, stored.volume)}@{device.name}"
+                yield DivergedVolume(name=name, version_of=origin, site=device.site)
+
+
+def _origin(deployment: Deployment, diverged: str) -> str:
+    mounted = sorted(name for each in deployment.workloads for name in volumes.named_volumes(each))
+    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), diverged)
+
+
+def find_vanished_volumes(
+    deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
+) -> Iterator[VanishedVolume]:
+    """Yield the units of existing deployments that lost all files of a volume across a boot."""
+    reports = list_reports(devices)
+    for holder in (each for each in reports if each.status.hold == "vanished"):
+        status = holder.status
+        name = deployment_of(status.slots[0])
+        if name not in deployments:
+            continue
+        nearby = [each for each in reports if each.site == holder.site]
+        recovery = replicated.find_recovery(nearby, status.slots[0], status.volumes)
+        unit = f"{name}/{min(status.volumes, default='VOLUME')}"
+        names = " or ".join(status.volumes[:MAX_NAMED_VOLUMES])
+        names += " or another" if status.volumes[MAX_NAMED_VOLUMES:] else ""
+        state = f"all files of volume {names} of {name} vanished when {holder.node} booted"
+        remedy = recovery.remedy if recovery else "check that device's disk"
+        yield VanishedVolume(
+            name=f"{unit}@{holder.node}",
+            site=holder.site,
+            summary=f"{state}; {remedy}",
+            advice=(recovery.command if recovery else "") or "edgectl volumes",
+        )
+
+
+def list_reports(devices: Iterable[DeviceData]) -> list[Holder]:
+    """Return every data status of these devices."""
+    return [
+        Holder(node=NodeName(each.name), site=each.site, is_online=each.is_reporting, status=status)
+        for each in devices
+        for status in each.data
+    ]
 
 
 def recovery_advice(
-    deployments: Mapping[str, Deployment], devices: Sequence[DeviceData]
-) -> dict[str, str]:
-    """Return how to start each replica whose replicated or moved data is on an offline device."""
-    lost: dict[str, DeviceData] = {}
-    copies: dict[str, dict[str, DataStatus]] = {}
-    online: set[str] = set()
-    for device in devices:
-        for status in device.data:
-            for slot in (each for each in status.slots if deployment_of(each) in deployments):
-                if status.role == "primary" and not device.is_reporting:
-                    lost[slot] = device
-                elif status.role == "primary":
-                    online.add(slot)
-                elif status.role == "copy" and device.is_reporting:
-                    copies.setdefault(slot, {})[device.name] = status
-    return {
-        slot: _describe_recovery(
-            deployments[deployment_of(slot)], slot, e.name, copies.get(slot, {})
-        )
-        for slot, e in lost.items()
-        if slot not in online and (slot in copies or _sets_replicate(deployments, slot))
-    }
-
-
-def _describe_recovery(
-    deployment: Deployment, slot: str, lost: str, copies: Mapping[str, DataStatus]
-) -> str:
-    """Describe the best option; ``copies`` has the status of each online copy by its device."""
-    standby = max(sorted(copies), key=lambda name: copies[name].preference, default="")
+    deployment: Deployment, slot: str, reports: Sequence[Holder]
+) -> Recovery | None:
+    """Return how to start a replica whose replicated or moved data has no online original."""
+    if names := replicated.replicated_volumes(deployment, slot):
+        return replicated.find_recovery(reports, slot, names)
+    # Without replication, each replica has its own volume of that name.
+    moved = [each for each in reports if slot in each.status.slots]
     own = (each for each in deployment.workloads if each.name == workload_of(slot))
-    volume = min((name for each in own for name in volumes.named_volumes(each)), default="VOLUME")
-    promote = f"edgectl volumes promote {deployment.name}/{volume}@{standby or 'NODE'}"
-    if standby and copies[standby].is_damaged:
-        return (
-            f"its data is on {lost}, and the copy on {standby} is damaged; restore a backup,"
-            f" or accept the damage with `{promote} --allow-damaged`"
-        )
-    if standby:
-        return f"its data is on {lost}; to start from the copy on {standby} now, run `{promote}`"
-    return (
-        f"its data is on {lost}, and no online device has a copy; if {lost} does not return,"
-        f" restore a backup on another device, and run `{promote}`"
-    )
+    mounted = {name for each in own for name in volumes.named_volumes(each)}
+    recovery = replicated.find_recovery(moved, slot, mounted)
+    return recovery if recovery and recovery.command and any(e.is_original for e in moved) else None
 
 
 def _sets_replicate(deployments: Mapping[str, Deployment], slot: str) -> bool:

@@ -453,7 +453,9 @@ class _Daemon:
             if self.hub.reconnected.is_set():
                 self.hub.reconnected.clear()
                 await self.hub.announce_online()
-            if self.hub.is_connected and not await self._send_report():
+            if not self.hub.is_connected:
+                await self._read_volumes()  # their history must include failovers without the hub
+            elif not await self._send_report():
                 await asyncio.sleep(REPORT_RETRY_INTERVAL)
                 self.send_due.set()
             await self.hub.send_requested_documents()
@@ -502,7 +504,7 @@ class _Daemon:
         secrets = self.agent.device.secret_versions()  # a seed may include secrets
         return await self.volumes.read(
             self.agent.ledger.deployments,
-            self.agent.assigned,
+            {slot: place.term for slot, place in self.agent.assigned.items()},
             observed.containers,
             activity=({each.id for each in observed.containers}, observed.statuses, secrets),
             now=seconds_since_boot(),

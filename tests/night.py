@@ -108,7 +108,11 @@ PARTS = {
         integration("image_store release_transfer"),
     ),
     "watch": Part(5, "`deploy --watch`, and large folders", integration("deploy_watch")),
-    "volumes": Part(10, "volumes and their data", integration("data image_volumes volume_seeds")),
+    "volumes": Part(
+        10,
+        "volumes and their data",
+        integration("data duplicate_volumes image_volumes volume_seeds"),
+    ),
     "log-forwarding": Part(
         6, "a log collector on a packaged device", integration("log_forwarding")
     ),

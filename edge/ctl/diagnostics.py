@@ -286,6 +286,7 @@ DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
     {
         "data-left-behind",
         "replication-lag",
+        "volume-vanished",
         "replica-unhealthy",
         "job-failed",
         "job-missed",
@@ -423,17 +424,13 @@ def _downgraded_devices(fleet: DoctorInput) -> Iterator[Finding]:
 
 def _volumes(fleet: DoctorInput) -> Iterator[Finding]:
     for volume in fleet.left_behind[:MAX_LISTED]:
-        remedies = (
-            f"if you have copied the data or do not need it, run `edgectl volumes remove"
-            f" {volume.name}`; otherwise move the replica back to its data"
-        )
-        yield problem_finding("volumes", f"{volume.summary}; {remedies}", volume.command)
+        yield problem_finding("volumes", f"{volume.summary}; {volume.remedies}", volume.command)
     if len(fleet.left_behind) > MAX_LISTED:
         text = f"and {len(fleet.left_behind) - MAX_LISTED} more volumes that were left behind"
         yield problem_finding("volumes", text, "edgectl volumes")
     if fleet.detached:
         text = f"no replica mounts the data in {_list_names(fleet.detached)} any more"
-        advice = "add the volume to `volumes` in the manifest, or run edgectl volumes remove"
+        advice = "mount the volume in the manifest, or delete its data: edgectl volumes remove"
         yield warning_finding("volumes", text, advice)
 
 
@@ -463,6 +460,15 @@ def _replication(fleet: DoctorInput) -> Iterator[Finding]:
     if len(lagging) > MAX_LISTED:
         text = f"and {pluralise(len(lagging) - MAX_LISTED, 'more replica')} without a recent copy"
         yield problem_finding("replication", text, "edgectl ps")
+
+
+def _vanished_volumes(fleet: DoctorInput) -> Iterator[Finding]:
+    vanished = [*replicated_data.find_vanished_volumes(fleet.deployments, _device_data(fleet))]
+    for volume in vanished[:MAX_LISTED]:
+        yield problem_finding("volumes", volume.summary, volume.advice)
+    if len(vanished) > MAX_LISTED:
+        text = f"and {pluralise(len(vanished) - MAX_LISTED, 'more volume')} whose files vanished"
+        yield problem_finding("volumes", text, "edgectl alerts")
 
 
 def _diverged_volumes(fleet: DoctorInput) -> Iterator[Finding]:
@@ -649,6 +655,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _workloads,
     _replicas,
     _downgraded_devices,
+    _vanished_volumes,
     _volumes,
     _replication,
     _diverged_volumes,

@@ -563,6 +563,10 @@ class VolumeStatus(Value, frozen=True):
     """Whether the replica that last used the volume now has a container here without it."""
     seed: Annotated[Short, Since(11)] = ""
     """The digest of the seed that the volume was given (`edge.folders.digest`), or ""."""
+    created_term: Counter = 0
+    """The term of ``slot`` in which the volume was created; 0 if unknown."""
+    since_term: Counter = 0
+    """The term in which ``slot`` last came to this device; 0 if unknown."""
 
 
 class Facts(Value, frozen=True):

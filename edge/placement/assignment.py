@@ -47,6 +47,8 @@ class Unplaced(msgspec.Struct, frozen=True, kw_only=True):
     reasons: Mapping[NodeName, str]
     waits_for: NodeName | None = None
     """The temporarily unavailable device that holds the replica's data, if any."""
+    remedy: str = ""
+    """For replicated data on that device: how to start the replica."""
 
 
 class Unmatched(msgspec.Struct, frozen=True, kw_only=True):
@@ -128,13 +130,32 @@ class _Fleet(msgspec.Struct, frozen=True, kw_only=True):
             self.places.update((each, name) for each, _ in colocation.colocated_replicas(ask, slot))
 
     def previous_node(self, slot: Slot, ask: Ask) -> NodeName | None:
-        """Return the replica's current device, or else the one with most co-located replicas."""
+        """Return the replica's current device, or else the one with most co-located replicas.
+
+        After an edit that regroups replicated volumes, only the device with their data counts.
+        """
+        if (ask.beside or ask.workload.replicate) and self._is_regrouped(slot, ask):
+            members = (self.current.get(e) for e, _ in colocation.colocated_replicas(ask, slot))
+            if name := self.data.replicated_data_location(ask, slot):
+                return name if any(each and each.node == name for each in members) else None
         if not ask.beside:
             held = self.current.get(slot)
             return held.node if held else None
         previous = [self.current.get(each) for each, _ in colocation.colocated_replicas(ask, slot)]
         nodes = Counter(each.node for each in previous if each)
         return max(nodes, key=lambda name: (nodes[name], name), default=None)
+
+    def _is_regrouped(self, slot: Slot, ask: Ask) -> bool:
+        """Return whether co-located replicas are on several devices, or gain a named volume."""
+        nodes = set()
+        for name, member in colocation.colocated_replicas(ask, slot):
+            held = self.current.get(name)
+            mounted = volumes.named_volumes(held.workload) if held else frozenset()
+            if volumes.named_volumes(member.workload) - mounted:
+                return True
+            if held:
+                nodes.add(held.node)
+        return len(nodes) > 1
 
     def reason(self, ask: Ask, name: NodeName) -> str | None:
         return filters.reason(ask, self.nodes[name], self.loads[name])
@@ -416,6 +437,11 @@ def _place_at_data(
     fleet: _Fleet, ask: Ask, slot: Slot, location: locality.ReplicaDataLocation
 ) -> None:
     name, node = location.node, fleet.nodes[location.node]
+    if not node.reporting and ask.workload.failover != "none":
+        # The standby still applies `failover_after` and `max_lag` before it starts.
+        for standby in (each for each in location.standbys if not fleet.reason(ask, each)):
+            fleet.place(slot, ask, standby)
+            return
     is_fixed = location.is_handed_over or _needs_its_data(ask, node)
     is_moved = data_moves.is_moved_by_device(node, _colocated_workloads(ask))
     is_moving = location.is_handed_over or is_moved
@@ -432,7 +458,16 @@ def _place_at_data(
             slot=slot,
             reasons={name: why if is_away else f"the replica's data is on this device, but {why}"},
             waits_for=name if is_away else None,
+            remedy=_replicated_remedy(fleet, ask, slot, node),
         )
+
+
+def _replicated_remedy(fleet: _Fleet, ask: Ask, slot: Slot, node: NodeView) -> str:
+    if not any(each.replicate for each in _colocated_workloads(ask)):
+        return ""
+    if node.reporting and node.scheduling != "active":
+        return f"run `edgectl node uncordon {node.name}`"
+    return fleet.data.recovery_advice(ask, slot) or f"it starts once {node.name} is ready"
 
 
 def _fit_for_jobs(group: _Group, nodes: NodesByName) -> NodesByName:
@@ -498,6 +533,8 @@ def explain(failure: Unplaced | Unmatched) -> str:
     match failure:
         case Unplaced(waits_for=str(node)):
             state = failure.reasons[NodeName(node)]
+            if failure.remedy:
+                return f"{failure.slot} waits for {node} ({state}): {failure.remedy}"
             return (
                 f"{failure.slot} waits for {node}, which has its data ({state}); to"
                 f" start it elsewhere without that data, drain {node} with --leave-data"

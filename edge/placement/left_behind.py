@@ -1,6 +1,6 @@
 """Finds volumes that stayed on one device while their replica moved to another."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
@@ -8,7 +8,7 @@ from edge.documents import Deployment
 from edge.model import VolumeStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, slot_order, workload_of
-from edge.placement import volumes
+from edge.placement import replicated, volumes
 from edge.placement.views import NodeView
 
 
@@ -19,6 +19,9 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     node: NodeName
     slot: Slot
     runs_on: NodeName
+    is_duplicate: bool = False
+    """Whether it is known that a temporary duplicate created it, while the replica stayed."""
+    is_replicated: bool = False
 
     @property
     def name(self) -> str:
@@ -28,15 +31,48 @@ class LeftBehindVolume(Struct, frozen=True, kw_only=True):
     @property
     def summary(self) -> str:
         """Return a sentence about the left-behind volume, for alerts and `edgectl doctor`."""
+        if self.is_duplicate:
+            return (
+                f"a temporary duplicate of {self.slot} wrote volume {self.name} while"
+                f" {self.runs_on} was unreachable; the replica has kept its own volume there"
+            )
         return (
             f"{self.slot} runs on {self.runs_on} without the data that it left in volume"
             f" {self.name}"
         )
 
     @property
+    def reason(self) -> str:
+        """Return in a few words why the volume exists."""
+        if self.is_duplicate:
+            return "written by a temporary duplicate"
+        return f"its replica now runs on {self.runs_on}"
+
+    @property
+    def reattach_warning(self) -> str:
+        """Return what moving the replica to this volume would leave behind."""
+        loss = f"reattaching leaves behind everything that {self.slot} wrote on {self.runs_on}"
+        if self.is_duplicate:
+            return f"{self.name} has only what a temporary duplicate wrote; {loss}"
+        return f"{loss}, which may be newer"
+
+    @property
+    def remedies(self) -> str:
+        """Return the operator's options, with what they leave behind."""
+        remove = f"`edgectl volumes remove {self.name}`"
+        if self.is_duplicate:
+            return f"inspect the duplicate's writes, and if you do not need them, run {remove}"
+        if self.is_replicated:
+            return replicated.version_advice(self.name)
+        unneeded = f"if you have copied the data or do not need it, run {remove}"
+        return f"{unneeded}; otherwise move the replica back, but {self.reattach_warning}"
+
+    @property
     def command(self) -> str:
-        """Return the command that moves the replica back to this volume."""
-        return f"edgectl volumes reattach {self.name}"
+        """Return the next command to run; show it together with `remedies`."""
+        if self.is_duplicate:
+            return f"edgectl cp volume/{self.name}:/ ./duplicate"
+        return "edgectl volumes" if self.is_replicated else f"edgectl volumes reattach {self.name}"
 
 
 def find_left_behind_volumes(
@@ -51,13 +87,6 @@ def find_left_behind_volumes(
     by_name = {node.name: node for node in nodes}
     nodes = by_name.values()
     stored = [(node, volume) for node in nodes for volume in node.volumes or ()]
-    # Their data did not stay behind: another version is a restored backup, which awaits promotion.
-    lost = {
-        (slot, node.name)
-        for node in nodes
-        for data in (() if node.reporting else node.data or ())
-        for slot in (data.slots if data.role == "primary" else ())
-    }
     slots: dict[tuple[str, str], list[Slot]] = {}
     present: set[tuple[str, str, NodeName]] = set()
     for slot, holder in places.items() if stored else ():
@@ -78,15 +107,21 @@ def find_left_behind_volumes(
                 replicas = [slots.get((name, owner), ()) for owner in owners]
                 slot = _likely_user(volume, node, owners, replicas)
         runs_on = places.get(slot)
-        target = by_name.get(runs_on) if runs_on else None
-        units = (each for each in node.data or () if slot in each.slots)
-        if any(_is_followed_by_data(node, each, target) for each in units):
+        if not runs_on or runs_on == node.name or deployment_of(slot) != deployment.name:
             continue
-        if (slot, runs_on) in lost:
-            continue
-        if runs_on and runs_on != node.name and deployment_of(slot) == deployment.name:
+        target = by_name.get(runs_on)
+        unit = replicated.replicated_volumes(deployment, slot)
+        names = {volume.volume} & unit or unit
+        if not _is_managed(node, target, slot, names):
             left.append(
-                LeftBehindVolume(volume=volume.volume, node=node.name, slot=slot, runs_on=runs_on)
+                LeftBehindVolume(
+                    volume=volume.volume,
+                    node=node.name,
+                    slot=slot,
+                    runs_on=runs_on,
+                    is_duplicate=not unit and _is_duplicate(volume, target),
+                    is_replicated=bool(unit),
+                )
             )
     return tuple(sorted(left, key=lambda each: each.name))
 
@@ -108,6 +143,25 @@ def unused_image_volumes(
             if volume.replaced or workload_of(volume.slot) not in workloads:
                 names.append(f"{volume.deployment}/{volume.volume}@{node.name}")
     return tuple(sorted(names))
+
+
+def _is_duplicate(volume: VolumeStatus, target: NodeView | None) -> bool:
+    """Return whether the replica has been on ``target`` since before a volume was created."""
+    stored = target.volumes if target else None
+    same = (e for e in stored or () if (e.slot, e.volume) == (volume.slot, volume.volume))
+    return any(0 < each.since_term < volume.created_term for each in same)
+
+
+def _is_managed(
+    node: NodeView, target: NodeView | None, slot: Slot, names: Collection[str]
+) -> bool:
+    """Return whether replication or a move accounts for a volume; ``names`` are replicated."""
+    own = (each for each in node.data or () if replicated.describes(each, slot, names))
+    if any((names and each.hold) or _is_followed_by_data(node, each, target) for each in own):
+        return True
+    # While the original is offline, another version is a restored backup that awaits promotion.
+    lost = target.data if target and not target.reporting else None
+    return any(e.role == "primary" and replicated.describes(e, slot, names) for e in lost or ())
 
 
 def _is_followed_by_data(node: NodeView, data: DataStatus, target: NodeView | None) -> bool:

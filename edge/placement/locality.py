@@ -4,12 +4,11 @@ A volume can exist on several devices, for example after a failover. The first m
 wins:
 
 1. the device that `edgectl volumes reattach` named;
-2. the device of a renamed workload that mounted the same volume until now;
-3. the only online device that reports the original of a replicated volume;
+2. for replicated volumes, the current original and then the copies (`edge.placement.replicated`);
+3. the device of a renamed workload that mounted the same volume until now;
 4. the device that the replica ran on last, or the one to which that device handed its data;
-5. a device with a replicated copy;
-6. a device with a volume that this replica used earlier;
-7. a device with a volume of that name that no replica of this workload used.
+5. a device with a volume that this replica used earlier;
+6. a device with a volume of that name that no replica of this workload used.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -19,8 +18,9 @@ from msgspec.structs import replace
 
 from edge.model import VolumeStatus, Workload
 from edge.names import NodeName, Slot, deployment_of, parts_of, workload_of
-from edge.placement import colocation, data_moves, filters, volumes
+from edge.placement import colocation, data_moves, filters, replicated, volumes
 from edge.placement.filters import Ask
+from edge.placement.replicated import Holder
 from edge.placement.views import Held, NodeView
 
 REPLICA_MOVE_LABEL_PREFIX = "tutti.move."
@@ -31,6 +31,7 @@ fields.
 """
 
 NodesByName = Mapping[NodeName, NodeView]
+Members = Sequence[tuple[Slot, Workload]]
 
 
 class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
@@ -40,9 +41,11 @@ class ReplicaDataLocation(Struct, frozen=True, kw_only=True):
     is_required: bool = True
     """Whether the replica must run there; False if the data is stale or another replica's."""
     is_renamed: bool = False
-    """Whether the replica already runs on that device under its workload's previous name."""
+    """Whether the replica already runs there, perhaps under its workload's previous name."""
     is_handed_over: bool = False
     """Whether the replica's last device has just moved the data there."""
+    standbys: tuple[NodeName, ...] = ()
+    """The online devices with a copy that could take over, the best first."""
 
 
 def with_replica_move_request(workload: Workload, slot: str, node: str, revision: int) -> Workload:
@@ -91,15 +94,12 @@ class VolumeIndex:
         self._last = {s: name for name, e in nodes.items() for s in e.former_slots}
         self._used_by: dict[str, list[NodeName]] = {}
         self._named: dict[tuple[NodeName, str], list[VolumeStatus]] = {}
-        self._copies: dict[str, list[NodeName]] = {}
-        self._originals: dict[str, list[NodeName]] = {}
+        self._reports = replicated.ReportIndex(
+            Holder(node=name, site=node.site, is_online=node.reporting, status=status)
+            for name, node in nodes.items()
+            for status in node.data or ()
+        )
         for name, node in nodes.items():
-            for data in node.data or ():
-                is_original = data.role == "primary" and node.reporting and not data.hand_to
-                for replica in data.slots if is_original else ():
-                    self._originals.setdefault(replica, []).append(name)
-                for replica in data.slots if data.role in {"primary", "copy"} else ():
-                    self._copies.setdefault(replica, []).append(name)
             for volume in node.volumes or ():
                 self._used_by.setdefault(volume.slot, []).append(name)
                 self._named.setdefault((name, volume.deployment), []).append(volume)
@@ -157,26 +157,78 @@ class VolumeIndex:
         """Return the device with a replica's newest data, even if it cannot run there."""
         return next((each.node for each in self._history([(slot, workload)])), None)
 
-    def _history(self, members: Sequence[tuple[Slot, Workload]]) -> Iterator[ReplicaDataLocation]:
+    def replicated_data_location(self, ask: Ask, slot: Slot) -> NodeName | None:
+        """Return the device with a replica's newest replicated data, if any reports some."""
+        return next((each.node for each in self._replicated(_members(ask, slot))), None)
+
+    def recovery_advice(self, ask: Ask, slot: Slot) -> str:
+        """Return how to start a replicated workload without its original, or ""."""
+        names = _replicated_volumes(_members(ask, slot))
+        reports = self._reports.for_replica(slot)
+        recovery = replicated.find_recovery(reports, slot, names) if names else None
+        return recovery.text if recovery else ""
+
+    def _replicated(self, members: Members) -> list[ReplicaDataLocation]:
+        """Return the devices with a unit's replicated data, the best first.
+
+        If `together` has joined volumes of several devices, an offline one comes first, because its
+        data cannot move.
+        """
+        names = sorted(_replicated_volumes(members))
+        by_volume = [each for name in names if (each := self._volume_locations(members, name))]
+        if not by_volume:
+            return []
+        best, *others = min(by_volume, key=lambda each: self._is_online(each[0].node))
+        standbys = (e for e in best.standbys if all(e in each[0].standbys for each in by_volume))
+        return [replace(best, standbys=tuple(standbys)), *others]
+
+    def _volume_locations(self, members: Members, volume: str) -> list[ReplicaDataLocation]:
+        slot, workload = next(each for each in members if volume in volumes.named_volumes(each[1]))
+        reports = self._reports.for_replica(slot)
+        holders = replicated.find_holders(reports, slot, [volume])
+        if not holders:
+            return []
+        last = [*self._renamed(slot, workload), *self._last_device(slot, workload)]
+        in_use = {each.node for each in last if each.is_renamed or slot in self._current}
+        current = [each for each in holders if not replicated.is_outdated(each, holders)]
+        standbys = tuple(each.node for each in current if each.is_online and not each.is_original)
+        # An original in use may have been promoted without knowledge of an offline generation.
+        active = [e for e in holders if e.is_original and e.is_online and e.node in in_use]
+        originals = sorted(
+            (each for each in current if each.is_original),
+            key=lambda holder: (not holder.is_online, all(e.node != holder.node for e in last)),
+        )
+        # A device reports nothing about a volume that was not replicated until now.
+        reporters = {e.node for e in reports if replicated.describes(e.status, slot, [volume])}
+        locations = [
+            e for e in last if e.node not in reporters and (e.node in in_use or not originals)
+        ]
+        for holder in (*active, *originals, *holders):
+            if holder.is_original and (target := NodeName(holder.status.hand_to)):
+                locations.append(ReplicaDataLocation(node=target, is_handed_over=True))
+            is_used = holder.node in in_use
+            locations.append(
+                ReplicaDataLocation(node=holder.node, is_renamed=is_used, standbys=standbys)
+            )
+        return locations
+
+    def _is_online(self, name: NodeName) -> bool:
+        return name in self._nodes and self._nodes[name].reporting
+
+    def _history(self, members: Members) -> Iterator[ReplicaDataLocation]:
+        if locations := self._replicated(members):
+            yield from locations
+            return
         for member, workload in members:
             if member not in self._current and workload.volumes:
                 yield from self._renamed(member, workload)
         for member, workload in members:
-            yield from self._original(member, workload)
-        for member, workload in members:
             yield from self._last_device(member, workload)
-        for member, workload in members:
-            for name in self._copies.get(member, ()) if workload.replicate else ():
-                yield ReplicaDataLocation(node=name)
         for member, workload in members:
             for name in self._used_by.get(member, ()):
                 stored = self._nodes[name].volumes or ()
                 if any(volumes.replica_mounts_volume(each, member, workload) for each in stored):
                     yield ReplicaDataLocation(node=name)
-
-    def _original(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
-        if workload.replicate and len(names := self._originals.get(slot, [])) == 1:
-            yield ReplicaDataLocation(node=names[0])
 
     def _last_device(self, slot: Slot, workload: Workload) -> Iterator[ReplicaDataLocation]:
         held = self._current.get(slot)
@@ -232,6 +284,16 @@ class VolumeIndex:
         """
         former = map(deployment_of, self._nodes[name].former_slots)
         return name not in shared, ask.deployment not in former, name
+
+
+def _members(ask: Ask, slot: Slot) -> Members:
+    return [(name, member.workload) for name, member in colocation.colocated_replicas(ask, slot)]
+
+
+def _replicated_volumes(members: Members) -> set[str]:
+    if not any(workload.replicate for _, workload in members):
+        return set()
+    return {name for _, workload in members for name in volumes.named_volumes(workload)}
 
 
 def _is_allowed(ask: Ask, node: NodeView) -> bool:

@@ -6,7 +6,6 @@ from functools import partial
 
 from msgspec import structs
 
-from edge import replicated_data
 from edge.errors import ConfigError
 from edge.model import Workload
 from edge.names import numbered_slot, workload_of
@@ -18,7 +17,7 @@ from edge.sim.device.oracle import SiteVolume
 from edge.sim.device.replication import STEP_SECONDS
 from edge.sim.hub import SimHub
 from edge.sim.operator import SimOperator
-from hub.fleet import devices, replication
+from hub.api import rows
 
 COMMAND_PATTERN = re.compile(
     r"edgectl volumes promote (?P<deployment>[\w-]+)/(?P<volume>[\w-]+)@(?P<node>[\w-]+)"
@@ -30,14 +29,9 @@ INSPECT_SECONDS = 2 * STEP_SECONDS[1]
 
 def printed_commands(hub: SimHub) -> dict[str, tuple[str, PromoteVolumeRequest]]:
     """Return the device and the request of the command that is shown for each waiting replica."""
-    state = hub.state
-    statuses = devices.device_statuses(state.ledger, state.device_liveness_data, hub.now)
-    holders = replication.device_data(statuses.values(), hub.now)
-    reasons = list(replicated_data.recovery_advice(state.ledger.deployments, holders).items())
-    for _, device in sorted(statuses.items()):
-        if device.is_reporting and device.latest:
-            replicas = device.latest.report.replicas
-            reasons += [(each.slot, each.reason) for each in replicas if each.state != "running"]
+    view = hub.state.view(hub.now)
+    statuses = view.statuses
+    reasons = [(row.slot, row.reason) for row in rows.replica_rows(view) if row.state != "running"]
     commands = {}
     for slot, reason in reasons:
         if (command := COMMAND_PATTERN.search(reason)) and command["node"] in statuses:

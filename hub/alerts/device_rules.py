@@ -89,7 +89,7 @@ def check_data_left_behind(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             kind="data-left-behind",
             subject=volume.slot,
             site=device.site if device else "",
-            text=volume.summary,
+            text=f"{volume.summary}; {volume.remedies}",
             advice=volume.command,
         )
 

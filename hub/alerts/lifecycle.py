@@ -46,6 +46,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
         "edgectl doctor",
     ),
     "replication-lag": ("replicas lack a recent copy of their volumes", "edgectl doctor"),
+    "volume-vanished": ("volumes lost all of their files", "edgectl doctor"),
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),

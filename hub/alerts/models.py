@@ -34,6 +34,7 @@ AlertKind = Literal[
     "upgrade-failed",
     "upgrade-stuck",
     "replication-lag",
+    "volume-vanished",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

@@ -1,4 +1,4 @@
-"""Alert rules for copies that are behind, and for diverged volumes."""
+"""Alert rules for copies that are behind, and for diverged and vanished volumes."""
 
 from collections.abc import Iterator
 
@@ -41,6 +41,20 @@ def check_diverged_volumes(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     for volume in replicated_data.find_diverged_volumes(view.ledger.deployments, devices):
         yield DetectedProblem(
             kind="data-left-behind",
+            subject=volume.name,
+            site=volume.site,
+            text=volume.summary,
+            advice=volume.advice,
+        )
+
+
+def check_vanished_volumes(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield the replicated volumes that lost all of their files across a boot."""
+    view = snapshot.view
+    devices = replication.device_data((e for e in view.statuses.values() if e.data), snapshot.now)
+    for volume in replicated_data.find_vanished_volumes(view.ledger.deployments, devices):
+        yield DetectedProblem(
+            kind="volume-vanished",
             subject=volume.name,
             site=volume.site,
             text=volume.summary,

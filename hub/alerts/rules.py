@@ -31,6 +31,7 @@ STARTUP_RULES: tuple[Rule, ...] = (
     workload_rules.check_unmatched,
     device_rules.check_data_left_behind,
     replication_rules.check_diverged_volumes,
+    replication_rules.check_vanished_volumes,
 )
 """The rules that do not mistake a device that has yet to reconnect for a failure."""
 HUB_KINDS = frozenset(

@@ -169,16 +169,21 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
     prefix, candidates = (f"{deployment}/" if deployment else "", _takeover_candidates(view))
     devices = (each for each in view.statuses.values() if not each.is_revoked)
     rows = [row for device in devices for row in _replicas_on(view, device, prefix, candidates)]
-    left_on = {(each.slot, each.runs_on): each.node for each in view.left_behind}
+    duplicates_first = sorted(view.left_behind, key=lambda each: not each.is_duplicate)
+    left_on = {(each.slot, each.runs_on): each for each in duplicates_first}
     for index, row in enumerate(rows if left_on else ()):
-        if node := left_on.get((Slot(row.slot), NodeName(row.node))):
-            rows[index] = structs.replace(row, data_left_on=node)
+        volume = left_on.get((Slot(row.slot), NodeName(row.node)))
+        if volume and volume.is_duplicate:
+            note = row.data_note or f"{volume.name} was {volume.reason}"
+            rows[index] = structs.replace(row, data_note=note)
+        elif volume:
+            rows[index] = structs.replace(row, data_left_on=volume.node)
     rows += [
         _unscheduled_row(view, each)
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
-    rows = replication.with_recovery_advice(rows, view.ledger.deployments, view.statuses)
+    rows = replication.with_recovery_advice(rows, view.ledger, view.statuses)
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 

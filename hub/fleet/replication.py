@@ -1,6 +1,7 @@
 """Collects what the devices last reported about replicated and diverged volumes."""
 
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -8,9 +9,13 @@ from edge import replicated_data
 from edge.api.nodes import ReplicaRow
 from edge.documents import Deployment
 from edge.names import NodeName, Slot
-from edge.placement import data_moves, volumes
+from edge.placement import data_moves, replicated, volumes
+from edge.placement.replicated import Holder, Recovery
 from edge.replicated_data import DeviceData, ReplicatedUnit
+from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
+
+PROMOTE_COMMAND = "edgectl volumes promote"
 
 
 def replicated_units(
@@ -44,24 +49,53 @@ def device_data(devices: Iterable[DeviceStatus], now: float) -> list[DeviceData]
 
 def with_recovery_advice(
     rows: list[ReplicaRow],
-    deployments: Mapping[str, Deployment],
+    ledger: Ledger,
     devices: Mapping[NodeName, DeviceStatus],
 ) -> list[ReplicaRow]:
-    """Add the command that starts a replica whose original data is on an offline device."""
-    stranded = [
-        at for at, e in enumerate(rows) if e.wanted and (e.state == "unknown" or not e.node)
-    ]
+    """Add the command that starts a replica whose current data has no online original."""
+    stranded = [at for at, e in enumerate(rows) if e.wanted and e.state in {"unknown", "waiting"}]
     if not stranded:
         return rows
+    deployments = ledger.deployments
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
-    advice = replicated_data.recovery_advice(deployments, holders)
+    reports = replicated.ReportIndex(replicated_data.list_reports(holders))
     online = [each for each in devices.values() if each.data and each.is_reporting]
     rows = list(rows)
     for at in stranded:
-        if text := _lost_target_advice(rows[at], deployments, online) or advice.get(rows[at].slot):
-            reason = f"{rows[at].reason}; {text}" if rows[at].node else text
-            rows[at] = replace(rows[at], reason=reason)
+        row = replace(rows[at], reason=_with_device_names(rows[at].reason, ledger))
+        deployment = deployments.get(row.deployment)
+        nearby = reports.for_replica(row.slot)
+        if row.state == "unknown" and (text := _lost_target_advice(row, deployments, online)):
+            row = replace(row, reason=f"{row.reason}; {text}")
+        elif deployment and nearby:
+            recovery = replicated_data.recovery_advice(deployment, row.slot, nearby)
+            row = _with_recovery(row, recovery, nearby) if recovery else row
+        rows[at] = row
     return rows
+
+
+def _with_device_names(reason: str, ledger: Ledger) -> str:
+    """Replace device IDs with names; a device forgets the name of a revoked neighbour."""
+    words = re.split(r"([^\w-]+)", reason)
+    return "".join(ledger.members[e].member.name if e in ledger.members else e for e in words)
+
+
+def _with_recovery(row: ReplicaRow, recovery: Recovery, reports: Sequence[Holder]) -> ReplicaRow:
+    """Combine the hub's remedy with the device's, which knows less about offline devices."""
+    if recovery.text in row.reason:
+        return row
+    if row.state == "waiting" and any(
+        e.node == row.node and e.is_original and row.slot in e.status.slots for e in reports
+    ):
+        return row  # it has the original, and waits for something else
+    if not (recovery.command and PROMOTE_COMMAND in row.reason):
+        return replace(row, reason="; ".join(filter(None, (row.reason, recovery.text))))
+    reason = recovery.text
+    if row.reason.endswith(recovery.command) and "; " in row.reason:
+        state = row.reason.partition("; ")[0]  # the device also knows the age of its copy
+        reason = f"{state}; {recovery.remedy}"
+    note = "" if PROMOTE_COMMAND in row.data_note else row.data_note
+    return replace(row, reason=reason, data_note=note)
 
 
 def _lost_target_advice(

@@ -277,6 +277,7 @@ def _schedule(
         seq_floors=state.seq_floors,
         taken_over=snapshot.taken_over,
         reported_terms=takeovers.highest_reported_terms(snapshot.reports),
+        reports=snapshot.reports,
         plans=ledger.plans,
         voters=ledger.voters,
         handed_over=drains.replicas_drained_by_peers(drain_input, now),

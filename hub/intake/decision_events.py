@@ -10,7 +10,7 @@ from edge.documents import Assignment, Deployment, Document, Plan, Tombstone
 from edge.documents.voices import Door
 from edge.events.details import EventFields
 from edge.names import SiteName
-from edge.placement import NodeView, explain, volumes
+from edge.placement import NodeView, explain, replicated, volumes
 from edge.text_utils import join_truncated
 from edge.trust import Ledger
 from hub.autoscaling import autoscaler
@@ -117,16 +117,22 @@ def _data_left_behind(state: HubState, decision: SchedulingDecision) -> Iterator
         for slot, owner in decision.plan.slot_owners.items()
         if slot in state.slot_owners and state.slot_owners[slot].node != owner.node
     }
+    duplicates = {
+        (each.slot, each.node): each for each in decision.left_behind if each.is_duplicate
+    }
     for slot, (old, new) in moved.items():
         spec = moves.find_replica_spec(decision.deployments, slot)
         latest = state.reports.get(state.ledger.names.get(old, ""))
         if spec is None or latest is None:
             continue
-        if any(slot in each.slots for each in latest.report.data):
+        names = replicated.replicated_volumes(spec[0], slot)
+        if any(replicated.describes(each, slot, names) for each in latest.report.data):
             continue  # the devices move or replicate this data
         node = NodeView(name=old, site=SiteName(""), volumes=latest.report.volumes)
         if data := volumes.data_on_node(node, slot, spec[1]):
             text = f"replica moved to {new}; its data in {join_truncated(data)} stays on {old}"
+            if duplicate := duplicates.get((slot, old)):
+                text = duplicate.summary
             parts = EventFields(node=new, peer=old)
             yield PendingEvent(kind="data-left-behind", subject=slot, text=text, parts=parts)
 

@@ -2,6 +2,8 @@
 
 - A replica's term (its ownership counter) rises by one when it moves to another device, and only
   then. A replica bound to a device (`every`) never moves, so its term is 1.
+- A device creates replicated volumes only in term 1, so that term is skipped if they exist on
+  another device.
 - A replica of a newer revision keeps its ID and term. In a rollout it gets the revision that the
   rollout gives it (`hub.rollouts.manager`), and does not move until then.
 - After a failover among devices, the hub adopts their owner and term (`hub.placement.takeovers`). A
@@ -21,11 +23,12 @@ import msgspec
 from msgspec import Struct, field
 
 from edge import documents
-from edge.documents import Assignment, Deployment, Voters
+from edge.documents import Assignment, Deployment, Report, Voters
 from edge.documents.upgrades import UpgradePermit
 from edge.model import ReplicaPlace, Workload
-from edge.names import NodeName, Slot, deployment_of
-from edge.placement import data_moves, volumes
+from edge.names import NodeName, Slot, deployment_of, parts_of
+from edge.placement import data_moves, replicated, volumes
+from edge.placement.replicated import Holder
 from hub.fleet.devices import DeviceStatus
 from hub.placement import colocation, fencing, moves, offline_sites
 from hub.placement.colocation import TakenOverReplicas
@@ -95,6 +98,8 @@ class CurrentPlacement(Struct, frozen=True, kw_only=True):
     """The quorum members of each site, which grant the leases for at-most-once replicas."""
     handed_over: frozenset[Slot] = frozenset()
     """Replicas of drained devices that their neighbours will take over."""
+    reports: Iterable[Report] = ()
+    """The last report of each device, including revoked and replaced ones."""
 
 
 class AssignmentChanges(Struct, frozen=True, kw_only=True):
@@ -127,6 +132,8 @@ def compute_assignment_changes(
     waiting = _fenced_slots(desired, current, known_owners, places)
     places = {slot: node for slot, node in places.items() if slot not in waiting}
     owners = _new_owners(places, known_owners, current.reported_terms)
+    for slot in _replicas_away_from_data(desired, current, owners):
+        owners[slot] = ReplicaOwner(node=owners[slot].node, term=2)
     lingering = _kept_during_drain(desired, current, previous, places)
     contents = {
         node: [_with_finished_runs(each, desired, current, previous, node) for each in replicas]
@@ -277,7 +284,8 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
     """Remove the replicas of a renamed workload from the placement at once.
 
     A rollout normally keeps a removed workload running until it finishes. After a rename, the old
-    and the new workload would then write to the same volume.
+    and the new workload would then write to the same volume. A replicated volume is the same on
+    every device.
     """
     removed = {
         slot: old[1]
@@ -286,19 +294,30 @@ def _drop_renamed(desired: DesiredPlacement, places: dict[Slot, NodeName]) -> di
         and old[1].run is None
         and _is_absent(old[1], desired.deployments.get(old[0].name))
     }
-    written = {
-        (node, new[0].name, source)
-        for slot, node in (places.items() if removed else ())
+    added = {
+        slot: new
+        for slot in (places if removed else ())
         if (new := moves.find_replica_spec(desired.deployments, slot))
         and new[1].run is None
         and _is_absent(new[1], desired.previous.get(new[0].name))
-        for source in volumes.writable_mount_sources(new[1])
+    }
+    written = {
+        (places[slot], deployment.name, source)
+        for slot, (deployment, workload) in added.items()
+        for source in volumes.writable_mount_sources(workload)
+    }
+    shared = {
+        (parts_of(slot)[2], deployment.name, source)
+        for slot, (deployment, workload) in added.items()
+        for source in volumes.writable_mount_sources(workload)
+        if data_moves.replication_settings(deployment, workload)
     }
     renamed = {
         slot
         for slot, old in removed.items()
         for source in volumes.writable_mount_sources(old)
         if (places[slot], deployment_of(slot), source) in written
+        or (parts_of(slot)[2], deployment_of(slot), source) in shared
     }
     return {s: n for s, n in places.items() if s not in renamed} if renamed else places
 
@@ -338,6 +357,36 @@ def _new_owners(
         stays = owner is not None and owner.node == node
         owners[slot] = owner if owner and stays else ReplicaOwner(node=node, term=highest + 1)
     return owners
+
+
+def _replicas_away_from_data(
+    desired: DesiredPlacement, current: CurrentPlacement, owners: ReplicaOwners
+) -> list[Slot]:
+    """Return the replicas that arrive in term 1 on a device without their replicated data."""
+    holders = [
+        Holder(node=device.name, site=device.site, is_online=device.is_reporting, status=status)
+        for report in current.reports
+        for status in report.data
+        if (device := current.statuses.get(NodeName(report.node)))
+    ]
+    if not holders:
+        return []
+    index = replicated.ReportIndex(holders)
+    away = []
+    for slot, owner in owners.items():
+        reports = index.for_replica(slot) if owner.term == 1 else ()
+        spec = _spec_for(desired, slot) if reports else None
+        device = current.statuses.get(owner.node)
+        if spec is None or device is None:
+            continue
+        last = current.last.get(device.device)
+        if last and any((e.slot, e.version) == (slot, spec[0].version) for e in last.replicas):
+            continue  # a standby's first report may arrive before the original's
+        stored = {e.volume for e in device.volumes or () if e.deployment == spec[0].name}
+        missing = replicated.replicated_volumes(spec[0], slot) - stored
+        if missing and replicated.find_holders(reports, slot, missing):
+            away.append(slot)
+    return away
 
 
 def _fenced_slots(

@@ -26,13 +26,16 @@ def keep_colocated_together(
 ) -> dict[Slot, NodeName]:
     """Return the device for each replica, keeping each co-located group on one device.
 
-    A replica that stays on its ``current`` device keeps the rest of its group there.
+    A replica that stays on its ``current`` device keeps the rest of its group there. One with
+    replicated data has priority.
     """
     result = dict(places)
     for slots in _groups(deployments, places):
         if len({places[slot] for slot in slots}) > 1:
             staying = [s for s in slots if places[s] == current.get(s)] or slots
-            nodes = Counter(places[slot] for slot in staying)
+            specs = {slot: moves.find_replica_spec(deployments, slot) for slot in staying}
+            replicated = [slot for slot, spec in specs.items() if spec and spec[1].replicate]
+            nodes = Counter(places[slot] for slot in replicated or staying)
             node = max(nodes, key=lambda name: (nodes[name], name))
             result.update(dict.fromkeys(slots, node))
     return result

@@ -20,9 +20,12 @@ from edge.placement import volumes
 from edge.units import HOUR, MIB
 from node.containers.replica import Container
 from node.containers.stored_volumes import StoredVolume
+from node.desired import volume_terms
 from node.device import checksum
 
 VOLUME_USAGE_FILE = "volume-users.json"
+VOLUME_TERMS_FILE = "volume-terms.json"
+"""A file of its own, because release 0.3.0 rejects unknown fields in the other."""
 MAX_INVENTORY_FILE_BYTES = MIB
 LIST_TIMEOUT = 5.0
 """Seconds to wait for Podman to list the volumes; the status report waits meanwhile."""
@@ -88,6 +91,11 @@ class VolumeInventory:
         with suppress(StoreError, msgspec.MsgspecError):
             if content := checksum.read_and_verify(self._path, at_most=MAX_INVENTORY_FILE_BYTES):
                 self._known = msgspec.json.decode(content, type=tuple[VolumeStatus, ...])
+        self._terms_path = folder / VOLUME_TERMS_FILE
+        self._history: volume_terms.History = {}
+        with suppress(StoreError, msgspec.MsgspecError):
+            content = checksum.read_and_verify(self._terms_path, at_most=MAX_INVENTORY_FILE_BYTES)
+            self._history = msgspec.json.decode(content or b"{}", type=volume_terms.History)
 
     def invalidate(self) -> None:
         """Make the next `read` query Podman."""
@@ -96,7 +104,7 @@ class VolumeInventory:
     async def read(
         self,
         deployments: Mapping[str, Deployment],
-        slots: Iterable[str],
+        terms: Mapping[str, int],
         containers: Collection[Container] = (),
         *,
         activity: object,
@@ -104,8 +112,30 @@ class VolumeInventory:
     ) -> tuple[VolumeStatus, ...] | None:
         """Return the device's volumes; if Podman fails, the last known list or None.
 
-        ``activity`` is any value that changes whenever containers do.
+        ``terms`` has the term of each replica on this device. ``activity`` is any value that
+        changes whenever containers do.
         """
+        before = self._known
+        known = await self._refresh(deployments, terms, containers, activity=activity, now=now)
+        if known is None:
+            return None
+        history = volume_terms.update_history(self._history, before, known, terms)
+        if history != self._history:
+            self._history = history
+            with suppress(StoreError):  # a full disk must not stop reports
+                content = msgspec.json.encode(history)
+                await asyncio.to_thread(checksum.write, self._terms_path, content)
+        return tuple(volume_terms.with_terms(each, history) for each in known)
+
+    async def _refresh(
+        self,
+        deployments: Mapping[str, Deployment],
+        slots: Iterable[str],
+        containers: Collection[Container],
+        *,
+        activity: object,
+        now: float,
+    ) -> tuple[VolumeStatus, ...] | None:
         listed = self._listed
         if listed and listed[0] == activity and now - listed[1] < MAX_INVENTORY_AGE:
             return self._known

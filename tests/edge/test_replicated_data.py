@@ -4,7 +4,7 @@ import pytest
 
 from edge.model import Volume
 from edge.model.replication import DataStatus, Replicate
-from edge.replicated_data import DeviceData, recovery_advice
+from edge.replicated_data import DeviceData, list_reports, recovery_advice
 from tests.support import builders
 
 SLOT = "shop/db.1"
@@ -31,6 +31,6 @@ def test_advice_names_the_newest_intact_copy(damaged, newest, command):
         device(name, "copy", is_damaged=name in damaged, sync=8 if name == newest else 7)
         for name in ("n2", "n3")
     ]
-    deployments = {"shop": builders.deployment("shop", workloads=(db,))}
-    advice = recovery_advice(deployments, [device("n1", "primary"), *copies])
-    assert f"edgectl volumes promote {command}" in advice[SLOT]
+    shop = builders.deployment("shop", workloads=(db,))
+    advice = recovery_advice(shop, SLOT, list_reports([device("n1", "primary"), *copies]))
+    assert f"edgectl volumes promote {command}" in advice.text

@@ -75,7 +75,12 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         group = colocation.colocated_workloads(inputs.after, workload)
         if source and data_moves.is_moved_by_device(source, group):
             continue
-        if name is not None and name != change.node and is_replicated:
+        if name in inputs.unavailable and name != change.node and is_replicated:
+            yield (
+                f"{replica_of(change.slot)} has its data on {name}, which is unavailable; on"
+                f" {change.node} it can start only from a copy, which lacks the latest writes"
+            )
+        elif name is not None and name != change.node and is_replicated:
             effect = f"is down while its data moves from {name} to {change.node}"
             yield f"{replica_of(change.slot)} {effect}; `edgectl move` shortens that time"
         elif name is not None and name != change.node:

@@ -86,9 +86,10 @@ NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
     features former_slots cdi_devices""",
-    volumes=_fields("deployment volume slot from_image replaced seed"),
+    volumes=_fields("deployment volume slot from_image replaced seed created_term since_term"),
     data=_fields(
-        "slots role is_behind move target request hand_to term",
+        """slots role is_behind move target request hand_to term is_damaged generation sync
+        volumes hold newer_on marked_revision marked_lag""",
         copies=_fields("node age"),
         problem=FREE_TEXT,
     ),

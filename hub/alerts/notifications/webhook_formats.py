@@ -28,7 +28,9 @@ DISCORD_SUPPRESS_EMBEDS = 1 << 2
 ALERTMANAGER_PORT, ALERTMANAGER_PATH = 9093, "/api/v2/alerts"
 ALERTMANAGER_EXPIRY = HOUR
 """Seconds until Alertmanager resolves an alert that is not sent again; outlasts a hub reboot."""
-CRITICAL_KINDS = frozenset({"workload-down", "device-gone", "hub-write-failed", "data-left-behind"})
+CRITICAL_KINDS = frozenset(
+    {"workload-down", "device-gone", "hub-write-failed", "data-left-behind", "volume-vanished"}
+)
 SUMMARY_MAX_CHARS, ADVICE_MAX_CHARS = 600, 200
 """With the title, these fit Discord's 2,000 UTF-16 units and ntfy's 4,096 bytes."""
 GROUP_MENTION = re.compile(r"@(?=all|channel|everyone|here)", re.IGNORECASE)

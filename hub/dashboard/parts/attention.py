@@ -41,6 +41,7 @@ DEPLOYMENT_ALERT_KINDS = frozenset(
         "log-forwarding-failed",
         "data-left-behind",
         "replication-lag",
+        "volume-vanished",
     }
 )
 """Alert kinds whose subject is a deployment or a part of one, not a device."""

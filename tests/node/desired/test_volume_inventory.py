@@ -14,7 +14,7 @@ from tests.support.stateful import backup, database
 
 NOTES = {"notes": builders.deployment("notes", workloads=(backup(), database()))}
 DATA = StoredVolume("notes", "data")
-USED = VolumeStatus(deployment="notes", volume="data", slot="notes/db.1")
+USED = VolumeStatus(deployment="notes", volume="data", slot="notes/db.1", since_term=1)
 
 
 class Podman:
@@ -35,7 +35,7 @@ class Podman:
 
 
 def read(inventory, *slots, activity=0):
-    return asyncio.run(inventory.read(NOTES, slots, activity=activity, now=0.0))
+    return asyncio.run(inventory.read(NOTES, dict.fromkeys(slots, 1), activity=activity, now=0.0))
 
 
 def test_the_last_user_is_remembered_after_it_left_and_after_a_restart(tmp_path):
@@ -71,7 +71,7 @@ def test_a_removed_volume_is_noticed(tmp_path):
     read(inventory, "notes/db.1")
     podman.stored = ()
     assert read(inventory, activity=1) == ()
-    assert podman.removed == [USED]
+    assert [(each.volume, each.slot) for each in podman.removed] == [(USED.volume, USED.slot)]
 
 
 def test_a_damaged_file_only_loses_the_last_user(tmp_path):
@@ -83,7 +83,7 @@ def test_a_damaged_file_only_loses_the_last_user(tmp_path):
 def test_an_image_volume_that_a_manifest_names_counts_as_named():
     stored = [StoredVolume("notes", name, "notes/old.1") for name in ("data", "other")]
     named, other = volume_inventory.volume_statuses(stored, (), NOTES, ["notes/db.1"])
-    assert named == USED
+    assert named == VolumeStatus(deployment="notes", volume="data", slot="notes/db.1")
     assert (other.slot, other.from_image) == ("notes/old.1", True)
 
 

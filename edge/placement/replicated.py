@@ -1,0 +1,163 @@
+"""Finds the devices that have a replica's replicated data, and how to start without the original.
+
+Data is identified by deployment and volume name, because a replica's ID changes with a rename.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+
+from msgspec import Struct
+
+from edge.model.replication import DataStatus
+from edge.names import NodeName, deployment_of, parts_of, workload_of
+from edge.placement import data_moves, volumes
+from edge.placement.colocation import Request
+from edge.text_utils import join_truncated
+
+
+class Holder(Struct, frozen=True, kw_only=True):
+    """A device with its last report about one unit of data."""
+
+    node: NodeName
+    site: str
+    is_online: bool
+    status: DataStatus
+
+    @property
+    def is_original(self) -> bool:
+        """Return whether the device would start the replicas from its data as it is."""
+        return self.status.role == "primary" and not self.status.hold
+
+
+class ReportIndex:
+    """The fleet's data reports by deployment and site, as each site may have its own replica."""
+
+    def __init__(self, reports: Iterable[Holder]) -> None:
+        """Index the reports."""
+        self._reports: dict[tuple[str, str | None], list[Holder]] = {}
+        for report in reports:
+            for site in (None, report.site):
+                key = (deployment_of(report.status.slots[0]), site)
+                self._reports.setdefault(key, []).append(report)
+
+    def for_replica(self, slot: str) -> Sequence[Holder]:
+        """Return the reports that may be about a replica's data."""
+        _, separator, suffix = parts_of(slot)
+        return self._reports.get((deployment_of(slot), suffix if separator == "~" else None), ())
+
+
+class Recovery(Struct, frozen=True, kw_only=True):
+    """How to start a replica while no online device has its current original."""
+
+    state: str
+    remedy: str
+    command: str = ""
+    """The `promote` command in the remedy; "" if no online device has data to promote."""
+
+    @property
+    def text(self) -> str:
+        """Return the state of the data, followed by the remedy."""
+        return f"{self.state}; {self.remedy}"
+
+
+def replicated_volumes(deployment: Request, slot: str) -> frozenset[str]:
+    """Return the named volumes of a replica's unit; none if the unit is not replicated."""
+    for owner in (each for each in deployment.workloads if each.replicate):
+        unit = data_moves.replicated_workloads(deployment, owner)
+        if any(each.name == workload_of(slot) for each in unit):
+            return frozenset(name for each in unit for name in volumes.named_volumes(each))
+    return frozenset()
+
+
+def describes(status: DataStatus, slot: str, names: Collection[str]) -> bool:
+    """Return whether a status is about any of a replica's named volumes.
+
+    The replica's ID decides if either side has no names, as with devices of release 0.3.0.
+    """
+    if not (status.volumes and names):
+        return slot in status.slots
+    is_same_deployment = deployment_of(status.slots[0]) == deployment_of(slot)
+    return is_same_deployment and any(name in names for name in status.volumes)
+
+
+def find_holders(reports: Iterable[Holder], slot: str, names: Collection[str]) -> list[Holder]:
+    """Return the devices that have or had a version of a replica's volumes, the best first."""
+    holders = [
+        each
+        for each in reports
+        if (each.status.role != "none" or each.status.hold) and describes(each.status, slot, names)
+    ]
+
+    def preference(holder: Holder) -> tuple[bool, bool, bool, bool, object]:
+        has_files = holder.status.role != "none"
+        is_current = not is_outdated(holder, holders)
+        return has_files, is_current, holder.is_original, holder.is_online, holder.status.preference
+
+    return sorted(sorted(holders, key=lambda each: each.node), key=preference, reverse=True)
+
+
+def is_outdated(holder: Holder, holders: Iterable[Holder]) -> bool:
+    """Return whether a device holds its data back, or another one has a later generation of it."""
+    own = holder.status
+    rivals = (each.status for each in holders if describes(each.status, own.slots[0], own.volumes))
+    return bool(own.hold) or any(0 < own.generation < each.generation for each in rivals)
+
+
+def find_recovery(reports: Sequence[Holder], slot: str, names: Collection[str]) -> Recovery | None:
+    """Return the remedy for the first of a replica's volumes whose original is unavailable."""
+    for name in sorted(names) or [""]:
+        holders = find_holders(reports, slot, [name] if name else [])
+        if holders and not (holders[0].is_original and holders[0].is_online):
+            return _describe_recovery(holders, f"{deployment_of(slot)}/{name or 'VOLUME'}")
+    return None
+
+
+def version_advice(name: str) -> str:
+    """Return how to choose between the current version of a volume and another one."""
+    return (
+        "compare the time and size of the versions in `edgectl volumes`; to use this one and set"
+        f" the current one aside, run `edgectl volumes promote {name} --from ID`"
+    )
+
+
+def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
+    state = _describe_original(holders)
+    with_files = [each for each in holders if each.status.role != "none"]
+    copy = next((each for each in with_files if each.is_online), None)
+    promote = f"edgectl volumes promote {volume}@{copy.node if copy else 'NODE'}"
+    if copy is None:
+        offline = join_truncated(each.node for each in with_files)
+        wait = f"bring back {offline}, or " if offline else ""
+        restore = f"restore a backup and run `{promote}`, which leaves all later writes behind"
+        return Recovery(state=f"{state}, and no online device has a copy", remedy=wait + restore)
+    newer = [each.node for each in with_files if _is_better(each, copy, holders)]
+    wait = f"bring back {join_truncated(newer)}, or " if newer else ""
+    source = f"the copy on {copy.node}"
+    loss = "the writes since its last sync"
+    if is_outdated(copy, holders):
+        source = f"the outdated data on {copy.node}"
+        loss = f"the newer data on {copy.status.newer_on or join_truncated(newer) or 'others'}"
+    if copy.status.is_damaged:
+        wait += "restore a backup, or "
+        source += ", which is damaged,"
+        promote += " --allow-damaged"
+    start = f"start from {source} with `{promote}`, which leaves behind {loss}"
+    return Recovery(state=state, remedy=wait + start, command=promote)
+
+
+def _is_better(other: Holder, copy: Holder, holders: Sequence[Holder]) -> bool:
+    """Return whether an offline device may have better data than the best online ``copy``."""
+    if other.is_online or is_outdated(other, holders):
+        return False
+    is_poor = copy.status.is_damaged or is_outdated(copy, holders)
+    return is_poor or other.is_original or other.status.rank > copy.status.rank
+
+
+def _describe_original(holders: Sequence[Holder]) -> str:
+    if holders[0].is_original:
+        return f"its data is on {holders[0].node}"
+    for holder in holders:
+        if holder.status.hold == "vanished":
+            return f"the files of a volume vanished on {holder.node}"
+    if outdated := [each.node for each in holders if is_outdated(each, holders)]:
+        return f"its data on {join_truncated(outdated)} is outdated"
+    return "no device has the original of its data"

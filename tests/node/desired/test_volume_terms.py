@@ -1,0 +1,53 @@
+"""The devices' stored terms tell a temporary duplicate's volume from a replica's own data."""
+
+import asyncio
+
+import pytest
+
+from edge.placement import NodeView
+from edge.placement.left_behind import find_left_behind_volumes
+from node.containers.stored_volumes import StoredVolume
+from node.desired.volume_inventory import VolumeInventory
+from tests.support import builders
+from tests.support.stateful import database
+
+DB = "notes/db.1"
+NOTES = {"notes": builders.deployment("notes", workloads=(database(failover="available"),))}
+
+
+def device(root, name, terms):
+    """Report once for each term, 0 meaning unassigned, and restart the daemon in between."""
+    stored = set()
+
+    async def list_volumes():
+        return stored
+
+    async def report(term):
+        inventory = VolumeInventory(root / name, list_volumes, print)
+        if not stored:
+            await inventory.read(NOTES, {}, activity=0, now=0.0)
+        stored.add(StoredVolume("notes", "data"))
+        return await inventory.read(NOTES, {DB: term} if term else {}, activity=1, now=0.0)
+
+    (root / name).mkdir()
+    reports = [asyncio.run(report(term)) for term in terms]
+    return NodeView(name=name, site="shop", volumes=reports[-1])
+
+
+@pytest.mark.parametrize(
+    ("running", "left", "is_duplicate"),
+    [
+        pytest.param([1, 3], [2, 0], True, id="one stall"),
+        pytest.param([1, 3, 5], [2, 0, 4, 0], True, id="two stalls"),
+        pytest.param([1, 3, 0, 3], [2, 0], True, id="then a stop and a start"),
+        pytest.param([2], [1, 0], False, id="a failover"),
+        pytest.param([1, 0, 3], [2, 0], False, id="a failover and back"),
+        pytest.param([2, 4], [1, 0, 3, 0], False, id="a duplicate on the first volume"),
+        pytest.param([1, 3], [0], False, id="unknown history"),
+    ],
+)
+def test_a_duplicates_volume_is_not_reattached(tmp_path, running, left, is_duplicate):
+    nodes = [device(tmp_path, "n1", running), device(tmp_path, "n2", left)]
+    (volume,) = find_left_behind_volumes(NOTES, nodes, {DB: "n1"})
+    assert ("reattach" not in volume.command) == is_duplicate
+    assert is_duplicate or volume.reattach_warning in volume.remedies
