@@ -394,7 +394,7 @@ def test_shutdown_without_a_handover_causes_no_early_takeover():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [1, 7, 14, 31])
 def test_random_faults_lose_no_data(seed):
-    scenario = generators.data_scenario(seed, has_history_faults=False)
-    assert runner.run_scenario(scenario).problems == ()
+    """The seeds have a corrupt volume, a restored disk, an outdated device and a rename."""
+    assert runner.run_scenario(generators.data_scenario(seed)).problems == ()

@@ -150,7 +150,7 @@ def jobs_scenario(seed: int) -> Scenario:
     )
 
 
-def data_scenario(seed: int, *, has_history_faults: bool = True) -> Scenario:
+def data_scenario(seed: int) -> Scenario:
     """Return a site with a database under splits, power cuts and drains.
 
     A replicated one also suffers manifest edits, restored disks and damaged volumes.
@@ -167,9 +167,9 @@ def data_scenario(seed: int, *, has_history_faults: bool = True) -> Scenario:
         weights=faults.DATA_FAULT_WEIGHTS,
     )
     drawn = list(faults.random_faults(config, rng))
-    if has_history_faults and manifest.workloads[0].replicate:
+    if manifest.workloads[0].replicate:
         drawn += data_faults.random_history_faults(config, manifest, rng)
-    elif has_history_faults and rng.getrandbits(1):
+    elif rng.getrandbits(1):
         drawn += data_faults.site_power_cut(config, rng)
     others = rng.choice([{}, {}, {"web": (fake_workload("web", "available", 1),)}])
     return Scenario(
