@@ -107,6 +107,8 @@ class RestoreVolumeRequest(VolumeRequest, frozen=True):
     """Whether the volume may already contain files."""
     has_top_folder: bool = True
     """Whether the archive has an entry for `.`, with the top folder's owner and mode."""
+    as_new_version: bool = False
+    """Whether to fill a new diverged volume instead; the response is then its name."""
 
 
 class VolumeVersion(Value, frozen=True):
@@ -115,8 +117,17 @@ class VolumeVersion(Value, frozen=True):
     kind: Literal["copy", "point", "volumes"]
     id: Short = ""
     """A restore point's ID, or a copy's `ListedVolume.group`."""
-    volumes: Annotated[dict[Name, Name], Meta(max_length=MAX_UNIT_VOLUMES)] = {}
+    volumes: Annotated[dict[Name, Name], Meta(max_length=MAX_UNIT_VOLUMES)] = msgspec.field(
+        default_factory=dict
+    )
     """For ``volumes``: each volume's name → the volume that has its data, which may be itself."""
+
+
+class BackUpVolumeRequest(VolumeRequest, frozen=True):
+    """Send a crash-consistent tar archive of a volume."""
+
+    source: VolumeVersion | None = None
+    """The copy or restore point to read instead of the volume itself."""
 
 
 class PromoteVolumeRequest(VolumeRequest, frozen=True):
@@ -165,6 +176,13 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the last check found that a copy's files were changed after its last sync."""
     group: Short = ""
     """The same for the volumes of one copy, and for volumes that were set aside together."""
+    version_of: Short = ""
+    """For data that was set aside: the volume that replaced it, if the device recorded that."""
+    reason: Text = ""
+    """Why the data was set aside."""
+    set_aside_at: float = 0.0
+    modified_at: float = 0.0
+    """The newest modification time of its files; 0 if they were not measured."""
 
 
 class ListedPoint(msgspec.Struct, frozen=True, kw_only=True):
@@ -196,6 +214,8 @@ class VolumeListing(msgspec.Struct, frozen=True, kw_only=True):
     volumes: tuple[ListedVolume, ...] = ()
     points: tuple[ListedPoint, ...] = ()
     """The oldest comes first."""
+    now: float = 0.0
+    """The device's wall clock, to which the times above are relative; 0 from release 0.3.0."""
 
 
 class DeviceLogsRequest(Value, frozen=True, kw_only=True):

@@ -8,7 +8,12 @@ from typing import Protocol
 
 from edge.errors import ConfigError, TrustError
 from edge.remote import bodies
-from edge.remote.bodies import ListedVolume, PromoteVolumeRequest, RequestT, VolumeRequest
+from edge.remote.bodies import (
+    ListedVolume,
+    PromoteVolumeRequest,
+    RequestT,
+    VolumeRequest,
+)
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
 from node.containers.container_spec import HostSettings
@@ -86,6 +91,10 @@ class RemoteCall:
         """Return the container that the call targets."""
         assert self.target_container is not None  # noqa: S101 - set for calls that need one
         return self.target_container
+
+    def may_access_volume(self, deployment: str, volume: str) -> bool:
+        wanted = VolumeRequest(deployment=deployment, volume=volume)
+        return self.may_access(workload_to_authorize_volume(self.context, wanted))
 
     def decode_body(self, body_type: type[RequestT]) -> RequestT:
         """Decode the request body; raise `WireError` if it has another type."""

@@ -8,6 +8,7 @@ symlinks are never followed.
 import os
 import stat
 import tarfile
+import time
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from itertools import islice
@@ -61,6 +62,22 @@ def check_folder(folder: Path) -> None:
     """Raise the errors that `stream_folder` would raise for a folder's file types and depth."""
     for _ in _walk(None, str(folder), "."):
         pass
+
+
+def measure_folder(folder: Path, deadline: float) -> tuple[int, float]:
+    """Return the bytes in a folder's files, and their newest modification time.
+
+    Raises `TimeoutError` at ``deadline``, a time of the monotonic clock.
+    """
+    size = 0
+    modified_at = 0.0
+    for _, _, member, status in _walk(None, str(folder), "."):
+        if time.monotonic() > deadline:
+            raise TimeoutError
+        if member.isreg():
+            size += status.st_size
+            modified_at = max(modified_at, status.st_mtime)
+    return size, modified_at
 
 
 def _next_chunk(pieces: Iterator[bytes]) -> bytes:

@@ -28,7 +28,7 @@ from node.remote import (
 )
 from node.remote.call import HandlerSpec, RemoteCall
 from node.remote.stream import CallStream
-from node.remote.volumes import volume_admin, volume_copy
+from node.remote.volumes import volume_admin, volume_copy, volume_listing
 
 Handler = Callable[[RemoteCall, CallStream], Awaitable[None]]
 
@@ -85,7 +85,9 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=volume_copy.copy_from_volume, targets_container=False, volume=CopyVolumeRequest
         ),
         "volume-promote": HandlerSpec(
-            serve=volume_admin.promote_volume, targets_container=False, volume=PromoteVolumeRequest
+            serve=_changing_volumes(volume_admin.promote_volume),
+            targets_container=False,
+            volume=PromoteVolumeRequest,
         ),
         "volume-remove": HandlerSpec(
             serve=_changing_volumes(volume_admin.remove_volume),
@@ -101,7 +103,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=volume_copy.save_volume, targets_container=False, volume=VolumeRequest
         ),
         "volumes": HandlerSpec(
-            serve=volume_admin.list_volumes, targets_container=False, filters_by_scope=True
+            serve=volume_listing.list_volumes, targets_container=False, filters_by_scope=True
         ),
     }
 )

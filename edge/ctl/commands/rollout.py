@@ -21,6 +21,8 @@ from edge.ctl.rollout import control, old_revisions, outcome, rollout_text
 from edge.ctl.rollout.control import RolloutAction
 from edge.ctl.secrets import rotation
 from edge.documents import Control, Deployment
+from edge.errors import EdgeError
+from edge.text_utils import replace_unprintable
 
 NAME_ARGUMENT = click.argument("name", shell_complete=COMPLETE_DEPLOYMENTS)
 YES_OPTION = click.option("--yes", is_flag=True, help="Skip confirmation.")
@@ -39,6 +41,7 @@ def status(opts: GlobalOptions, name: str) -> None:
     with open_fleet(opts.context) as fleet:
         view = _fetch_rollout(fleet, name)
         progress = rotation.rotation_progress(name, fleet.hub.replicas(name))
+        data_lines = [] if opts.is_json else _describe_data(fleet, view)
     lines = [*rollout_text.live_view_lines(view, time.time()), *rollout_text.format_failures(view)]
     if progress.is_active and view.phase in {"done", "idle"}:
         phase = "paused" if progress.failed else "rolling"
@@ -47,7 +50,7 @@ def status(opts: GlobalOptions, name: str) -> None:
     if progress.is_active or progress.offline:
         lines += (f"{name}: {progress.summary}", *(f"  {line}" for line in progress.details))
         lines += [f"→ {progress.advice}"] if progress.failed else []
-    opts.print_result(view, "\n".join(lines))
+    opts.print_result(view, "\n".join([*lines, *data_lines]))
 
 
 @rollout.command("watch")
@@ -71,9 +74,10 @@ def watch_rollout(opts: GlobalOptions, name: str, timeout: float | None) -> None
         if secret_rotation.services_with_secrets(newest):
             rotation_watch.wait_until_rotated(fleet.hub, name, timeout)
             timeout = timeout and max(1, round(timeout - time.monotonic() + began))
-        last = watch.watch_rollout(
-            ask, name, newest.version, view, timeout=timeout, on_change=on_change
-        )
+        with watch.reporting_data(fleet, newest):
+            last = watch.watch_rollout(
+                ask, name, newest.version, view, timeout=timeout, on_change=on_change
+            )
     terminal.print_message(outcome.format_rollout_success(last))
 
 
@@ -244,6 +248,21 @@ def _order(fleet: Fleet, view: RolloutView, action: RolloutAction, *, is_unprove
         wave=control.last_wave_to_force_start(view, action, before, is_unproved=is_unproved),
         scope=fleet.deployment_permission_scope(view.name),
     )
+
+
+def _describe_data(fleet: Fleet, view: RolloutView) -> list[str]:
+    """Return what a failed update means for the volumes; nothing for any other rollout."""
+    has_failed = view.phase in outcome.ROLLED_BACK_PHASES or outcome.failed_replicas(view)
+    if not has_failed or view.version == 1:
+        return []
+    from edge.ctl.deploy import data_report
+
+    try:
+        deployment = fleet.require_deployment(view.name)
+    except EdgeError:  # the status itself needs no verified revision
+        return []
+    lines = data_report.describe_failure(fleet, deployment, may_wait=False)
+    return [replace_unprintable(line) for line in lines]
 
 
 def _fetch_rollout(fleet: Fleet, name: str) -> RolloutView:

@@ -9,9 +9,14 @@ from edge.ctl.fleet.fleet import open_fleet
 from edge.ctl.options import DURATION_PARAM, GlobalOptions, global_options
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
-from edge.ctl.remote import backups, call_client, volumes
+from edge.ctl.remote import backups, call_client, data_holders, volumes
+from edge.ctl.volumes import table, versions
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.text_utils import join_truncated
+
+FROM_OPTION = click.option(
+    "--from", "version", metavar="ID", help="The version to use, as `edgectl volumes` lists it."
+)
 
 
 @click.group("volumes", invoke_without_command=True)
@@ -20,8 +25,9 @@ from edge.text_utils import join_truncated
 def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
     """List volumes, including those of deleted deployments.
 
-    A replicated volume has a copy on each standby device, and AGE is the time since the copy's
-    snapshot. A diverged volume has data that another device's version replaced.
+    Each row is one version of a volume: the current data, a standby's copy, a restore point, or
+    data that was set aside. Pass its ID to `promote --from` or `backup --from`. TIME and AGE refer
+    to the snapshot of a copy or restore point, and otherwise to the last write.
     """
     context = click.get_current_context()
     if context.invoked_subcommand:
@@ -31,7 +37,7 @@ def manage_volumes(opts: GlobalOptions, nodes: tuple[str, ...]) -> None:
         return
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, nodes, has_sizes=True)
-    opts.print_result(listing, volumes.format_volumes(listing))
+    opts.print_result(listing, table.format_volumes(listing, fleet.now()))
     for node, why in listing.unheard.items():
         terminal.print_message(f"the volumes of {node} are not listed: {why}")
 
@@ -44,6 +50,7 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
     """Delete an unused volume and its data from one device.
 
     This also deletes a diverged volume, or a copy if the device has no volume of that name.
+    A copy is deleted with its other volumes and its restore points.
     """
     wanted, node = volumes.parse_reference(name)
     with open_fleet(opts.context) as fleet:
@@ -54,8 +61,14 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
             advice = f"take the volume out of the manifest, or delete {row.deployment} first"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         title = f"the copy {row.name}" if row.is_copy else row.name
+        for warning in versions.removal_warnings(listing, row):
+            terminal.print_message(f"warning: {warning}")
+        if row.is_copy and not data_holders.online_primary(
+            data_holders.find_holders(fleet, wanted, row.node)
+        ):
+            terminal.print_message("warning: no original is online, so this may be the newest data")
         if not yes:
-            what = f"{title} ({volumes.format_volume_size(row)})"
+            what = f"{title} ({table.format_volume_size(row)})"
             if not sys.stdin.isatty():
                 raise CommandExit(ExitCode.FAILURE, f"cannot remove {what}: confirm with --yes")
             click.confirm(f"Permanently delete {what} and its data?", abort=True, err=True)
@@ -67,8 +80,9 @@ def remove(opts: GlobalOptions, name: str, *, yes: bool) -> None:
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME[@NODE]")
 @click.argument("file")
+@FROM_OPTION
 @global_options
-def backup(opts: GlobalOptions, name: str, file: str) -> None:
+def backup(opts: GlobalOptions, name: str, file: str, version: str | None) -> None:
     """Save a consistent snapshot of a volume as a tar file, with owners, modes and links.
 
     Containers that use the volume are paused briefly. The archive has what a power cut would have
@@ -79,7 +93,7 @@ def backup(opts: GlobalOptions, name: str, file: str) -> None:
     if file == "-" and sys.stdout.isatty():
         raise click.UsageError("cannot write an archive to a terminal; redirect stdout")
     with open_fleet(opts.context) as fleet:
-        backups.back_up_volume(fleet, name, None if file == "-" else Path(file))
+        backups.back_up_volume(fleet, name, None if file == "-" else Path(file), version)
 
 
 @manage_volumes.command()
@@ -88,18 +102,35 @@ def backup(opts: GlobalOptions, name: str, file: str) -> None:
 @click.option(
     "--merge", is_flag=True, help="Restore into a volume that has files and is not in use."
 )
+@click.option("--replace", is_flag=True, help="Set the volume's data aside, even if it is in use.")
+@click.option("--yes", is_flag=True, help="Skip the confirmation of --replace.")
 @global_options
-def restore(opts: GlobalOptions, file: str, name: str, *, merge: bool) -> None:
+def restore(  # noqa: PLR0913 - one for each option
+    opts: GlobalOptions, file: str, name: str, *, merge: bool, replace: bool, yes: bool
+) -> None:
     """Restore a volume from a backup, with owners, modes and links.
 
-    The volume must be empty, unless you pass --merge. With @NODE, a missing volume is created.
+    The volume must be empty, unless you pass --replace or --merge. With @NODE, a missing volume is
+    created.
+
+    --replace extracts the whole archive beside the volume, and only then restarts the workload on
+    it. The previous data is kept as a diverged volume. Exits with 7 if the workload does not become
+    healthy in two minutes.
     """
+    if merge and replace:
+        raise click.UsageError("use either --merge or --replace")
     with open_fleet(opts.context) as fleet:
-        backups.restore_volume(fleet, Path(file), name, merge=merge)
+        if not replace:
+            backups.restore_volume(fleet, Path(file), name, merge=merge)
+            return
+        from edge.ctl.commands import volumes_replace
+
+        volumes_replace.replace_volume(fleet, Path(file), name, is_yes=yes)
 
 
 @manage_volumes.command()
 @click.argument("name", metavar="DEPLOYMENT/VOLUME@NODE")
+@FROM_OPTION
 @click.option("--empty", is_flag=True, help="Start with empty volumes if the device has no copy.")
 @click.option(
     "--allow-damaged", is_flag=True, help="Accept a copy whose files changed after its last sync."
@@ -111,22 +142,26 @@ def promote(  # noqa: PLR0913 - one for each option
     opts: GlobalOptions,
     name: str,
     *,
+    version: str | None,
     empty: bool,
     allow_damaged: bool,
     timeout: float | None,
     yes: bool,
 ) -> None:
-    """Start a replicated workload from one device's copy, however old the copy is.
+    """Start a workload from another version of its data, however old that is.
 
-    The workload's other volumes are promoted too. Data written since the copy was made is missing:
-    it stays on the previous device as a diverged volume. With failover = "none", this deploys a new
-    revision. Exits with 7 if the replica does not become healthy in time.
+    With --from, any version replaces the current one, even while the workload runs, and @NODE is
+    optional. Without --from, the copy on NODE replaces an original that is lost.
+
+    The workload's other volumes are promoted too. The previous data is set aside, and is neither
+    merged nor deleted. If the replica must change its device and cannot fail over, this deploys a
+    new revision. Exits with 7 if the replica does not become healthy in time.
     """
-    from edge.ctl.commands import volumes_promote
+    from edge.ctl.commands import volumes_promote, volumes_replace
 
     wanted, node = volumes.parse_reference(name)
-    if not node:
-        raise click.UsageError(f"name the device too: {wanted.reference}@NODE")
+    if not node and version is None:
+        raise click.UsageError(f"name the device too: {wanted.reference}@NODE, or use --from ID")
     request = PromoteVolumeRequest(
         deployment=wanted.deployment,
         volume=wanted.volume,
@@ -134,13 +169,11 @@ def promote(  # noqa: PLR0913 - one for each option
         allow_damaged=allow_damaged,
     )
     with open_fleet(opts.context) as fleet:
-        prepared = volumes_promote.prepare_promotion(fleet, request, node)
-        for note in prepared.notes:
-            terminal.print_message(note)
-        if not yes:
-            if not sys.stdin.isatty():
-                raise CommandExit(ExitCode.FAILURE, f"cannot promote {name}: confirm with --yes")
-            click.confirm(f"Promote {name}?", abort=True, err=True)
+        if version is None:
+            prepared = volumes_promote.prepare_promotion(fleet, request, node)
+        else:
+            prepared = volumes_replace.prepare_version(fleet, request, node, version)
+        volumes_promote.confirm(prepared.notes, f"promote {name}", is_yes=yes)
         volumes_promote.promote(fleet, prepared, timeout)
 
 
@@ -173,7 +206,8 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
         draft = prepare_volume_reattach(fleet, volume)
         terminal.print_message(
             f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
-            f" the data that it wrote on {volume.runs_on} stays there"
+            f" the data that it wrote on {volume.runs_on} stays there, and may be newer"
+            " (`edgectl volumes` shows the last write to each)"
         )
         if not yes and sys.stdin.isatty():
             click.confirm("Move the replica?", abort=True, err=True)

@@ -1,7 +1,9 @@
 """`edgectl volumes promote`: makes a copy the original, and starts its replica there."""
 
+import sys
 from collections.abc import Sequence
 
+import click
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -14,17 +16,18 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
-from edge.ctl.remote.volumes import FleetVolumes
 from edge.ctl.rollout.move_progress import MoveTracker
+from edge.ctl.rollout.promotion_progress import PromotionTracker
+from edge.ctl.volumes import users, versions
+from edge.ctl.volumes.rows import FleetVolumes
 from edge.documents import Deployment
-from edge.model import Workload
-from edge.names import workload_of
 from edge.placement import data_moves, slot_kinds
-from edge.placement.volumes import named_volumes, workloads_owning_volume
+from edge.placement.volumes import named_volumes
 from edge.remote.bodies import PromoteVolumeRequest
 from edge.units import MIB
 
 RESPONSE_TIMEOUT = 120.0  # seconds; the device only renames folders
+EXPORT_TIMEOUT = 3600.0  # seconds; the device may have to write out a restore point
 
 
 class PreparedPromotion(Struct, frozen=True, kw_only=True):
@@ -39,6 +42,10 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
     is_job: bool = False
     draft: PreparedDeploy | None = None
     """The revision that reassigns a replica that cannot fail over."""
+    tracker: PromotionTracker | None = None
+    """Set if the workload may restart on any device, instead of starting on `node`."""
+    is_reattach: bool = False
+    """Whether the device has nothing to do, because the replica only returns to its volumes."""
 
 
 def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
@@ -46,23 +53,44 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     holders = data_holders.find_holders(fleet, request, node)
     notes = [_describe_loss(listing, request, node, holders)]
+    if (
+        len(
+            copies := [e.id for e in volumes.rows_for_volume(listing.volumes, request) if e.is_copy]
+        )
+        > 1
+    ):
+        advice = "compare them with `edgectl volumes`, and choose one with --from"
+        notes.append(f"{node} has the copies {', '.join(copies)}, and may use the older; {advice}")
     if newer := data_holders.newer_copy(holders, node):
         advice = _promote_advice(request, newer)
         notes.append(f"{newer.node} has a newer copy; to lose less data, {advice}")
     deployment = fleet.require_deployment(request.deployment)
     fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
     rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
-    _refuse_diverged(deployment, request, node)
-    workload = _find_owner(deployment, request, rows.nodes)
+    _refuse_diverged(deployment, request, node, listing)
+    workload = users.find_owner(deployment, request, rows.nodes)
     request = replace(request, slots=next((each.slots for each in holders), ()))
     site = next(row.site for row in rows.nodes if row.name == node)
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
     if replica is None:
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
+    if replica.node != node and any(
+        e.hold and e.is_online for e in holders if e.node == replica.node
+    ):
+        notes.append(f"the data moves to {replica.node}, which sets its own version aside")
+        tracker = PromotionTracker.for_unit(users.unit_workloads(deployment, workload), [replica])
+        return PreparedPromotion(
+            request=request,
+            node=node,
+            notes=tuple(notes),
+            slot=replica.slot,
+            is_job=workload.run is not None,
+            tracker=tracker,
+        )
     if replica.node != node and not data_moves.replication_settings(deployment, workload):
         _require_active(rows.nodes, request, node)
     if replica.node not in {"", node}:
-        effect = "its data there is kept as a diverged volume, and is not merged"
+        effect = "its data there may be newer; it is kept as a diverged volume, and is not merged"
         notes.append(f"{replica.slot} would move from {replica.node} to {node}; {effect}")
     draft = None
     if workload.failover == "none" and replica.node != node:
@@ -78,23 +106,46 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     )
 
 
+def confirm(notes: Sequence[str], action: str, *, is_yes: bool) -> None:
+    """Print the effects of an action, and raise unless the user agrees."""
+    for note in notes:
+        terminal.print_message(note)
+    if is_yes:
+        return
+    if not sys.stdin.isatty():
+        raise CommandExit(ExitCode.FAILURE, f"cannot {action}: confirm with --yes")
+    click.confirm(f"{action.capitalize()}?", abort=True, err=True)
+
+
 def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -> None:
-    """Promote the copy, and wait until its replica is healthy on that device."""
+    """Promote the version, and wait until its replica is healthy on that data."""
     node, slot = promotion.node, promotion.slot
-    with call_client.open_call(fleet, node, "volume-promote", promotion.request) as stream:
-        try:
-            response = stream.read_all(MIB, RESPONSE_TIMEOUT)
-        except TimeoutError as error:
-            problem = f"{node} did not confirm the promotion; see `edgectl volumes`"
-            raise CommandExit(ExitCode.TIMED_OUT, problem) from error
-    terminal.print_message(response.decode(errors="replace").strip())
+    if promotion.tracker is not None:
+        promotion.tracker.ignore_reports(fleet.hub.replicas(promotion.request.deployment))
+    if not promotion.is_reattach:
+        _request_promotion(fleet, promotion.request, node)
     if promotion.draft is not None:
         submission.sign_and_submit_deploy(fleet, promotion.draft)
-    if slot:
+    if promotion.tracker is not None:
+        subject = f"the start of {slot} on the promoted data"
+        watch.wait_until_moved(fleet.hub, promotion.tracker, subject, timeout)
+        state = "ready to run" if promotion.is_job else "healthy"
+        terminal.print_message(f"{slot}: {state} on the promoted data")
+    elif slot:
         jobs = [slot] if promotion.is_job else []
         tracker = MoveTracker(requests={}, moving={slot}, target=node, jobs=jobs)
         watch.wait_until_moved(fleet.hub, tracker, f"the start of {slot} on {node}", timeout)
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
+
+
+def _request_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> None:
+    with call_client.open_call(fleet, node, "volume-promote", request) as stream:
+        try:
+            response = stream.read_all(MIB, EXPORT_TIMEOUT if request.source else RESPONSE_TIMEOUT)
+        except TimeoutError as error:
+            problem = f"{node} did not confirm the promotion; see `edgectl volumes`"
+            raise CommandExit(ExitCode.TIMED_OUT, problem) from error
+    terminal.print_message(response.decode(errors="replace").strip())
 
 
 def _require_active(nodes: Sequence[NodeRow], request: PromoteVolumeRequest, node: str) -> None:
@@ -119,6 +170,10 @@ def _describe_loss(
     rows = volumes.rows_for_volume(listing.volumes, request)
     intact = data_holders.best_other_copy(holders, node)
     instead = intact and f"{intact.node} has an intact copy: {_promote_advice(request, intact)}"
+    if held := next((each for each in holders if each.node == node and each.hold), None):
+        state = f"the data on {node} is {volumes.describe_hold(held.hold, held.newer_on)}"
+        loss = f"{state}; newer data on other devices is set aside"
+        return f"{loss}; {instead}" if instead else loss
     for row in rows:
         if row.is_damaged:
             damage = f"the copy on {node} is damaged: its files were changed after the last sync"
@@ -132,6 +187,10 @@ def _describe_loss(
     if any(not row.is_incomplete for row in rows):
         return f"the age of the data on {node} is unknown; it lacks what other devices wrote since"
     state = f"{node} has no {'complete ' if rows else ''}copy"
+    if not instead and (other := versions.newest_version(listing, request)):
+        instead = (
+            f"it has another version ({other.reason}): run `{versions.promote_command(other)}`"
+        )
     if not request.allow_empty:
         advice = instead or "to start without any data, use --empty"
         raise not_found(f"{problem}: {state}; {advice}")
@@ -139,30 +198,15 @@ def _describe_loss(
     return f"{loss}; {instead}" if instead else loss
 
 
-def _refuse_diverged(deployment: Deployment, request: PromoteVolumeRequest, node: str) -> None:
+def _refuse_diverged(
+    deployment: Deployment, request: PromoteVolumeRequest, node: str, listing: FleetVolumes
+) -> None:
     is_mounted = any(request.volume in named_volumes(each) for each in deployment.workloads)
     if data_moves.is_diverged_volume(request.volume) and not is_mounted:
         problem = f"cannot promote {request.title} on {node}: it has diverged"
-        advice = "save it with `edgectl volumes backup`, and restore that over the original"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; to use it, {advice}")
-
-
-def _find_owner(
-    deployment: Deployment, request: PromoteVolumeRequest, nodes: Sequence[NodeRow]
-) -> Workload:
-    """Return the workload that mounts a volume."""
-    volume = request.volume
-    image_users = {
-        workload_of(each.slot)
-        for row in nodes
-        for each in row.volumes or ()
-        if (each.deployment, each.volume) == (deployment.name, volume) and each.from_image
-    }
-    owners = workloads_owning_volume(deployment.workloads, volume)
-    owners = owners or tuple(each for each in deployment.workloads if each.name in image_users)
-    if not owners:
-        raise not_found(f"cannot promote {request.title}: no workload of {deployment.name} uses it")
-    return max(owners, key=lambda each: each.replicate is not None)
+        command = versions.promote_command(volumes.find_volume(listing, request))
+        advice = f"to set the current data aside, although it may be newer, run `{command}`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
 
 
 def _find_replica(

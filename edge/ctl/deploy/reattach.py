@@ -32,7 +32,10 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> Prepared
     users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
     if any(data_moves.replication_settings(deployment, each) for each in users):
         why = f"{volume.slot} is replicated, so it would bring its current data along"
-        advice = f"back this volume up, and restore it on {volume.runs_on}"
+        advice = (
+            f"to set the data on {volume.runs_on} aside, although it may be newer,"
+            f" run `edgectl volumes promote {volume.name} --from ID` (see `edgectl volumes`)"
+        )
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
     return prepare_reassignment(opened, rows, volume.slot, volume.node, problem)
 

@@ -5,7 +5,8 @@ it.
 """
 
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -125,16 +126,17 @@ def wait_until_deployed(
     if not has_staged_rollout(deployment):
         ask = _stability_poller(opened.hub, name, tracker)
         timeout = DEFAULT_WATCH_TIMEOUT if timeout is None else timeout
-    last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
-    if problem := outcome.stuck_replicas_problem(last):
-        for line in rollout_text.format_failures(last):
-            terminal.print_message(f"  {line}")
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
-    status, _ = opened.hub.status(name)
-    assert status is not None  # noqa: S101 - only a request with an ETag returns None
-    is_unchecked = tracker.is_compose and has_staged_rollout(deployment)
-    if is_unchecked and (problem := stability.failing_replicas_problem(status)):
-        raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
+    with reporting_data(opened, deployment):
+        last = watch_rollout(ask, name, version, live.create_progress_view(), timeout=timeout)
+        if problem := outcome.stuck_replicas_problem(last):
+            for line in rollout_text.format_failures(last):
+                terminal.print_message(f"  {line}")
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
+        status, _ = opened.hub.status(name)
+        assert status is not None  # noqa: S101 - only a request with an ETag returns None
+        is_unchecked = tracker.is_compose and has_staged_rollout(deployment)
+        if is_unchecked and (problem := stability.failing_replicas_problem(status)):
+            raise CommandExit(ExitCode.ROLLOUT_FAILED, problem)
     if status.unplaced and not allow_unplaced:
         problem = join_truncated([e.problem or e.slot for e in status.unplaced], separator="; ")
         raise CommandExit(ExitCode.ROLLOUT_FAILED, f"cannot schedule all of {name}: {problem}")
@@ -143,6 +145,25 @@ def wait_until_deployed(
     took = f"{time.monotonic() - began:.1f} s"
     terminal.print_message(outcome.format_rollout_success(last, took))
     return status
+
+
+@contextmanager
+def reporting_data(opened: Fleet, deployment: Deployment) -> Iterator[None]:
+    """Print what the outcome of the update that the block watches means for the volumes."""
+    try:
+        yield
+    except CommandExit as error:
+        if error.code in {ExitCode.ROLLOUT_FAILED, ExitCode.TIMED_OUT} and deployment.version > 1:
+            from edge.ctl.deploy import data_report
+
+            for line in data_report.describe_failure(opened, deployment, may_wait=True):
+                terminal.print_message(line)
+        raise
+    if deployment.version > 1 and any(each.replicate for each in deployment.workloads):
+        from edge.ctl.volumes import failed_update
+
+        for line in failed_update.lag_warnings(deployment, opened.hub.nodes()):
+            terminal.print_message(line)
 
 
 def has_staged_rollout(deployment: Deployment) -> bool:

@@ -162,7 +162,7 @@ class Fleet(Struct, kw_only=True):
     @property
     def is_key_unlocked(self) -> bool:
         """Return whether the operator's private key can be used without a passphrase prompt."""
-        if self.credential:
+        if self.credential or self._operator is not None:
             return True
         try:
             key = keys.read(self.folder / OPERATOR_KEY_FILE)

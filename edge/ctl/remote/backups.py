@@ -7,12 +7,16 @@ from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import archive, call_client, data_holders, volumes
-from edge.remote.bodies import RestoreVolumeRequest, VolumeRequest
+from edge.ctl.volumes import versions
+from edge.ctl.volumes.rows import VersionRow, VolumeRow
+from edge.remote.bodies import BackUpVolumeRequest, RestoreVolumeRequest, VolumeRequest
+from edge.text_utils import join_truncated
+from edge.units import KIB
 
 
-def back_up_volume(fleet: Fleet, name: str, target: Path | None) -> None:
+def back_up_volume(fleet: Fleet, name: str, target: Path | None, version: str | None) -> None:
     """Save a crash-consistent snapshot of a volume to a file, or to stdout if there is none."""
-    volume, node = volumes.locate_volume(fleet, name)
+    volume, node = _locate_backup_source(fleet, name, version)
     target = target and _archive_path(volume, target)
     try:
         with call_client.open_call(fleet, node, "volume-backup", volume) as stream:
@@ -27,6 +31,37 @@ def back_up_volume(fleet: Fleet, name: str, target: Path | None) -> None:
         advice = "upgrade it, or stop the workload and use `edgectl cp --archive`"
         raise CommandExit(error.code, f"{problem}; {advice}") from error
     terminal.print_message(f"backed up {volume.title} on {node} to {target or 'stdout'}")
+
+
+def _locate_backup_source(
+    fleet: Fleet, name: str, version: str | None
+) -> tuple[BackUpVolumeRequest, str]:
+    """Return the request that reads a version of a volume, and the device that has it."""
+    row: VersionRow
+    if version is None:
+        volume, node, copies = volumes.locate_volume_or_copies(fleet, name)
+        if not copies:
+            return BackUpVolumeRequest(deployment=volume.deployment, volume=volume.volume), node
+        if len(copies) > 1 or "@" not in name:
+            problem = (
+                f"cannot back up {volume.title}: {node} has only copies, which may be outdated"
+            )
+            choices = join_truncated(f"--from {each.id}" for each in copies)
+            raise CommandExit(ExitCode.FAILURE, f"{problem}; choose one with {choices}")
+        row = copies[0]
+    else:
+        volume, node = volumes.parse_reference(name)
+        listing = volumes.list_volumes(fleet, [node] if node else [], has_sizes=False)
+        row = versions.find_version(listing, volume, version)
+    problem = f"cannot back up {row.name}"
+    versions.require_complete(row, problem)
+    if source := versions.standby_source(row):
+        volumes.require_versions(fleet.hub.nodes(), row.node, problem)
+    terminal.print_message(f"reading {versions.describe_version(row, fleet.now())}")
+    if isinstance(row, VolumeRow) and row.is_damaged:
+        terminal.print_message("warning: the copy's files were changed after its last sync")
+    request = BackUpVolumeRequest(deployment=row.deployment, volume=row.volume, source=source)
+    return request, row.node
 
 
 def save_volume(fleet: Fleet, name: str, target: Path) -> None:
@@ -46,15 +81,37 @@ def restore_volume(
     fleet: Fleet, source: Path, name: str, exclude: tuple[str, ...] = (), *, merge: bool
 ) -> None:
     """Fill a volume from an archive or a local folder."""
-    names = ["."] if source.is_dir() else archive.require_complete_tar(source)
+    names = check_archive(source)
     volume, node = volumes.locate_volume(fleet, name)
     needs_promotion = _check_restore_target(fleet, volume, node)
     request = RestoreVolumeRequest(
         deployment=volume.deployment,
         volume=volume.volume,
         merge=merge,
-        has_top_folder=any(posixpath.normpath(name) == "." for name in names),
+        has_top_folder="." in names,
     )
+    upload_archive(fleet, node, request, source, exclude)
+    terminal.print_message(f"restored {volume.title} on {node} from {source}")
+    if needs_promotion:
+        command = f"edgectl volumes promote {volume.reference}@{node}"
+        terminal.print_message(f"once all its volumes are restored, start from them: {command}")
+        terminal.print_message("newer data on the offline device is set aside if that returns")
+
+
+def check_archive(source: Path) -> set[str]:
+    """Return the normalised names in an archive, or "." for a folder; raise if it is incomplete."""
+    names = ["."] if source.is_dir() else archive.require_complete_tar(source)
+    return set(map(posixpath.normpath, names))
+
+
+def upload_archive(
+    fleet: Fleet,
+    node: str,
+    request: RestoreVolumeRequest,
+    source: Path,
+    exclude: tuple[str, ...] = (),
+) -> str:
+    """Send an archive or a folder, and return the device's response once it is extracted."""
     with call_client.open_call(fleet, node, "volume-restore", request) as stream:
         if source.is_dir():
             for skipped in archive.pack(source, ".", stream, exclude, keeps_owners=True):
@@ -62,11 +119,7 @@ def restore_volume(
         else:
             archive.send_file(source, stream)
         stream.send_eof()
-        stream.wait_for_end()
-    terminal.print_message(f"restored {volume.title} on {node} from {source}")
-    if needs_promotion:
-        command = f"edgectl volumes promote {volume.reference}@{node}"
-        terminal.print_message(f"once all its volumes are restored, start from them: {command}")
+        return stream.read_all(KIB, None).decode(errors="replace")
 
 
 def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> bool:
@@ -78,13 +131,21 @@ def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> boo
     if any(each.is_primary for each in holders if each.node == node):
         return False
     problem = f"cannot restore {volume.title} on {node}"
+    if any(each.hold for each in holders if each.node == node):
+        advice = "use --replace, which also sets aside any newer data of other devices"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: its workload would not start; {advice}")
     if primary := data_holders.online_primary(holders):
         advice = f"restore {volume.reference}@{primary}, and then run `edgectl move`"
         why = f"its workload uses the data on {primary}"
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
-    for copy in (each.node for each in holders if each.is_online):
-        advice = f"first run `edgectl volumes remove {volume.reference}@{copy}`"
-        why = f"its workload would start from the copy on {copy}"
+    for copy in (each.node for each in holders if each.is_online and each.hold != "vanished"):
+        advice = (
+            "promote that copy instead, or back it up and then"
+            f" run `edgectl volumes remove {volume.reference}@{copy}`"
+        )
+        why = (
+            f"its workload would start from the copy on {copy}, which may be newer than the backup"
+        )
         raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}; {advice}")
     return bool(holders)
 

@@ -1,11 +1,12 @@
 """Finds the devices that report the original or a copy of a replicated volume."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from msgspec import Struct
 
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
+from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
 from edge.placement.volumes import named_volumes
 from edge.remote.bodies import VolumeRequest
@@ -23,15 +24,18 @@ class DataHolder(Struct, frozen=True, kw_only=True):
     is_damaged: bool = False
     rank: tuple[int, int] = UNKNOWN_RANK
     """Higher for a newer copy. Devices report it only once the original is lost."""
+    hold: str = ""
+    """With `newer_on`: as in `DataStatus`."""
+    newer_on: str = ""
 
     @property
     def is_intact_copy(self) -> bool:
-        """Return whether the device is online, and has a copy that is not known to be damaged."""
-        return self.is_online and not (self.is_primary or self.is_damaged)
+        """Return whether the device is online, with a copy that is not damaged or outdated."""
+        return self.is_online and not (self.is_primary or self.is_damaged or self.hold)
 
 
 def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
-    """Return the devices at the site of ``node`` that have the original or a complete copy."""
+    """Return the devices at the site of ``node`` with the original, a complete copy or a hold."""
     fleet.fetch("deployment/")
     deployment = fleet.ledger.deployments.get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
@@ -46,15 +50,21 @@ def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHo
             slots=data.slots,
             is_damaged=data.is_damaged,
             rank=data.rank,
+            hold=data.hold,
+            newer_on=data.newer_on,
         )
         for view in views
         for data in view.data or ()
-        if view.site in sites and data.role in {"primary", "copy"}
-        if any(
-            deployment_of(slot) == volume.deployment and workload_of(slot) not in unrelated
-            for slot in data.slots
-        )
+        if view.site in sites and (data.role in {"primary", "copy"} or data.hold)
+        if _has_volume(data, volume, unrelated)
     )
+
+
+def _has_volume(data: DataStatus, volume: VolumeRequest, unrelated: Collection[str]) -> bool:
+    slots = [slot for slot in data.slots if deployment_of(slot) == volume.deployment]
+    if slots and data.volumes:
+        return volume.volume in data.volumes
+    return any(workload_of(slot) not in unrelated for slot in slots)  # from release 0.3.0
 
 
 def online_primary(holders: Iterable[DataHolder]) -> str:

@@ -124,7 +124,7 @@ class DeviceStream:
         self._encode_and_send(lambda: self._channel.mark_chunk_read(chunk))
         return chunk
 
-    def read_all(self, limit: int, idle_timeout: float) -> bytes:
+    def read_all(self, limit: int, idle_timeout: float | None) -> bytes:
         """Return the whole response; raise `WireError` if it exceeds ``limit`` bytes."""
         response = b""
         while (chunk := self.take(idle_timeout)) is not None:

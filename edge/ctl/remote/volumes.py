@@ -1,22 +1,28 @@
 """Lists a fleet's volumes by querying each device, since only devices know them."""
 
 import re
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import msgspec
-from msgspec import Struct
 from msgspec.structs import replace
 
-from edge import names, units
+from edge import names
 from edge.api.nodes import NodeRow, ReplicaRow, VolumeStatusRow
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
-from edge.ctl.output import tables
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
-from edge.placement import data_moves
+from edge.ctl.volumes.rows import (
+    STATE_REASONS,
+    FleetVolumes,
+    PointRow,
+    VolumeRow,
+    point_rows,
+    volume_rows,
+)
+from edge.model.replication import VERSIONS_FEATURE
 from edge.placement.left_behind import LeftBehindVolume, unused_image_volumes
-from edge.remote.bodies import ListedVolume, ListVolumesRequest, VolumeListing, VolumeRequest
+from edge.remote.bodies import ListVolumesRequest, VolumeListing, VolumeRequest
 from edge.text_utils import join_truncated
 from edge.trust import Ledger, authority
 
@@ -27,45 +33,6 @@ NAME_PATTERN = names.NAME.pattern
 VOLUME_REFERENCE_PATTERN = re.compile(
     rf"(?:{VOLUME_PATH_PREFIX})?(?P<of>{NAME_PATTERN})/(?P<volume>{NAME_PATTERN})(?:@(?P<node>{NAME_PATTERN}))?"
 )
-
-
-class VolumeRow(Struct, frozen=True, kw_only=True):
-    """A volume on one device: a row of `edgectl volumes -o json`."""
-
-    deployment: str
-    volume: str
-    node: str
-    size: int | None
-    """The volume's size in bytes, or None if it was not measured."""
-    state: str
-    """``in-use``, ``unused``, ``left-behind`` (replica moved), ``orphaned`` (no deployment),
-    ``copy`` (on a standby) or ``diverged`` (replaced by another device's data).
-    """
-    used_by: tuple[str, ...]
-    scope: str
-    """The permission scope that owns the volume. Unrestricted operators also have access."""
-    age: float | None = None
-    """Seconds since a copy's snapshot; None if that is unknown, and for other volumes."""
-    is_incomplete: bool = False
-    """Whether a copy's first sync has not finished."""
-    is_damaged: bool = False
-    """Whether the last check found that a copy's files were changed after its last sync."""
-
-    @property
-    def is_copy(self) -> bool:
-        return self.state == "copy"
-
-    @property
-    def name(self) -> str:
-        """Return the name that commands accept: ``DEPLOYMENT/VOLUME@NODE``."""
-        return f"{self.deployment}/{self.volume}@{self.node}"
-
-
-class FleetVolumes(Struct, frozen=True, kw_only=True):
-    """The volumes of a fleet's devices, and an error for each device that did not answer."""
-
-    volumes: tuple[VolumeRow, ...]
-    unheard: Mapping[str, str]
 
 
 def parse_reference(text: str) -> tuple[VolumeRequest, str]:
@@ -92,10 +59,40 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     offline = selected - {each.name for each in rows if each.reporting}
     body = ListVolumesRequest(has_sizes=has_sizes)
     result = fanout.query_devices_in_parallel(fleet, sorted(selected - offline), "volumes", body)
-    listing = merge_device_volume_lists(result, offline, fleet.ledger)
+    listing = merge_device_volume_lists(result, offline, fleet.ledger, fleet.now())
+    listing = mark_held(listing, rows)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
     return mark_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
+
+
+def mark_held(listing: FleetVolumes, nodes: Iterable[NodeRow]) -> FleetVolumes:
+    """Give the reason for each version from which its device refuses to start."""
+    reasons = {
+        f"{names.deployment_of(data.slots[0])}/{volume}@{node.name}": describe_hold(
+            data.hold, data.newer_on
+        )
+        for node in nodes
+        for data in node.data or ()
+        for volume in data.volumes
+        if data.hold and data.slots
+    }
+    rows = (replace(row, reason=reasons.get(row.name, row.reason)) for row in listing.volumes)
+    return replace(listing, volumes=tuple(rows))
+
+
+def describe_hold(hold: str, newer_on: str) -> str:
+    """Return why a device does not start a workload from its data."""
+    if hold == "vanished":
+        return "incomplete: all files of a volume vanished across a boot"
+    return f"outdated: {newer_on or 'another device'} has or may have newer data"
+
+
+def require_versions(nodes: Iterable[NodeRow], node: str, problem: str) -> None:
+    """Raise if a device is too old to read or promote a chosen version."""
+    if not any(row.name == node and VERSIONS_FEATURE in row.features for row in nodes):
+        advice = "upgrade it and the hub to 0.4.0 or later"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}: edge-node on {node} is too old; {advice}")
 
 
 def mark_left_behind(
@@ -106,7 +103,9 @@ def mark_left_behind(
     views = device_rows.scheduler_views(nodes, ledger)
     left.update(unused_image_volumes(ledger.deployments, views))
     rows = (
-        replace(row, state="left-behind") if row.state == "unused" and row.name in left else row
+        replace(row, state="left-behind", reason=STATE_REASONS["left-behind"])
+        if row.state == "unused" and row.name in left
+        else row
         for row in listing.volumes
     )
     return replace(listing, volumes=tuple(rows))
@@ -131,47 +130,26 @@ def volumes_of_moved_replicas(
 
 
 def merge_device_volume_lists(
-    result: fanout.FanoutResult, offline: Collection[str], ledger: Ledger
+    result: fanout.FanoutResult, offline: Collection[str], ledger: Ledger, now: float
 ) -> FleetVolumes:
     """Combine the devices' responses into one listing."""
     errors = dict.fromkeys(offline, "it is offline")
     for node, why in result.errors.items():
         errors[node] = why.removeprefix(f"{node}: ").removeprefix("cannot volumes: ")
     rows: list[VolumeRow] = []
+    points: list[PointRow] = []
     for node, response in result.responses.items():
         try:
-            volumes = msgspec.convert(response, VolumeListing).volumes
+            listed = msgspec.convert(response, VolumeListing)
         except msgspec.ValidationError as error:
             errors[node] = f"cannot parse the response: {error}"
         else:
-            rows += [_row(each, node, ledger) for each in volumes]
+            rows += volume_rows(listed, node, ledger, now)
+            points += point_rows(listed, node, now)
     rows.sort(key=lambda each: (each.name, each.is_copy))
-    return FleetVolumes(volumes=tuple(rows), unheard=dict(sorted(errors.items())))
-
-
-def _row(volume: ListedVolume, node: str, ledger: Ledger) -> VolumeRow:
-    return VolumeRow(
-        deployment=volume.deployment,
-        volume=volume.volume,
-        node=node,
-        size=volume.size,
-        state=_state(volume, ledger),
-        used_by=volume.used_by,
-        scope=ledger.owner(f"deployment/{volume.deployment}") or "",
-        age=volume.age,
-        is_incomplete=volume.is_incomplete,
-        is_damaged=volume.is_damaged,
+    return FleetVolumes(
+        volumes=tuple(rows), unheard=dict(sorted(errors.items())), restore_points=tuple(points)
     )
-
-
-def _state(volume: ListedVolume, ledger: Ledger) -> str:
-    if volume.is_copy:
-        return "copy"
-    if volume.used_by:
-        return "in-use"
-    if data_moves.is_diverged_volume(volume.volume):
-        return "diverged"
-    return "unused" if volume.deployment in ledger.deployments else "orphaned"
 
 
 def rows_for_volume(rows: Iterable[VolumeRow], wanted: VolumeRequest) -> list[VolumeRow]:
@@ -181,7 +159,17 @@ def rows_for_volume(rows: Iterable[VolumeRow], wanted: VolumeRequest) -> list[Vo
 
 
 def locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
-    """Return a volume to read or write and its device; raise if the device has only a copy.
+    """Return a volume to read or write and its device; raise if the device has only a copy."""
+    volume, node, copies = locate_volume_or_copies(fleet, name)
+    if copies:
+        problem = f"cannot read or write {copies[0].name}: it is a standby's copy"
+        advice = f"use the original, or save it with `edgectl volumes backup {copies[0].name} FILE`"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    return volume, node
+
+
+def locate_volume_or_copies(fleet: Fleet, name: str) -> tuple[VolumeRequest, str, list[VolumeRow]]:
+    """Return a volume, its device, and that device's copies if it has nothing else.
 
     A name that includes the device may be that of a volume that does not exist yet.
     """
@@ -192,11 +180,7 @@ def locate_volume(fleet: Fleet, name: str) -> tuple[VolumeRequest, str]:
         rows = rows_for_volume(list_volumes(fleet, (node,), has_sizes=False).volumes, volume)
     else:
         rows = []  # the device has no copies, so a remote call is saved
-    if rows and all(each.is_copy for each in rows):
-        problem = f"cannot read or write {rows[0].name}: it is a standby's copy"
-        advice = f"use the original, or first run `edgectl volumes promote {rows[0].name}`"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
-    return volume, node or rows[0].node
+    return volume, node or rows[0].node, rows if all(each.is_copy for each in rows) else []
 
 
 def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
@@ -212,7 +196,7 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
         raise CommandExit(ExitCode.FAILURE, f"cannot find {wanted.title} ({unlisted})")
     if not rows:
         raise not_found(f"cannot find {wanted.title}; see `edgectl volumes`")
-    if len(rows) > 1 or unlisted:
+    if len({row.node for row in rows}) > 1 or unlisted:
         why = (
             f"unreachable devices may have it too ({unlisted})"
             if unlisted
@@ -222,25 +206,3 @@ def find_volume(listing: FleetVolumes, wanted: VolumeRequest) -> VolumeRow:
         choices = join_truncated(row.name for row in rows)
         raise CommandExit(ExitCode.USAGE, f"{problem}; name one: {choices}")
     return rows[0]
-
-
-def format_volume_size(row: VolumeRow) -> str:
-    return "unknown" if row.size is None else units.format_size(row.size)
-
-
-def format_volumes(listing: FleetVolumes) -> str:
-    """Format the table of `edgectl volumes`."""
-    rows = []
-    for row in listing.volumes:
-        name, size = f"{row.deployment}/{row.volume}", format_volume_size(row)
-        used_by = join_truncated(row.used_by)
-        rows.append((name, row.node, size, row.state, _format_age(row), used_by, row.scope))
-    return tables.format_table(("VOLUME", "NODE", "SIZE", "STATE", "AGE", "USED BY", "SCOPE"), rows)
-
-
-def _format_age(row: VolumeRow) -> str:
-    if row.is_damaged:
-        return "damaged"
-    if row.age is None:
-        return "incomplete" if row.is_incomplete else "unknown" if row.is_copy else ""
-    return tables.format_age(1.0, 1.0 + row.age)  # a time of 0 would mean "never"

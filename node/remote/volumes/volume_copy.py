@@ -8,21 +8,34 @@ the files a second time.
 import os
 import posixpath
 import shutil
-from contextlib import aclosing
+from contextlib import aclosing, suppress
+from itertools import count
 from pathlib import Path, PurePosixPath
 
 import msgspec
 
-from edge.errors import ConfigError, RuntimeFailure
-from edge.remote.bodies import CopyVolumeRequest, RestoreVolumeRequest, VolumeRequest
+from edge.errors import ConfigError, EdgeError, RuntimeFailure
+from edge.placement import data_moves
+from edge.remote.bodies import (
+    BackUpVolumeRequest,
+    CopyVolumeRequest,
+    RestoreVolumeRequest,
+    VolumeRequest,
+)
 from edge.text_utils import join_truncated
 from node.containers import podman_api
+from node.containers.podman_api import PodmanRequest
+from node.containers.set_aside import SetAside
 from node.remote import copy_handler, folder_tar
 from node.remote.call import HandlerContext, RemoteCall
 from node.remote.podman.archives import ContainerFiles
 from node.remote.stream import CallStream
 from node.remote.volumes import helper_containers, volume_admin
 from node.remote.volumes.helper_containers import STAGING_FOLDER
+
+FIRST_UPLOAD_NUMBER = 1000
+"""Far above the numbers of other diverged volumes, which are reused while they are empty."""
+UPLOAD_REASON = "uploaded for a restore that has not finished, so it may be incomplete"
 
 
 async def copy_from_volume(call: RemoteCall, stream: CallStream) -> None:
@@ -62,7 +75,7 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
 
 async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a crash-consistent archive of a volume, from a snapshot if replicas may write to it."""
-    request, context = call.decode_body(VolumeRequest), call.context
+    request, context = call.decode_body(BackUpVolumeRequest), call.context
     path = await helper_containers.volume_path(context, request)
     if path is None or not (users := await volume_admin.volume_users(context, request)):
         await save_volume(call, stream)
@@ -80,18 +93,60 @@ async def restore_volume(call: RemoteCall, stream: CallStream) -> None:
     The top folder of a volume that already has files keeps its owner and mode.
     """
     request, context = call.decode_body(RestoreVolumeRequest), call.context
+    if not request.as_new_version:
+        await _extract(context, request, stream)
+        return
+    present = await helper_containers.volume_path(context, request)
+    top = present.stat() if present and present.exists() else None
+    name = await _create_upload_volume(context, request)
+    try:
+        await _extract(context, msgspec.structs.replace(request, volume=name), stream, top)
+    except BaseException:  # a broken connection cancels the call
+        with suppress(EdgeError):
+            store = helper_containers.volume_store(context)
+            await podman_api.run_in_thread(store.remove, request.deployment, name)
+        raise
+    await stream.send(name.encode())
+
+
+async def _create_upload_volume(context: HandlerContext, volume: VolumeRequest) -> str:
+    """Create an empty diverged version of a volume; return its name."""
+    inventory = await helper_containers.list_podman_volumes(context)
+    taken = {e.volume for e in inventory.deployment_volumes() if e.deployment == volume.deployment}
+    names = (data_moves.diverged_volume_name(volume.volume, n) for n in count(FIRST_UPLOAD_NUMBER))
+    name = next(each for each in names if each not in taken)
+    origin = SetAside(volume=volume.volume, group=os.urandom(8).hex(), reason=UPLOAD_REASON)
+    if anonymous := inventory.find(volume.deployment, volume.volume):
+        origin = msgspec.structs.replace(
+            origin, slot=anonymous.slot, path=anonymous.path, revision=anonymous.revision
+        )
+    podman_name = inventory.podman_volume_name(volume.deployment, name)
+    body = {"Name": podman_name, "Label": origin.labels, "Labels": origin.labels}
+    await helper_containers.call_podman(
+        context, PodmanRequest("POST", "/volumes/create", body=body)
+    )
+    return name
+
+
+async def _extract(
+    context: HandlerContext,
+    request: RestoreVolumeRequest,
+    stream: CallStream,
+    top: os.stat_result | None = None,
+) -> None:
+    """Extract the upload; ``top`` has the top folder's owner and mode if the archive lacks them."""
     await _require_restorable(context, request)
     async with helper_containers.mount_volume(context, request, is_restore=True) as helper:
         files = ContainerFiles(context.podman, helper.name, request.title, keeps_owners=True)
         staged = await _stage_upload(files, stream)
         await _require_restorable(context, request)  # a replica may have started meanwhile
-        sets_top = request.has_top_folder and not await _has_files(context, request)
-        top = folder_tar.stream_top_folder(staged.stat())
+        if request.has_top_folder and not await _has_files(context, request):
+            top = staged.stat()
         async with aclosing(folder_tar.stream_folder(staged, with_top=False)) as archive:
             await files.write(helper.folder, archive)
-        if sets_top:
+        if top is not None:
             await helper_containers.trigger_first_mount_chown(context, request, helper)
-            await files.write(helper.folder, top)
+            await files.write(helper.folder, folder_tar.stream_top_folder(top))
     await podman_api.run_in_thread(os.sync)
 
 
@@ -116,7 +171,7 @@ async def _require_restorable(context: HandlerContext, request: RestoreVolumeReq
         advice = "stop the workload first with `edgectl stop`"
         raise ConfigError(f"{problem}: it is in use by {join_truncated(users)}; {advice}")
     if not request.merge and await _has_files(context, request):
-        advice = "stop the workload, then use `edgectl volumes remove` or pass --merge"
+        advice = "use `edgectl volumes restore --replace`, which sets its data aside, or --merge"
         raise ConfigError(f"{problem}: it is not empty; {advice}")
 
 

@@ -5,9 +5,11 @@ import pytest
 from edge.ctl.output.exits import CommandExit
 from edge.ctl.remote import volumes
 from edge.ctl.remote.fanout import FanoutResult
+from edge.ctl.volumes import table
 from edge.remote.bodies import VolumeRequest
 from edge.trust import Ledger
 
+NOW = 1e9
 DATA = VolumeRequest(deployment="shop", volume="data")
 RESPONSE = {"volumes": [{"deployment": "shop", "volume": "data"}]}
 
@@ -15,7 +17,7 @@ RESPONSE = {"volumes": [{"deployment": "shop", "volume": "data"}]}
 def listing_from(responses, offline=(), **errors):
     """Return the listing for these responses, in a fleet without deployments."""
     result = FanoutResult(responses=responses, errors=errors)
-    return volumes.merge_device_volume_lists(result, offline, Ledger(fleet="f", anchor=""))
+    return volumes.merge_device_volume_lists(result, offline, Ledger(fleet="f", anchor=""), NOW)
 
 
 def test_parses_a_name_with_optional_prefix_and_device():
@@ -37,7 +39,7 @@ def test_reports_devices_that_could_not_list_their_volumes():
     assert listing.unheard["n2"] == "it is offline"
     assert listing.unheard["n3"] == "this device's edge-node is too old"
     assert "cannot parse" in listing.unheard["n4"]
-    assert "unknown" in volumes.format_volumes(listing)
+    assert "unknown" in table.format_volumes(listing, NOW)
 
 
 @pytest.mark.parametrize(
@@ -63,7 +65,7 @@ def test_lists_copies_with_their_age_and_diverged_volumes():
     diverged = {**VOLUME, "volume": "data-diverged-1"}
     listing = listing_from({"n1": {"volumes": [diverged]}, "n2": {"volumes": [COPY]}})
     assert [(row.state, row.age) for row in listing.volumes] == [("diverged", None), ("copy", 41)]
-    assert "41s" in volumes.format_volumes(listing).split()
+    assert "41s" in table.format_volumes(listing, NOW).split()
 
 
 @pytest.mark.parametrize(

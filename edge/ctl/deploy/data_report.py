@@ -1,0 +1,133 @@
+"""Collects the health and the restore points that are reported after a failed update."""
+
+import time
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from edge.api.nodes import NodeRow
+from edge.ctl.fleet.fleet import Fleet
+from edge.ctl.remote import fanout, volumes
+from edge.ctl.rollout import current_revision, old_revisions
+from edge.ctl.rollout.stability import SETTLE_AFTER_RESTART_SECONDS
+from edge.ctl.volumes import failed_update
+from edge.ctl.volumes.failed_update import UpdatePoints
+from edge.ctl.volumes.rows import FleetVolumes
+from edge.documents import Deployment
+from edge.errors import EdgeError
+from edge.model.replication import VERSIONS_FEATURE
+from edge.text_utils import join_truncated
+
+POINT_TIMEOUT, POLL_INTERVAL = 20.0, 2.0
+"""Seconds to wait for a restore point, which a standby takes at the first sync after an update."""
+MANUAL_ADVICE = (
+    "an operator can list restore points with `edgectl volumes`, and go back to one with"
+    " `promote --from`, which sets all later writes aside"
+)
+
+
+def describe_failure(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> Iterator[str]:
+    """Yield nothing for a deployment without volumes. No error here hides that of the update."""
+    try:
+        nodes = fleet.hub.nodes()
+    except EdgeError:
+        nodes = ()
+    if not failed_update.has_data(deployment, nodes):
+        return
+    yield (
+        f"warning: the data of {deployment.name} was not rolled back automatically;"
+        f" revision {deployment.version} may have changed it"
+    )
+    try:
+        yield f"  {_check_health(fleet, deployment, may_wait=may_wait)}"
+        for line in _describe_recovery(fleet, deployment, nodes, may_wait=may_wait):
+            yield f"  {line}"
+    except EdgeError as error:
+        yield f"  cannot look for restore points: {error}; {MANUAL_ADVICE}"
+
+
+def _check_health(fleet: Fleet, deployment: Deployment, *, may_wait: bool) -> str:
+    name, version = deployment.name, deployment.version
+    rows = earlier = failed_update.rolled_back_services(fleet.hub.replicas(name), version)
+    if rows and may_wait:
+        time.sleep(SETTLE_AFTER_RESTART_SECONDS)
+        rows = failed_update.rolled_back_services(fleet.hub.replicas(name), version)
+    return failed_update.describe_health(rows, earlier)
+
+
+def _describe_recovery(
+    fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow], *, may_wait: bool
+) -> Iterator[str]:
+    is_replicated = any(each.replicate for each in deployment.workloads)
+    if not is_replicated and not failed_update.reported_data(deployment.name, nodes):
+        advice = "`edgectl volumes restore --replace` goes back to a backup"
+        yield f"only replicated volumes have restore points; {advice}, and sets later writes aside"
+        return
+    yield from failed_update.lag_warnings(deployment, nodes)
+    if fleet.restricted_key or not fleet.is_key_unlocked:
+        yield MANUAL_ADVICE
+        return
+    listing, units = _find_points(fleet, deployment, nodes, POINT_TIMEOUT if may_wait else 0.0)
+    for node, why in listing.unheard.items():
+        yield f"the restore points of {node} are unknown: {why}"
+    if replaced := failed_update.replaced_since(listing, deployment):
+        cause = f"a promotion or failover has since set version {join_truncated(replaced)} aside"
+        yield f"{cause}, so you may have gone back already; see `edgectl volumes`"
+    if not units:
+        yield "no online standby has a restore point yet; `edgectl volumes` lists all versions"
+    usable = [
+        e.first for e in units if e.last.revision >= deployment.version and not e.first.dropped
+    ]
+    if usable and (undo := _undo_command(fleet, deployment, min(e.revision for e in usable))):
+        risk = f"revision {deployment.version} would run on the restored data, and migrate it again"
+        yield f"{risk}; first run `{undo}`, even if that fails on the present data"
+    for points in units:
+        yield from failed_update.describe_points(points, deployment.version, fleet.now())
+
+
+def _find_points(
+    fleet: Fleet, deployment: Deployment, nodes: Sequence[NodeRow], timeout: float
+) -> tuple[FleetVolumes, list[UpdatePoints]]:
+    """Query the devices with the deployment's data, at the sites that the update has reached."""
+    reported = failed_update.reported_data(deployment.name, nodes)
+    marked = [(node, data) for node, data in reported if data.marked_revision == deployment.version]
+    sites = {node.site for node, _ in marked or reported}
+    holders = {node.name: node for node, _ in reported if node.site in sites}
+    names = [name for name, node in holders.items() if VERSIONS_FEATURE in node.features]
+    names.sort(key=lambda name: holders[name].site)
+    skipped = {name: "its edge-node is too old" for name in holders if name not in names}
+    if more := names[fanout.DEVICES_MAX :]:
+        skipped[join_truncated(more)] = "too many devices; see `edgectl volumes`"
+    if not names:
+        return FleetVolumes(volumes=(), unheard=skipped), []
+    expected = sum(any(copy.node in names for copy in data.copies) for _, data in marked)
+    deadline = time.monotonic() + timeout
+    while True:
+        listing = volumes.list_volumes(fleet, names[: fanout.DEVICES_MAX], has_sizes=False)
+        units = failed_update.find_update_points(
+            listing, deployment, {e.name: e.site for e in nodes}
+        )
+        taken = sum(each.last.revision >= deployment.version for each in units)
+        if taken >= expected or time.monotonic() >= deadline:
+            return replace(listing, unheard={**listing.unheard, **skipped}), units
+        time.sleep(POLL_INTERVAL)
+
+
+def _undo_command(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
+    """Return the command that restores the workloads from before ``first_failed``, if needed."""
+    current = current_revision.fetch_current(fleet, deployment)
+    if current.effective.version < first_failed:
+        return ""
+    history = fleet.hub.revisions(deployment.name)
+    earlier = [row.version for row in history if row.version < first_failed and not row.deleted]
+    if not earlier:
+        return f"edgectl stop {deployment.name}"
+    failed = deployment
+    if first_failed < deployment.version:
+        failed = old_revisions.fetch_revision(fleet, deployment, first_failed, history)
+    good = old_revisions.fetch_revision(fleet, failed, failed.fallback or max(earlier), history)
+    if good.workloads == current.effective.workloads:
+        return ""
+    if not current.is_done and deployment.fallback == good.version:
+        return f"edgectl rollout abort {deployment.name}"
+    return f"edgectl rollout undo {deployment.name} --to {good.version}"

@@ -1,0 +1,130 @@
+"""Explains what a failed update means for a deployment's data, and how to go back."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from msgspec import Struct
+
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.output import tables
+from edge.ctl.volumes import versions
+from edge.ctl.volumes.rows import FleetVolumes, PointRow
+from edge.documents import Deployment
+from edge.model.replication import DataStatus
+from edge.names import deployment_of
+from edge.placement.volumes import named_volumes, writable_mount_sources
+from edge.text_utils import join_truncated, pluralise
+from edge.units import format_duration
+
+
+class UpdatePoints(Struct, frozen=True, kw_only=True):
+    """The restore points of one unit's last series of updates."""
+
+    first: PointRow
+    """The state before the first of the updates, which is the last one known to be good."""
+    last: PointRow
+
+
+def has_data(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
+    """Return whether a deployment writes to named or anonymous volumes."""
+    if any(named_volumes(e).intersection(writable_mount_sources(e)) for e in deployment.workloads):
+        return True
+    stored = (volume for node in nodes for volume in node.volumes or ())
+    return any(each.deployment == deployment.name and each.from_image for each in stored)
+
+
+def reported_data(name: str, nodes: Iterable[NodeRow]) -> list[tuple[NodeRow, DataStatus]]:
+    """Return what the online devices report about a deployment's originals and copies."""
+    reported = ((node, data) for node in nodes if node.reporting for data in node.data or ())
+    return [(node, data) for node, data in reported if name in map(deployment_of, data.slots)]
+
+
+def lag_warnings(deployment: Deployment, nodes: Iterable[NodeRow]) -> Iterator[str]:
+    """Yield a warning for each original that could not sync just before this revision."""
+    for node, data in reported_data(deployment.name, nodes):
+        is_marked = data.role == "primary" and data.marked_revision == deployment.version
+        if not is_marked or data.marked_lag == 0:
+            continue
+        problem = f"{node.name} could not sync {join_truncated(data.volumes or data.slots)}"
+        effect = "it has no restore point, or one of unknown age"
+        if data.marked_lag is not None:
+            effect = f"its restore point is from {format_duration(data.marked_lag)} earlier"
+        yield f"warning: {problem} before revision {deployment.version}, so {effect}"
+
+
+def find_update_points(
+    listing: FleetVolumes, deployment: Deployment, sites: Mapping[str, str]
+) -> list[UpdatePoints]:
+    """Return the points of each unit at each site; ``sites`` maps devices to their sites."""
+    by_volume: dict[tuple[str, str], list[PointRow]] = {}
+    for point in listing.restore_points:
+        if point.deployment == deployment.name and point.before == "update":
+            by_volume.setdefault((sites[point.node], point.volume), []).append(point)
+    mounted = {volume for each in deployment.workloads for volume in named_volumes(each)}
+    units: list[list[PointRow]] = []
+    for site, volume in sorted(by_volume, key=lambda key: (key[1] not in mounted, key)):
+        points = by_volume[site, volume]
+        series = max(points, key=lambda each: (each.revision, each.time)).series
+        points = [each for each in points if each.series == series]
+        ids = {each.id for each in points}
+        if unit := next((unit for unit in units if any(each.id in ids for each in unit)), None):
+            unit += points
+        else:
+            units.append(points)
+    # The revision counts first: a standby that joined later has only data from after a failure.
+    return [
+        UpdatePoints(
+            first=max(points, key=lambda each: (-each.revision, not each.dropped, each.time)),
+            last=max(points, key=lambda each: (each.revision, not each.dropped, each.time)),
+        )
+        for points in units
+    ]
+
+
+def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator[str]:
+    """Yield the command that undoes the writes since ``revision`` or its failed predecessors."""
+    first, last = points.first, points.last
+    if first.dropped:
+        yield f"the restore point of {first.name} {first.reason} was dropped: {first.dropped}"
+    elif last.revision < revision:  # that update may have succeeded, days ago
+        earlier = versions.describe_version(first, now)
+        yield f"{first.name} has no restore point for revision {revision} yet, only {earlier}"
+    else:
+        state = f"the data from {first.reason} ({format_duration(now - first.time)} old)"
+        yield f"to go back to {state}, and set all later writes aside, run:"
+        yield f"  {versions.promote_command(first)}"
+    if last.revision != first.revision and not last.dropped:
+        later = versions.describe_version(last, now)
+        yield f"{later} has later writes, but also what revision {first.revision} changed"
+
+
+def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:
+    """Return the IDs of the versions that were set aside after a revision was signed."""
+    own = (row for row in listing.volumes if row.deployment == deployment.name)
+    return sorted({row.id for row in own if (row.set_aside_at or 0.0) > deployment.issued_at})
+
+
+def rolled_back_services(replicas: Iterable[ReplicaRow], revision: int) -> list[ReplicaRow]:
+    """Return the services' replicas that run, or are going to run, an earlier revision."""
+    services = (row for row in replicas if row.wanted and row.job is None)
+    return [row for row in services if row.wanted < revision or 0 < row.revision < revision]
+
+
+def describe_health(rows: Sequence[ReplicaRow], earlier: Iterable[ReplicaRow]) -> str:
+    """Return whether the previous revision works, from two samples of its replicas.
+
+    One sample is not enough, because a replica in a crash loop is healthy between its crashes.
+    """
+    if not rows:
+        return "the previous revision is not running"
+    revision = max(min(row.wanted, row.revision or row.wanted) for row in rows)
+    steady = {(row.slot, row.node, row.since) for row in earlier if row.healthy}
+    if down := [row for row in rows if not row.healthy or row.revision > revision]:
+        states = (
+            f"{e.replica} on {e.node}: {e.reason or tables.format_replica_state(e)}" for e in down
+        )
+        return f"revision {revision} is not healthy: {join_truncated(states, separator='; ')}"
+    if restarts := sum(row.restarts for row in rows):
+        return f"revision {revision} is up at the moment, after {pluralise(restarts, 'restart')}"
+    if any((row.slot, row.node, row.since) not in steady for row in rows):
+        return f"revision {revision} has only just started, and may still fail"
+    return f"revision {revision} is healthy"

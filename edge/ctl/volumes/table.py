@@ -1,0 +1,59 @@
+"""Formats the table of `edgectl volumes`."""
+
+from edge import units
+from edge.ctl.output import tables
+from edge.ctl.volumes.rows import FleetVolumes, PointRow, VersionRow
+from edge.text_utils import join_truncated
+
+TITLES = ("VOLUME", "NODE", "ID", "SIZE", "STATE", "TIME (UTC)", "AGE", "USED BY", "SCOPE", "")
+
+
+def format_volumes(listing: FleetVolumes, now: float) -> str:
+    """Format one line for each version; those of one volume are adjacent, the current one first."""
+    scopes = {row.deployment: row.scope for row in listing.volumes}
+    lines = (
+        (
+            f"{row.deployment}/{row.volume}",
+            row.node,
+            row.id,
+            format_volume_size(row),
+            _state(row),
+            tables.format_time(row.time) if row.time else "",
+            _format_age(row, now),
+            "" if isinstance(row, PointRow) else join_truncated(row.used_by),
+            scopes.get(row.deployment, ""),
+            _format_reason(row),
+        )
+        for row in sorted(listing.versions, key=_order)
+    )
+    return tables.format_table(TITLES, lines)
+
+
+def format_volume_size(row: VersionRow) -> str:
+    return "unknown" if row.size is None else units.format_size(row.size)
+
+
+def _order(row: VersionRow) -> tuple[str, str, bool, float]:
+    is_other = _state(row) != "in-use"
+    return row.deployment, row.version_of, is_other, -(row.time or 0.0) if is_other else 0.0
+
+
+def _state(row: VersionRow) -> str:
+    if isinstance(row, PointRow):
+        return "dropped" if row.dropped else "restore-point"
+    return row.state
+
+
+def _format_reason(row: VersionRow) -> str:
+    if isinstance(row, PointRow) and row.dropped:
+        return f"the restore point {row.reason} was dropped: {row.dropped}"
+    return row.reason
+
+
+def _format_age(row: VersionRow, now: float) -> str:
+    if not isinstance(row, PointRow) and row.is_copy:
+        if row.is_damaged:
+            return "damaged"
+        if row.age is None:
+            return "incomplete" if row.is_incomplete else "unknown"
+    return tables.format_age(row.time or 0.0, now)

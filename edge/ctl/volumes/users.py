@@ -1,0 +1,90 @@
+"""Finds the workloads, replicas and other volumes that change together with a volume."""
+
+from collections.abc import Sequence
+
+from edge.api.nodes import NodeRow, ReplicaRow
+from edge.ctl.output.exits import CommandExit, ExitCode, not_found
+from edge.documents import Deployment
+from edge.model import Workload
+from edge.names import deployment_of, workload_of
+from edge.placement import slot_kinds
+from edge.placement.volumes import named_volumes, workloads_owning_volume
+from edge.remote.bodies import VolumeRequest
+
+
+def find_owner(
+    deployment: Deployment, request: VolumeRequest, nodes: Sequence[NodeRow]
+) -> Workload:
+    """Return the workload that mounts a volume."""
+    volume = request.volume
+    image_users = {
+        workload_of(each.slot)
+        for row in nodes
+        for each in row.volumes or ()
+        if (each.deployment, each.volume) == (deployment.name, volume) and each.from_image
+    }
+    owners = workloads_owning_volume(deployment.workloads, volume)
+    owners = owners or tuple(each for each in deployment.workloads if each.name in image_users)
+    if not owners:
+        raise not_found(f"cannot replace {request.title}: no workload of {deployment.name} uses it")
+    return max(owners, key=lambda each: each.replicate is not None)
+
+
+def unit_workloads(deployment: Deployment, owner: Workload) -> tuple[Workload, ...]:
+    """Return a `together` deployment, or else the workloads linked to one by shared volumes."""
+    if deployment.together:
+        return deployment.workloads
+    unit = [owner]
+    for member in unit:
+        others = (each for each in deployment.workloads if each not in unit)
+        unit += [each for each in others if named_volumes(each) & named_volumes(member)]
+    return tuple(unit)
+
+
+def unit_volumes(
+    deployment: str, unit: Sequence[Workload], slots: Sequence[str], nodes: Sequence[NodeRow]
+) -> set[str]:
+    """Return a unit's named and anonymous volumes, and those kept from its earlier revisions."""
+    named = {volume for each in unit for volume in named_volumes(each)}
+    volumes = set(named)
+    for node in nodes:
+        volumes.update(e.volume for e in node.volumes or () if e.from_image and e.slot in slots)
+        for data in node.data or ():
+            if deployment in map(deployment_of, data.slots) and named.intersection(data.volumes):
+                volumes.update(data.volumes)
+    return volumes
+
+
+def find_user(
+    replicas: Sequence[ReplicaRow], volume: VolumeRequest, owner: Workload, node: NodeRow
+) -> ReplicaRow | None:
+    """Return the replica that a version on ``node`` belongs to; None if there is no replica."""
+    rows = [
+        row
+        for row in replicas
+        if (row.deployment, row.workload) == (volume.deployment, owner.name)
+        if (row.wanted or not row.node) and slot_kinds.is_allowed_at_site(row.slot, node.site)
+    ]
+    last_user = _last_user(volume, node)
+    local = [row for row in rows if row.node == node.name]
+    rows = local or rows
+    rows = [row for row in rows if row.slot == last_user] or rows
+    if not local and len({row.slot for row in rows}) > 1:
+        problem = f"cannot replace {volume.title}: several replicas use it, and none on {node.name}"
+        advice = "back the version up, and use `edgectl volumes restore --replace` on their device"
+        raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
+    return max(rows, key=lambda row: row.term, default=None)
+
+
+def stopped_slot(volume: VolumeRequest, workload: Workload, node: NodeRow) -> str:
+    """Return the ID that a stopped workload's replica had on a device, or is going to have."""
+    reported = (slot for data in node.data or () for slot in data.slots)
+    for slot in (_last_user(volume, node), *reported, *(node.former_slots or ())):
+        if (deployment_of(slot), workload_of(slot)) == (volume.deployment, workload.name):
+            return slot
+    return f"{volume.deployment}/{workload.name}.1"
+
+
+def _last_user(volume: VolumeRequest, node: NodeRow) -> str:
+    key = (volume.deployment, volume.volume)
+    return next((e.slot for e in node.volumes or () if (e.deployment, e.volume) == key), "")

@@ -1,0 +1,95 @@
+"""Choosing a version of a volume, and the report of a failed update, against a real hub."""
+
+import json
+
+import pytest
+
+from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
+from tests.support import builders, scripted_site
+from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
+
+pytestmark = pytest.mark.long
+POINT = {**LISTED, "id": "p", "reason": "update", "series": 1, "revision": 2, "age": 60}
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch, capsysbinary):
+    for made in scripted_site.open_site(tmp_path, monkeypatch, capsysbinary):
+        made.features.append(VERSIONS_FEATURE)
+        made.deploy(db(replicate=Replicate()))
+        made.listed = {"n1": [{**LISTED, "used_by": [DB]}], "n2": [{**COPY, "group": "c"}]}
+        made.points = {"n2": [POINT]}
+        report_primary(made)
+        made.report("n2", data=[data_status(role="copy", volumes=("data",))])
+        yield made
+
+
+def report_primary(site, data=None, **replica):
+    status = data_status(volumes=("data",), copies=(CopyStatus(node="n2", age=1),), **data or {})
+    replicas = (builders.status(DB, site.revision.version, **replica),)
+    site.report("n1", DB, data=[status], replicas=replicas)
+
+
+def first_id(site, field="restore_points"):
+    assert site.run("volumes -o json") == 0
+    return json.loads(site.out)[field][0]["id"]
+
+
+def update(site, **changes):
+    workloads = (db(replicate=Replicate(), **changes),)
+    fields = {"workloads": workloads}
+    assert not site.hub.submit(builders.deployment("shop", site.revision.version + 1, **fields))
+
+
+def test_promotion_waits_for_a_lasting_restart_and_signs_nothing(site):
+    promote = f"volumes promote shop/data --from {first_id(site)} --yes --timeout 20s"
+    assert site.run(promote) == 7
+    site.steps += [
+        lambda: report_primary(site, since=11),
+        lambda: report_primary(site, since=12, healthy=False),
+    ]
+    assert site.run(promote) == 7
+    site.steps += [lambda: report_primary(site, since=13)]
+    assert site.run(promote) == 0
+    node, _, request, _ = site.calls[-1]
+    assert (node, request.source.id, request.slots, site.revision.version) == ("n2", "p", (DB,), 1)
+
+
+def test_a_copy_moves_to_a_device_that_waits_for_it(site):
+    report_primary(site, {"role": "none", "hold": "vanished"}, healthy=False)
+    site.steps += [lambda: report_primary(site, since=13)]
+    assert (site.run("volumes promote shop/data@n2 --yes"), site.revision.version) == (0, 1)
+
+
+def test_refused_requests_reach_no_device(site, tmp_path):
+    point, current = first_id(site), first_id(site, "volumes")
+    for name, content in {
+        "good": site.archive,
+        "cut": site.archive[:700],
+        "zeros": bytes(4096),
+    }.items():
+        (tmp_path / name).write_bytes(content)
+    codes = {
+        f"promote shop/data --from {point}": 1,
+        f"promote shop/data --from {current} --yes": 1,
+        f"promote shop/other --from {point} --yes": 3,
+        "promote shop/data@n2 --from= --yes": 3,
+        "restore good shop/data --replace": 1,
+        "restore good shop/data@n2 --replace --yes": 1,
+        "restore good shop/data --replace --merge": 2,
+        "restore cut shop/data --replace --yes": 1,
+        "restore zeros shop/data --replace --yes": 1,
+    }
+    assert {words: site.run(f"volumes {words}") for words in codes} == codes
+    site.features.remove(VERSIONS_FEATURE)
+    report_primary(site)
+    assert site.run(f"volumes promote shop/data --from {point} --yes") == 1
+    assert ("n1 is too old" in site.err, site.calls) == (True, [])
+
+
+def test_an_update_reports_the_age_of_its_restore_point(site):
+    update(site)
+    for lag in (0, 77):
+        report_primary(site, {"marked_revision": 2, "marked_lag": lag})
+        assert site.run("rollout watch shop") == 0
+        assert ("warning" in site.err, "77 s" in site.err) == (bool(lag), bool(lag))
