@@ -121,6 +121,9 @@ PARTS = {
         "replicated volumes, and drains under load",
         integration("replication replication_recovery lossless_drains replication_systemd"),
     ),
+    "volume-versions": Part(
+        15, "restore points, promotions and restores", integration("volume_versions")
+    ),
     "replication-engine": Part(
         8,
         "replicated databases through 200 power cuts, and full disks",

@@ -9,10 +9,12 @@ from typing import Protocol
 from edge.errors import ConfigError, TrustError
 from edge.remote import bodies
 from edge.remote.bodies import (
+    ListedPoint,
     ListedVolume,
     PromoteVolumeRequest,
     RequestT,
     VolumeRequest,
+    VolumeVersion,
 )
 from edge.remote.permission import RemoteCallTarget
 from node.containers import container_spec, stored_volumes
@@ -30,6 +32,17 @@ class Copies(Protocol):
 
     def list_copies(self) -> Iterable[ListedVolume]:
         """Return each volume of the copies."""
+
+    async def copy_folder(self, group: str, volume: str) -> Path:
+        """Return the folder of a copy's volume, which a sync may change at any time."""
+
+    async def list_points(self) -> tuple[ListedPoint, ...]:
+        """Return each volume of the restore points, the oldest first."""
+
+    def export(
+        self, volume: VolumeRequest, version: VolumeVersion
+    ) -> AbstractAsyncContextManager[Path]:
+        """Yield a temporary folder with one volume of a copy or a restore point."""
 
     async def delete_copy(self, volume: VolumeRequest) -> bool:
         """Delete the copy that contains a volume; return False if there is none."""

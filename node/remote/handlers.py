@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import MappingProxyType
 
 from edge.remote.bodies import (
+    BackUpVolumeRequest,
     CopyVolumeRequest,
     PromoteVolumeRequest,
     RestoreVolumeRequest,
@@ -74,7 +75,7 @@ HANDLERS: Mapping[str, HandlerSpec] = MappingProxyType(
             serve=job_handler.serve_job_run, targets_container=False, targets_job=True
         ),
         "volume-backup": HandlerSpec(
-            serve=volume_copy.back_up_volume, targets_container=False, volume=VolumeRequest
+            serve=volume_copy.back_up_volume, targets_container=False, volume=BackUpVolumeRequest
         ),
         "volume-in": HandlerSpec(
             serve=_changing_volumes(volume_copy.copy_into_volume),

@@ -76,6 +76,11 @@ async def save_volume(call: RemoteCall, stream: CallStream) -> None:
 async def back_up_volume(call: RemoteCall, stream: CallStream) -> None:
     """Send a crash-consistent archive of a volume, from a snapshot if replicas may write to it."""
     request, context = call.decode_body(BackUpVolumeRequest), call.context
+    if request.source is not None:
+        assert context.copies is not None  # noqa: S101 - the daemon provides it
+        async with context.copies().export(request, request.source) as exported:
+            await copy_handler.send_archive(folder_tar.stream_folder(exported), stream)
+        return
     path = await helper_containers.volume_path(context, request)
     if path is None or not (users := await volume_admin.volume_users(context, request)):
         await save_volume(call, stream)

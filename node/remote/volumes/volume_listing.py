@@ -31,6 +31,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
     request, context = call.decode_body(ListVolumesRequest), call.context
     await helper_containers.remove_stale_helper_containers(context)
     store = context.copies() if context.copies and context.has_copies() else None
+    points = await store.list_points() if store else ()
     inventory = await helper_containers.list_podman_volumes(context)
     copies = tuple(store.list_copies()) if store else ()
     stored = inventory.deployment_volumes()
@@ -44,6 +45,7 @@ async def list_volumes(call: RemoteCall, stream: CallStream) -> None:
         volumes = await _measure(context, volumes, inventory)
     listing = VolumeListing(
         volumes=tuple(volumes),
+        points=tuple(e for e in points if call.may_access_volume(e.deployment, e.volume)),
         now=time.time(),
     )
     await stream.send(msgspec.json.encode(listing))
@@ -88,7 +90,10 @@ async def _measure(
         size = volume.size
         modified_at = 0.0
         with suppress(EdgeError, OSError):
-            if not volume.is_copy and name in inventory.podman:
+            if volume.is_copy and context.copies:
+                folder = await context.copies().copy_folder(volume.group, volume.volume)
+                size, modified_at = await _scan(folder, deadline)
+            elif name in inventory.podman:
                 size = sizes.get(name)
                 _, modified_at = await _scan(Path(inventory.podman[name].mountpoint), deadline)
         measured.append(replace(volume, size=size, modified_at=modified_at))

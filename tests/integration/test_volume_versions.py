@@ -1,0 +1,244 @@
+"""Going back to another version of the data, with the commands that edgectl prints."""
+
+import io
+import re
+import tarfile
+from collections.abc import Iterator
+
+import pytest
+
+from tests.support import postgres_image
+from tests.support.labs import Lab, wait
+from tests.support.loaded_database import PASSWORD, LoadedDatabase
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+NODES = ("n1", "n2")
+REPLICATE = 'replicate = { every = "10s", failover_after = "1h" }\n'
+ROLLOUT = '[rollout]\nhealthy_for = "5s"\nprogress_deadline = "1m"\n'
+PSQL = f"psql -o /dev/null postgresql://postgres:{PASSWORD}@db/postgres -c"
+SHOP = f"""name = "{{name}}"
+together = true
+
+[workload.db]
+image = "REGISTRY/{postgres_image.NAME}"
+entrypoint = ["sh", "-c", "POSTGRES_PASSWORD={PASSWORD} exec /entrypoint"]
+ports = ["{{port}}:5432"]
+serves = [5432]
+volumes = ["data:{postgres_image.DATA}"]
+health = {{{{ tcp = ":5432", every = "1s", start_period = "2m" }}}}
+replicate = {{{{ every = "1m", failover_after = "1h" }}}}
+
+[workload.migrate]
+image = "REGISTRY/{postgres_image.NAME}"
+entrypoint = ["sh", "-c", "{PSQL} '{{migration}}'"]
+needs = ["db"]
+run = {{{{}}}}
+
+[workload.app]
+image = "REGISTRY/{postgres_image.NAME}"
+entrypoint = ["sh", "-c", "trap exit INT; while {PSQL} 'TABLE rows'; do sleep 1; done; exit 1"]
+env = {{{{ RELEASE = "{{release}}" }}}}
+needs = ["db", "migrate"]
+"""
+CREATE = "CREATE TABLE IF NOT EXISTS rows (id int PRIMARY KEY, padding text)"
+# The index keeps the first revision's migration from creating the table again.
+DROP = "DROP TABLE IF EXISTS rows; CREATE INDEX IF NOT EXISTS rows ON marker (id)"
+FILES = """name = "{name}"
+[workload.web]
+image = "REGISTRY/web:1"
+volumes = ["left:/left", "right:/right"]
+"""
+
+
+@pytest.fixture(scope="module")
+def lab(lab_pool) -> Iterator[Lab]:
+    with lab_pool.lease(__file__, nodes=2) as lab:
+        postgres_image.push(lab)
+        lab.edgectl("node", "approve", *NODES)
+        yield lab
+
+
+def deploy_shop(shop: LoadedDatabase, release: int, settings: str) -> str:
+    """Deploy a release; all but the first drop the table and fail. Return the messages."""
+    migration = CREATE if release == 1 else DROP
+    text = SHOP.format(name=shop.name, port=shop.port, migration=migration, release=release)
+    manifest = shop.lab.manifest(shop.name, text + settings)
+    code = 0 if release == 1 else 6
+    return shop.lab.edgectl("deploy", "--yes", "--timeout", "4m", manifest, code=code).stderr
+
+
+def open_shop(lab: Lab, name: str, port: int, settings: str) -> LoadedDatabase:
+    """Return a database whose last rows are in no copy yet."""
+    shop = LoadedDatabase(lab, name, port)
+    deploy_shop(shop, 1, settings)
+    shop.query("CREATE TABLE marker (id int)")
+    with shop.under_load():
+        shop.standby()
+        shop.wait_for_commit()
+    return shop
+
+
+def printed_promotion(output: str) -> list[str]:
+    commands = re.findall(r"edgectl (volumes promote .*)", output)
+    assert len(commands) == 1, output
+    return commands[0].split()
+
+
+def has_table(shop: LoadedDatabase) -> bool:
+    return bool(shop.query("SELECT 1 FROM pg_tables WHERE tablename = 'rows'"))
+
+
+def reboot(lab: Lab) -> None:
+    for action in ("kill", "boot"):
+        for node in NODES:
+            lab.lab(action, node)
+    wait(lambda: not lab.rows("volumes")["unheard"], "all devices", within=120)
+
+
+def test_dropped_table_returns_after_two_failed_deploys_and_a_reboot(lab: Lab) -> None:
+    shop = open_shop(lab, "shop", 5432, ROLLOUT)
+    output = deploy_shop(shop, 2, ROLLOUT)
+    command = printed_promotion(output)
+    assert "revision 1 is healthy" not in output
+    assert "rollout undo" not in output
+    assert printed_promotion(deploy_shop(shop, 3, ROLLOUT)) == command
+    reboot(lab)
+    assert not has_table(shop)
+    shop.standby()
+    assert printed_promotion(lab.edgectl("rollout", "status", "shop").stdout) == command
+    lab.edgectl(*command, "--yes")
+    assert not shop.missing_rows()
+    assert len(lab.rows("rollout", "history", "shop")) == 3
+    shop.standby()
+    assert not shop.missing_rows()
+    lab.edgectl("delete", "shop")
+
+
+def test_dropped_table_returns_after_the_printed_undo(lab: Lab) -> None:
+    shop = open_shop(lab, "till", 5433, "")
+    output = deploy_shop(shop, 2, "")
+    assert not has_table(shop)
+    (undo,) = re.findall(r"`edgectl (rollout undo [^`]*)`", output)
+    undone = lab.edgectl(*undo.split(), "--yes", code=None)
+    assert "rollout undo" not in undone.stderr
+    lab.edgectl(*printed_promotion(output), "--yes")
+    assert not shop.missing_rows()
+    lab.edgectl("delete", "till")
+
+
+class Files:
+    """A workload with one file in each of two volumes."""
+
+    def __init__(self, lab: Lab, name: str, settings: str) -> None:
+        self.lab, self.name = lab, name
+        self.deploy(settings)
+
+    def deploy(self, settings: str) -> None:
+        manifest = self.lab.manifest(self.name, FILES.format(name=self.name) + settings)
+        self.lab.edgectl("deploy", "--yes", manifest)
+
+    def shell(self, script: str) -> list[str]:
+        return self.lab.edgectl("exec", f"{self.name}/web", "--", "sh", "-c", script).stdout.split()
+
+    def write(self, text: str) -> None:
+        self.shell(f"echo {text} | tee /left/f > /right/f")
+
+    def read(self) -> list[str]:
+        return self.shell("cat /left/f /right/f")
+
+    def node(self) -> str:
+        (row,) = self.lab.rows("ps", self.name)
+        return row["node"]
+
+    def versions(self, state: str) -> list[dict]:
+        listing = self.lab.rows("volumes")
+        rows = (*listing["volumes"], *listing["restore_points"])
+        own = (row for row in rows if row["deployment"] == self.name)
+        return [e for e in own if e.get("state", "point") == state and "left" in e["volume"]]
+
+    def backed_up(self, volume: str, *options: str) -> str:
+        """Return the file's content in a new backup, or "" if there is none."""
+        path = self.lab.folder / f"{self.name}.tar"
+        words = ("volumes", "backup", f"{self.name}/{volume}", str(path), *options)
+        if self.lab.edgectl(*words, code=None).returncode:
+            return ""
+        with tarfile.open(path) as archive:
+            files = (archive.extractfile(each) for each in archive if each.isreg())
+            return b"".join(each.read() for each in files if each).decode().strip()
+
+    def find(self, state: str, text: str) -> dict:
+        """Wait for a version with this content."""
+
+        def matches(row: dict) -> bool:
+            return row["size"] and self.backed_up("left", "--from", row["id"]) == text
+
+        row = wait(lambda: next(filter(matches, self.versions(state)), None), state, within=90)
+        assert row["time"]
+        return row
+
+    def promote(self, row: dict) -> None:
+        self.lab.edgectl("volumes", "promote", f"{self.name}/right", "--from", row["id"], "--yes")
+
+
+@pytest.mark.parametrize("failover", ["available", "none"])
+def test_each_kind_of_version_is_read_and_promoted(lab: Lab, failover: str) -> None:
+    settings = f'{REPLICATE}failover = "{failover}"\n'
+    files = Files(lab, failover, settings)
+    node = files.node()
+    files.write("first")
+    copy = files.find("copy", "first")
+    assert files.backed_up(f"right@{copy['node']}") == "first"
+    files.deploy(settings + 'env = { TZ = "UTC" }')
+    files.write("second")
+    files.find("copy", "second")
+    files.promote(files.find("point", "first"))
+    assert files.read() == ["first", "first"]
+    files.promote(files.find("diverged", "second"))
+    assert files.read() == ["second", "second"]
+    files.find("diverged", "first")
+    files.promote(files.find("copy", "second"))
+    assert (files.read(), files.node()) == (["second", "second"], node)
+    files.find("point", "first")
+    assert len(lab.rows("rollout", "history", failover)) == 2
+    lab.edgectl("delete", failover)
+
+
+def test_left_behind_volumes_are_read_and_promoted(lab: Lab) -> None:
+    files = Files(lab, "moved", "")
+    node = files.node()
+    files.write("first")
+    lab.edgectl("node", "drain", node, "--wait", "--leave-data")
+    lab.edgectl("node", "uncordon", node)
+    files.write("second")
+    files.promote(files.find("left-behind", "first"))
+    assert files.read() == ["first", "first"]
+    files.find("left-behind", "second")
+    lab.edgectl("delete", "moved")
+
+
+@pytest.mark.parametrize("name", ["replicated", "plain"])
+def test_restore_replaces_one_volume_and_keeps_its_data(lab: Lab, name: str) -> None:
+    files = Files(lab, name, REPLICATE if name == "replicated" else "")
+    good, bad = str(lab.folder / "good.tar"), str(lab.folder / "bad.tar")
+    files.write("first")
+    files.shell("busybox chown 12:34 /left")
+    lab.edgectl("volumes", "backup", f"{name}/left", good)
+    files.write("second")
+    with tarfile.open(bad, "w") as archive:  # well-formed, so only the device can reject it
+        link = tarfile.TarInfo("link")
+        link.type, link.linkname = tarfile.LNKTYPE, "missing"
+        archive.addfile(link, io.BytesIO())
+    restore = ("volumes", "restore", "--replace", "--yes")
+    lab.edgectl(*restore, bad, f"{name}/left", code=1)
+    assert (files.read(), files.versions("diverged")) == (["second", "second"], [])
+    lab.edgectl(*restore, good, f"{name}/left")
+    assert files.read() == ["first", "second"]
+    assert files.shell("busybox stat -c %u:%g /left") == ["12:34"]
+    files.promote(files.find("diverged", "second"))
+    assert files.read() == ["second", "second"]
+    lab.edgectl("stop", name)
+    for side in ("left", "right"):
+        lab.edgectl(*restore, good, f"{name}/{side}")
+    lab.edgectl("start", name)
+    assert files.read() == ["first", "first"]
+    lab.edgectl("delete", name)
