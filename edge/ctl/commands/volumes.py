@@ -204,11 +204,8 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
             advice = "to use the volume, list it in `volumes` of a manifest"
             raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
         draft = prepare_volume_reattach(fleet, volume)
-        terminal.print_message(
-            f"{volume.slot} moves from {volume.runs_on} back to {volume.node};"
-            f" the data that it wrote on {volume.runs_on} stays there, and may be newer"
-            " (`edgectl volumes` shows the last write to each)"
-        )
+        terminal.print_message(f"{volume.slot} moves from {volume.runs_on} to {volume.node}")
+        terminal.print_message(f"warning: {volume.reattach_warning}")
         if not yes and sys.stdin.isatty():
             click.confirm("Move the replica?", abort=True, err=True)
         submission.sign_and_submit_deploy(fleet, draft)

@@ -99,11 +99,13 @@ def mark_left_behind(
     listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
-    left = {each.name for each in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
     views = device_rows.scheduler_views(nodes, ledger)
-    left.update(unused_image_volumes(ledger.deployments, views))
+    left = dict.fromkeys(
+        unused_image_volumes(ledger.deployments, views), STATE_REASONS["left-behind"]
+    )
+    left |= {e.name: e.reason for e in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
     rows = (
-        replace(row, state="left-behind", reason=STATE_REASONS["left-behind"])
+        replace(row, state="left-behind", reason=left[row.name])
         if row.state == "unused" and row.name in left
         else row
         for row in listing.volumes

@@ -36,6 +36,9 @@ class FakeHub:
 
     status = get_rollout_status
 
+    def nodes(self):
+        return ()
+
     def decrypt_rollout_logs(self, stage):
         return stage
 
