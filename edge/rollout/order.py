@@ -8,7 +8,21 @@ must publish other host ports; `edgectl` checks that before signing.
 
 from edge.model import Workload
 from edge.rollout import strategies
-from edge.rollout.shapes import Order, Rollout
+from edge.rollout.shapes import Limit, Order, Rollout
+
+IMAGE_VOLUMES_FEATURE = "stops-for-image-volumes"
+"""Reported by devices that apply `stops_for_image_volumes`; older ones start first."""
+
+
+def stops_for_image_volumes(rollout: Rollout) -> bool:
+    """Return whether a container with an image's `VOLUME` stops first, to pass its data on.
+
+    It does unless the manifest demands that old and new containers overlap.
+    """
+    has_two_sets = strategies.get_strategy(rollout.strategy).has_two_sets
+    return not (
+        has_two_sets or rollout.order == "start-first" or rollout.max_unavailable == Limit()
+    )
 
 
 def clash(workload: Workload, rollout: Rollout) -> str:

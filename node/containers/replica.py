@@ -71,6 +71,8 @@ class Replica(Struct, frozen=True, kw_only=True):
     """Why the replica is not updated to a newer revision yet, as a message for users, or ""."""
     starts_first: bool = False
     """Whether the old container keeps running until the new container is healthy."""
+    stops_for_image_volumes: bool = False
+    """Whether it stops first all the same, if it has volumes at its image's `VOLUME` paths."""
     has_baked: bool = False
     """Whether this revision has stayed healthy on this device for the required period."""
     is_blue: bool = False

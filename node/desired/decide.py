@@ -120,6 +120,14 @@ def compute_desired_state(inputs: DesiredStateInput) -> DesiredState:
     )
 
 
+def _starts_first(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
+    revisions, observed = inputs.rollback_policy.limits.revisions, inputs.observed
+    may_have_volumes = observed.has_image_volumes(place.slot) or not observed.is_complete
+    if may_have_volumes and desired_replicas.stops_for_image_volumes(place, revisions):
+        return False
+    return desired_replicas.starts_new_before_stopping_old(place, revisions)
+
+
 def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
     """Return whether an update stops a replica and so counts against the disruption budget."""
     bake, limits = inputs.rollback_policy.bake, inputs.rollback_policy.limits
@@ -129,7 +137,7 @@ def _needs_permit(place: ReplicaPlace, inputs: DesiredStateInput) -> bool:
         current=current,
         newest=limits.deployments.get(place.deployment),
         has_failed=current is not None and bake.has_failed(current.slot, current.version),
-        starts_first=desired_replicas.starts_new_before_stopping_old(place, limits.revisions),
+        starts_first=_starts_first(place, inputs),
         is_running_as_blue=place in old_blue_green_replicas(inputs.places, bake.state),
     )
     return needs_update_permit(change)

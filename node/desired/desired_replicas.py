@@ -57,6 +57,7 @@ def build_replicas(
             fills_volume=workload.name in seeding,
             ended=0 if workload.name in seeding else place.ended,
             starts_first=starts_new_before_stopping_old(place, revisions),
+            stops_for_image_volumes=stops_for_image_volumes(place, revisions),
             has_baked=baked.get(place.slot) == place.version,
             issued_at=deployment.issued_at,
             inputs=_steps_before(workload, deployment),
@@ -169,6 +170,13 @@ def with_secret_versions(replica: Replica, versions: Mapping[str, int]) -> Repli
 def secret_names(deployment: str, workload: Workload) -> tuple[str, ...]:
     """Return the full names of a workload's secrets: ``sensor/token``."""
     return tuple(f"{deployment}/{short}" for short in sorted(workload.secrets))
+
+
+def stops_for_image_volumes(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:
+    """Return whether data in an image's `VOLUME` overrides a rollout's start-first order."""
+    deployment = revisions.get((place.deployment, place.version))
+    rollout = deployment.rollout if deployment else None
+    return rollout is not None and order.stops_for_image_volumes(rollout)
 
 
 def starts_new_before_stopping_old(place: ReplicaPlace, revisions: DeploymentsByRevision) -> bool:

@@ -30,6 +30,10 @@ class ObservedState(Struct, frozen=True, kw_only=True):
             for key, pull in pulls.items()
         )
 
+    def has_image_volumes(self, slot: str) -> bool:
+        """Return whether a service keeps data at its image's `VOLUME` paths."""
+        return any(each.slot == slot and each.volumes for each in self.containers)
+
     def last_finished_job_run(self, slot: str) -> int:
         """Return the number of a job's last finished run (`ReplicaStatus.ended`), or 0."""
         return next((each.ended for each in self.statuses if each.slot == slot), 0)

@@ -7,6 +7,7 @@ from edge.documents import Report, schemas
 from edge.documents.upgrades import UpgradeStatus
 from edge.model import Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
+from edge.rollout.order import IMAGE_VOLUMES_FEATURE
 from edge.upgrades import releases
 from node.desired import inventory
 from node.desired.agent import Agent
@@ -30,6 +31,7 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     features = (
         secret_files.SECRET_FILES_FEATURE,
         secret_rotation.FEATURE,
+        IMAGE_VOLUMES_FEATURE,
         REPLICATION_FEATURE,
         VERSIONS_FEATURE,
     )

@@ -5,8 +5,9 @@
 - An update creates the new container, stops the old one, then starts the new one. So a replica
   never runs twice, and a container that cannot be created stops nothing.
 - In a start-first rollout, the old container serves until the new one is healthy. A rollback stops
-  the running container first. So does a secret change if the container has data at its image's
-  `VOLUME` paths, which a second container would lack.
+  the running container first. So does an update if the container has data at its image's `VOLUME`
+  paths, which a second container would lack, unless the manifest demands an overlap and more than
+  a secret has changed.
 - An exited or unhealthy container is restarted when `backoff` allows. With ``health.restart =
   false``, an unhealthy one is left alone, and reported as running but not healthy.
 - A container over its storage limit is removed at once, and recreated with backoff.
@@ -112,6 +113,8 @@ class ReplicaStepInput(Struct, frozen=True, kw_only=True):
         """Return whether the new container has or will get the old container's volumes."""
         if not old.volumes:
             return False
+        if self.replica.stops_for_image_volumes:
+            return True
         if self.current and not set(old.volumes).isdisjoint(self.current.volumes):
             return True
         unrotated = replace(self.replica, secrets=self.secret_digests.get(old.name, ""))

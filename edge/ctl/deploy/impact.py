@@ -41,12 +41,20 @@ class UpdateOrder(msgspec.Struct, frozen=True, kw_only=True):
     why: str
 
 
-def update_order(workload: Workload, rollout: Rollout | None) -> UpdateOrder:
-    """Return whether a workload's replicas are updated start-first or stop-first, and why."""
+def update_order(
+    workload: Workload, rollout: Rollout | None, image_volumes: tuple[str, ...] = ()
+) -> UpdateOrder:
+    """Return whether a workload's replicas are updated start-first or stop-first, and why.
+
+    ``image_volumes`` are the `VOLUME` paths at which the old container has data.
+    """
     if rollout is None:
         return UpdateOrder(order="stop-first", why="the manifest has no [rollout] table")
     if clash := order.clash(workload, rollout):
         return UpdateOrder(order="stop-first", why=clash)
+    if image_volumes and order.stops_for_image_volumes(rollout):
+        why = f"the old replica has data in {image_volumes[0]}, a VOLUME of its image"
+        return UpdateOrder(order="stop-first", why=why)
     if strategies.get_strategy(rollout.strategy).has_two_sets:
         return UpdateOrder(order="start-first", why="old and new replicas both run until promotion")
     is_explicit = rollout.order == "start-first"
@@ -134,15 +142,17 @@ def add_rollout_impact(plan: DeployPlan, inputs: ImpactInput) -> DeployPlan:
 def _fresh_volumes(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
     """Warn if a new replica gets empty `VOLUME` paths because the old one is still running."""
     beside = {each.workload for each in plan.changes if each.order == "start-first"}
+    remedy = 'use order = "stop-first", a rolling or canary strategy, and max_unavailable above 0'
+    if inputs.after.rollout and order.stops_for_image_volumes(inputs.after.rollout):
+        remedy = 'upgrade its devices to 0.4 or later, or use order = "stop-first"'
     for name in sorted(beside):
         old = inputs.old_image_volumes.get(name, ())
         if paths := [each for each in inputs.image_volumes.get(name, ()) if each in old]:
             yield (
                 f"{name}: the new replica starts beside the old one, so it gets a "
                 f"fresh volume for {join_truncated(paths)} (a VOLUME of its image). The old "
-                "data is kept (see `edgectl volumes`). To reuse it, deploy with order ="
-                ' "stop-first" and a rolling or canary strategy; if it is not needed, '
-                "add the path to `tmpfs`"
+                f"data is kept (see `edgectl volumes`). To reuse it, {remedy}; "
+                "if it is not needed, add the path to `tmpfs`"
             )
 
 
@@ -197,6 +207,16 @@ def _emulated(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
             yield f"{name}: no {KVM_DEVICE} on {join_truncated(slow)}: the VM is emulated and slow"
 
 
+def _order_on_devices(
+    inputs: ImpactInput, name: str, changes: Iterable[ReplicaChange]
+) -> UpdateOrder:
+    """Return a workload's update order; stop-first if any of the changes' devices uses that."""
+    devices = _devices(inputs, changes)
+    is_supported = any(order.IMAGE_VOLUMES_FEATURE in each.features for each in devices)
+    paths = inputs.old_image_volumes.get(name, ()) if is_supported else ()
+    return update_order(inputs.new_workloads[name], inputs.after.rollout, paths)
+
+
 def _with_wave_and_order(inputs: ImpactInput, change: ReplicaChange) -> ReplicaChange:
     is_kept = change.kind == "unchanged" and not _health_check_changed(inputs, change)
     if is_kept or change.kind == "removed":
@@ -205,7 +225,7 @@ def _with_wave_and_order(inputs: ImpactInput, change: ReplicaChange) -> ReplicaC
     if rollout is not None:
         wave = waves.wave_of(inputs.after.name, rollout, change.node) + 1
     if change.kind == "changed":
-        order = update_order(inputs.new_workloads[change.workload], inputs.after.rollout).order
+        order = _order_on_devices(inputs, change.workload, [change]).order
     return replace(change, wave=wave, order=order)
 
 
@@ -253,7 +273,8 @@ def _describe_downtime(plan: DeployPlan, inputs: ImpactInput) -> Iterator[str]:
         if unset and rollout is None:  # the hub places neither new nor old replica
             yield f"{name}: stops now, and starts when secret {join_truncated(unset)} is set"
             continue
-        update = update_order(workload, inputs.after.rollout)
+        own = (each for each in plan.changes if each.order and each.workload == name)
+        update = _order_on_devices(inputs, name, own)
         prefix = f"{name}: {update.order}, because {update.why}"
         if update.order == "start-first":
             memory = _extra_memory(inputs, name)
