@@ -29,10 +29,11 @@ from edge.api.nodes import (
 )
 from edge.api.upgrades import UpgradeStatusRow
 from edge.documents import compatible, schemas
-from edge.model import Facts, ReplicaPlace, ReplicaStatus
+from edge.model import BOOT_WAIT_REASON, Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced, cdi
+from edge.replicated_data import replicating_workload
 from edge.text_utils import join_truncated
 from edge.upgrades.states import UpgradeState
 from hub.api import takeover_reasons
@@ -40,6 +41,7 @@ from hub.api.takeover_reasons import FailoverCandidates
 from hub.fleet import replication
 from hub.fleet.devices import DeviceStatus
 from hub.fleet.neighbours import Connectivity
+from hub.placement import moves
 from hub.store.state import FleetView
 from hub.upgrades.models import UpgradePlan
 
@@ -321,7 +323,7 @@ def _replicas_on(
             is_gone = link.state in FAILOVER_STATES
             stuck = _takeover_problem(candidates[device.site], Slot(slot)) if is_gone else ""
             connection = "offline" if link.state == "heard" else link.state
-            row = _mark_unknown(row, connection, stuck)
+            row = _with_boot_wait(view, _mark_unknown(row, connection, stuck), link)
         elif device.is_report_outdated and slot in reported:
             row = _mark_unknown(row, "back online, but has not reported yet", "")
         elif device.scheduling == "drained" and slot in wanted:
@@ -388,6 +390,16 @@ def _mark_unknown(row: ReplicaRow, connection: str, stuck: str) -> ReplicaRow:
     reason = f"{row.node} is {connection}; it was {row.state} when last heard from"
     reason += f"; no device can take it over: {stuck}" if stuck else ""
     return structs.replace(row, state="unknown", healthy=False, reason=reason)
+
+
+def _with_boot_wait(view: FleetView, row: ReplicaRow, link: Connectivity) -> ReplicaRow:
+    """Explain why neighbours that have just booted do not take a replica over."""
+    if link.reason != BOOT_WAIT_REASON or not row.wanted:
+        return row
+    spec = moves.find_replica_spec(view.ledger.deployments, Slot(row.slot))
+    if spec is None or not moves.can_fail_over(spec[1], row.slot) or replicating_workload(*spec):
+        return row
+    return structs.replace(row, reason=f"{row.reason}; {link.reason}")
 
 
 def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:

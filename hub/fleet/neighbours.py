@@ -23,7 +23,7 @@ from msgspec import Struct, field
 
 from edge import sealing
 from edge.documents import Report
-from edge.model import Neighbour
+from edge.model import BOOT_WAIT_REASON, Neighbour
 from edge.names import NodeName
 from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
@@ -205,6 +205,8 @@ def _disconnected_state(reports: list[PeerObservation], *, is_proven: bool) -> C
     if dead := _observers(reports, {"dead"}):
         text = f"dead according to {_join_names(dead)}{_reason(reports)}"
         return Connectivity(state="dead", reason=text)
+    if any(each.neighbour.reason == BOOT_WAIT_REASON for each in reports):
+        return Connectivity(state="offline", reason=BOOT_WAIT_REASON)
     return Connectivity(state="offline")
 
 

@@ -32,6 +32,15 @@ class JobAttempt(Struct, frozen=True, kw_only=True):
     number: int
 
 
+class OtherRuns(Struct, frozen=True, kw_only=True):
+    """The runs on a job's previous device that must not be repeated, besides successful ones."""
+
+    failed: int = 0
+    """The last run, if it failed with no retries left; identified as in `ReplicaStatus.ended`."""
+    unsaved_until: int = 0
+    """Runs that were scheduled up to this time may have finished before a power cut."""
+
+
 class TriggerMessage(Struct, frozen=True, kw_only=True):
     """The message that triggers a function."""
 
@@ -89,6 +98,7 @@ class Replica(Struct, frozen=True, kw_only=True):
     """For a function: the message that triggered this run."""
     ended: int = 0
     """For a job: identifies the run that has already finished (see `ReplicaStatus.ended`)."""
+    other_runs: OtherRuns = OtherRuns()
     fills_volume: bool = False
     """Whether this one-time job initialises a volume, and so must run on each new device."""
     note: str | None = None

@@ -12,6 +12,7 @@ from msgspec import Struct, field, structs
 from edge.documents import Assignment
 from edge.model import ReplicaPlace
 from edge.trust import Refused
+from node.containers.replica import OtherRuns
 from node.desired import assigned, desired_replicas, update_order
 from node.desired.observed import ObservedState
 from node.rollout.limits import AssignedReplicas, ReplicaOwnership
@@ -48,6 +49,7 @@ class FailoverDecision(Struct, frozen=True, kw_only=True):
     """Replicas that this device may take over → the takeover counter that it would use."""
     ended: Mapping[str, int] = field(default_factory=dict)
     """Job replica ID → the last run that finished on the job's previous device."""
+    other_runs: Mapping[str, OtherRuns] = field(default_factory=dict)
     notes: Mapping[str, str] = field(default_factory=dict)
     """Replica ID of an at-most-once job → the last attempt that any device started."""
     permits: frozenset[tuple[str, int]] = frozenset()

@@ -18,7 +18,7 @@ from edge.names import DeploymentName, Slot
 from edge.placement import substitution, volumes
 from edge.rollout import order
 from edge.runs import dependencies
-from node.containers.replica import Replica, Seed
+from node.containers.replica import OtherRuns, Replica, Seed
 from node.rollout.limits import DeviceStatus, workload_of_replica
 
 DeploymentsByRevision = Mapping[tuple[str, int], Deployment]
@@ -130,6 +130,18 @@ def with_job_progress(
     job's previous device. ``notes`` has the last started attempt, as stored by the lease quorum.
     """
     return tuple(_with_progress(e, ended.get(e.slot, 0), notes.get(e.slot)) for e in replicas)
+
+
+def with_other_runs(
+    replicas: Iterable[Replica], runs: Mapping[str, OtherRuns]
+) -> tuple[Replica, ...]:
+    """Annotate each job replica with the failed and unsaved runs of its previous device."""
+    return tuple(
+        replace(each, other_runs=runs[each.slot])
+        if each.slot in runs and not each.fills_volume
+        else each
+        for each in replicas
+    )
 
 
 def _with_progress(replica: Replica, ended: int, note: str | None) -> Replica:

@@ -1,5 +1,7 @@
 """The last observed state of this device's containers, for use by other loops."""
 
+from collections.abc import Mapping
+
 from msgspec import Struct
 
 from edge.model import ReplicaStatus
@@ -15,6 +17,8 @@ class ObservedState(Struct, frozen=True, kw_only=True):
     busy: frozenset[str] = frozenset()
     """Replicas whose container action (start, stop …) is running or not yet observed."""
     statuses: tuple[ReplicaStatus, ...] = ()
+    failed_runs: Mapping[str, int] = {}
+    """Job replica ID → its `JobState.failed`."""
     is_complete: bool = False
     """False until Podman has been asked for the first time."""
 

@@ -15,10 +15,11 @@ from typing import TYPE_CHECKING, Any, Protocol
 from msgspec.structs import replace
 
 from edge.errors import RuntimeFailure, StoreError, WireError
-from edge.model import Neighbour
+from edge.model import BOOT_WAIT_REASON, Neighbour
 from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time
+from node.containers.replica import OtherRuns
 from node.desired.agent import Agent
 from node.desired.decide import DataDecision, FailoverDecision
 from node.desired.site_config import SiteConfig
@@ -33,6 +34,7 @@ from node.failover.models import (
 )
 from node.failover.moving_data import MovingData
 from node.failover.owners import OwnershipTable, ReplicaOwner, SavedFailoverState
+from node.failover.power_cuts import PowerCutGuard
 from node.failover.reporting import podman_faults, site_view
 from node.failover.reporting.events import PeerEventTracker
 from node.failover.reporting.site_view import HeartbeatForwarder, IndirectPeerReportTimer
@@ -123,6 +125,7 @@ class FailoverLoop:
     load_data_rules: Callable[["FailoverLoop"], None] = lambda _: None
     """Called before each iteration, to set `data` if it is needed."""
     _permit_inbox: deque[PeerMessage] = field(default_factory=lambda: deque(maxlen=MAX_INBOX_SIZE))
+    _power_cuts: PowerCutGuard = field(init=False)
     _moving: MovingData = field(init=False)
     _forwarder: HeartbeatForwarder = field(init=False)
     _detours: IndirectPeerReportTimer = field(init=False)
@@ -151,6 +154,7 @@ class FailoverLoop:
         self.failover = FailoverStateMachine(me=me, started_at=now, voter=voter, ownership=owners)
         permits = UpdatePermits(me=me, name=self.agent.device.name, started_at=now)
         self.permits = UpdatePermitExchange(agent=self.agent, mesh=self.mesh, permits=permits)
+        self._power_cuts = PowerCutGuard(self.agent, self.mesh, self.store, self.failover)
         self._moving = MovingData(me=me, mesh=self.mesh)
         self._forwarder = HeartbeatForwarder(me=voter.me, interval=self.forward_interval)
         self._detours = IndirectPeerReportTimer(interval=self.forward_interval)
@@ -244,9 +248,8 @@ class FailoverLoop:
         before = self.failover.ownership.copy()
         for slot in self.agent.given_up:
             self.failover.release_replica(Slot(slot))
-        outcome = colocation.run_grouped_failover(
-            self.failover, self._constrained_input(view, now), now
-        )
+        inputs = self._constrained_input(view, now)
+        outcome = colocation.run_grouped_failover(self.failover, inputs, now)
         if not self._save_state():
             # Discard the decision: by the time the disk has space, another device will
             # have acted, and it must not return with a higher term.
@@ -256,6 +259,7 @@ class FailoverLoop:
         if outcome.unschedulable.keys() - self.outcome.unschedulable.keys():
             self.request_report()  # the event with the reason reaches the hub only with a report
         self.outcome = outcome
+        self._power_cuts.record_history(inputs, outcome, now)
         holders = map(self.failover.ownership.owner_device_id, outcome.standby)
         if takeover_order.is_any_peer_suspected_down(holders, view):
             self.on_takeover_likely()
@@ -275,7 +279,13 @@ class FailoverLoop:
         if not self._update_guard():
             return now + RETRY_DELAY
         data_at = self.data.wake_at if self.data else None
-        times = (outcome.wake_at, permits_at, data_at, now + IDLE_POLL_INTERVAL)
+        times = (
+            outcome.wake_at,
+            permits_at,
+            data_at,
+            self._power_cuts.wake_at,
+            now + IDLE_POLL_INTERVAL,
+        )
         return min(each for each in times if each is not None)
 
     def _apply_data_conditions(self) -> None:
@@ -295,6 +305,10 @@ class FailoverLoop:
         self.load_data_rules(self)
         if self.data:
             inputs = self.data.step(inputs, now)
+        awaited = set(self._power_cuts.waiting.values())
+        inputs = self._power_cuts.hold_replicas(inputs, now)
+        if awaited != set(self._power_cuts.waiting.values()):
+            self.request_report()
         stored = self.data.decision.stored if self.data else ()
         return self._moving.step(inputs, self.failover.ownership, stored)
 
@@ -346,7 +360,9 @@ class FailoverLoop:
 
     def neighbour_statuses(self) -> tuple[Neighbour, ...]:
         """Return the state of the neighbours, for this device's status report to the hub."""
-        neighbours = site_view.build_neighbour_report(self.mesh.view)
+        neighbours = site_view.build_neighbour_report(
+            self.mesh.view, self._power_cuts.waiting.values()
+        )
         return self._detours.record_report(neighbours)
 
     def status(self) -> dict[str, Any]:
@@ -358,12 +374,14 @@ class FailoverLoop:
             self.failover.ownership.owners,
             self.data.stuck if self.data else frozenset(),
         )
+        boot_waits = dict.fromkeys(self._power_cuts.waiting, BOOT_WAIT_REASON)
+        outcome = replace(self.outcome, waits={**boot_waits, **self.outcome.waits})
         return {
             "leaving": self.is_leaving,
             "handed_over": self.has_handed_over_all_replicas,
             "handover_ended": self.is_leaving and self.load_downtime().has_handover_ended(stuck),
             "peers": site_view.peer_status_rows(view, now),
-            "slots": site_view.replica_status_rows(owners, self.outcome, names, view, now),
+            "slots": site_view.replica_status_rows(owners, outcome, names, view, now),
             "switches": dict(sorted(self.permits.wait_reasons_by_replica.items())),
         }
 
@@ -385,6 +403,7 @@ class FailoverLoop:
             others=frozenset(slot for slot, each in owners if each.device not in {"", me}),
             handed_over=data.handed_over,
         )
+        histories = {s: e for s, e in self._power_cuts.history.known.items() if s in outcome.owned}
         return FailoverDecision(
             ownership=settled,
             waits={str(slot): why for slot, why in outcome.waits.items()},
@@ -392,6 +411,10 @@ class FailoverLoop:
             standby={str(slot): ownership.current_term(slot) + 1 for slot in standby},
             permits=self.agent.site_decision.permits,
             ended={str(slot): each for slot, each in outcome.ended.items()},
+            other_runs={
+                str(slot): OtherRuns(failed=each.failed, unsaved_until=each.unsaved_until)
+                for slot, each in histories.items()
+            },
             notes={str(slot): each for slot, each in outcome.notes.items()},
             stopping=self.downtime.stopping(outcome.owned) if self.downtime else frozenset(),
             data=data,

@@ -201,6 +201,7 @@ class Reconciler(Struct, kw_only=True):
             images=self._snapshot.images,
             busy=self._flight.unsettled_replicas,
             statuses=self.statuses,
+            failed_runs=self.runs.failed_runs(),
             is_complete=True,
         )
         self.wakeup.site.set()

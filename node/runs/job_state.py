@@ -19,6 +19,8 @@ EXIT_POLL_INTERVAL = 0.25
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
 AWAITS_VOTERS_REASON = "waiting for the lease quorum"
+FAILED_ELSEWHERE_REASON = "the last run failed on the job's previous device"
+FAILED_STATES = frozenset({"failed", "interrupted"})
 DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
 STATUS_BY_STEP_STATE = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
 IdleJobStatus = tuple[ReplicaState, bool, str]
@@ -41,6 +43,8 @@ class JobState(Struct, frozen=True, kw_only=True):
     is_healthy: bool = False
     reason: str = ""
     ended: int = 0
+    failed: int = 0
+    """The last run, if it failed with no retries left; identified like `ended`."""
     status: JobStatus | None = None
     wake_at: float | None = None
     """When to reconcile again even without an event, in seconds since boot."""
@@ -51,12 +55,40 @@ def derive_job_state(record: JobRecord, job: JobConfig, now: JobObservation) -> 
     due_in = _due_in(job, now)
     next_at = round(now.wall + due_in) if due_in is not None and now.has_clock else 0
     status = _status(record, job, float(next_at))
-    return replace(_state(record, job, now, due_in), status=status)
+    return replace(_state(record, job, now, due_in), status=status, failed=_failed_run(record, job))
+
+
+def _failed_run(record: JobRecord, job: JobConfig) -> int:
+    if job.has_pending_steps:
+        return 0  # a neighbour that takes over must repeat the whole run
+    if inherited := _failed_elsewhere(record, job):
+        return inherited
+    if job.runs_once_per_revision:
+        last = _deciding_run(record, job)
+        return job.version if last and last.state in FAILED_STATES else 0
+    failed = (int(each.due_at) for each in record.runs if each.state in FAILED_STATES)
+    return max((each for each in failed if each > record.ended), default=0)
+
+
+def _failed_elsewhere(record: JobRecord, job: JobConfig) -> int:
+    """Return the run that failed on the job's previous device, unless a later one supersedes it."""
+    failed = job.other_runs.failed
+    if job.runs_once_per_revision:
+        is_last = failed == job.version != record.ended and _deciding_run(record, job) is None
+    else:
+        # `handled` has passed the run, unless it is from a wrong clock.
+        is_last = record.ended < failed <= record.handled and all(
+            max(each.due_at, each.began_at) < failed for each in record.runs
+        )
+    return failed if is_last else 0
 
 
 def _status(record: JobRecord, job: JobConfig, next_at: float) -> JobStatus:
     """Return the job's machine-readable status."""
     turn = STATUS_BY_STEP_STATE.get(job.step or "", "")
+    if failed := _failed_elsewhere(record, job):
+        ended_at = float(failed) if job.run.at else 0.0
+        return JobStatus(next_at=next_at, outcome="failed", ended_at=ended_at, failures=1)
     finished = [each for each in reversed(record.runs) if not each.is_running_or_due]
     if not finished:
         return JobStatus(next_at=next_at, turn=turn)
@@ -142,8 +174,8 @@ def _idle_status(
         problem = f"time zone {job.run.zone} is not installed on this device"
         return "failed", False, f"{problem}: update tzdata or install tzdata-legacy"
     last = _deciding_run(record, job)
-    if waiting := _waiting_status(record, job, now):
-        return waiting
+    if status := _failed_elsewhere_status(record, job) or _waiting_status(record, job, now):
+        return status
     parts = []
     if job.run.at and due_in is not None:
         parts.append(f"next {_format_next_run(job, now.wall + due_in, due_in)}")
@@ -159,6 +191,14 @@ def _idle_status(
         return "failed", False, " · ".join((*parts, why))
     # An older revision's failure must not fail this one's deploy. `JobStatus.outcome` still has it.
     return "ready", True, " · ".join((*parts, f"last run failed in revision {last.version}: {why}"))
+
+
+def _failed_elsewhere_status(record: JobRecord, job: JobConfig) -> IdleJobStatus | None:
+    """Return the status of a job that failed on its previous device in this revision, or None."""
+    failed = _failed_elsewhere(record, job)
+    if failed and (job.runs_once_per_revision or failed >= job.issued_at):
+        return "failed", False, FAILED_ELSEWHERE_REASON
+    return None
 
 
 def _waiting_status(record: JobRecord, job: JobConfig, now: JobObservation) -> IdleJobStatus | None:

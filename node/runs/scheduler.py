@@ -139,6 +139,10 @@ class JobScheduler(Struct, kw_only=True):
         self.outputs.set_monitored_folders(filter(None, map(self._output, self._jobs)))
         return tuple(self._due(each) if each.slot in jobs else each for each in desired)
 
+    def failed_runs(self) -> dict[str, int]:
+        """Return each job's last run, if it failed with no retries left."""
+        return {slot: each.failed for slot, each in self.states.items() if each.failed}
+
     def _unassign_jobs(
         self, assigned: AbstractSet[Slot], containers: list[Container], busy: AbstractSet[str]
     ) -> None:
@@ -320,6 +324,7 @@ class JobScheduler(Struct, kw_only=True):
                     run=each.workload.run,
                     issued_at=each.issued_at,
                     ended=each.ended,
+                    other_runs=each.other_runs,
                     is_strict=each.is_at_most_once,
                     note=each.note,
                     next_message=number,

@@ -27,7 +27,7 @@ from edge.events.details import DeviceEventFields
 from edge.model import MESSAGE_MAX, MIB, Run
 from edge.runs import schedule
 from node.containers.config.run_mounts import MAX_JOB_OUTPUT_BYTES
-from node.containers.replica import Container, JobAttempt
+from node.containers.replica import Container, JobAttempt, OtherRuns
 from node.runs import voter_notes
 from node.runs.record import MAX_MESSAGE_NUMBER_DIGITS, JobRecord, JobRun, RunState
 from node.runs.workflow import StepState
@@ -64,6 +64,7 @@ class JobConfig(Struct, frozen=True, kw_only=True):
     """When the job's revision was signed; runs scheduled before then are skipped."""
     ended: int = 0
     """The job's last run that finished on another device (see `ReplicaStatus.ended`)."""
+    other_runs: OtherRuns = OtherRuns()
     first: Run | None = None
     """For a workflow step: the trigger of the workflow's first job."""
     is_strict: bool = False
@@ -332,7 +333,8 @@ class _StateMachine(Struct, kw_only=True):
         """Create the single run of a run-once job, unless this revision already had one."""
         job = self.job
         name = revision_run_name(job.name, job.version)
-        is_over = self.record.has_run_named(name) or self.record.ended == job.version
+        finished = (self.record.ended, job.other_runs.failed)
+        is_over = self.record.has_run_named(name) or job.version in finished
         if self.record.unfinished_run is None and not is_over:
             self.record = self.record.with_run(JobRun(name=name, version=job.version))
 
@@ -364,6 +366,7 @@ class _StateMachine(Struct, kw_only=True):
             return
         if self.record.handled > now.wall + MAX_CLOCK_BACKWARD_JUMP:
             self.record = replace(self.record, handled=now.wall, ended=0)
+        self._skip_other_runs()
         handled = max(self.record.handled, float(self.record.ended))
         is_new = not handled  # times before the revision was signed do not count
         if is_new:
@@ -384,6 +387,15 @@ class _StateMachine(Struct, kw_only=True):
         elif not self.record.has_run_named(name):
             run = JobRun(name=name, version=job.version, due_at=due.due_at)
             self.record = self.record.with_run(run)
+
+    def _skip_other_runs(self) -> None:
+        """Skip the scheduled runs that failed on the previous device, or may have run there."""
+        other, wall = self.job.other_runs, self.now.wall
+        failed = other.failed if other.failed <= wall + MAX_CLOCK_BACKWARD_JUMP else 0
+        is_new_owner = self.record.handled <= max(self.job.ended, failed)
+        until = float(max(failed, min(other.unsaved_until, wall)))
+        if is_new_owner and until > self.record.handled:
+            self.record = replace(self.record, handled=until)
 
     def _end(self, run: JobRun, container: Container) -> None:
         """Record the result of a container whose process has exited."""
@@ -427,10 +439,10 @@ class _StateMachine(Struct, kw_only=True):
         self._record_end(replace(run, state="failed", reason=f"{run.reason}; {why}"))
 
     def _close(self, run: JobRun) -> None:
-        """Record a finished run; after a success, other devices need not repeat it."""
+        """Record a finished run."""
         self._record_end(run)
         if run.state != "done":
-            return  # the job's next owner may try it again
+            return
         self.record = replace(self.record, done_at=max(0.0, self.now.wall))
         if run.due_at:
             self.record = replace(self.record, ended=int(run.due_at))

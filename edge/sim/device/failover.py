@@ -128,4 +128,5 @@ class SimFailoverLoop(FailoverLoop):
             running_for=now - min((each.began_at for each in runs), default=now),
             is_prepared=self.agent.has_image_for_replica(slot),
             version=self.agent.assigned_revision(slot),
+            ended=here.last_finished_job_run(slot),
         )

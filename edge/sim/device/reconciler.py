@@ -77,6 +77,7 @@ class SimReconciler:
             images=observed.snapshot.images,
             busy=frozenset(self._busy),
             statuses=self.statuses,
+            failed_runs=self.runs.failed_runs(),
             is_complete=True,
         )
         times = (probe_at, plan.wake_at, agent.rollouts.bake.next_evaluation_time())

@@ -4,12 +4,12 @@ If a neighbour is cut off from the hub, other devices forward its heartbeats in 
 devices per site do that, and all devices agree on which two.
 """
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import Any
 
 from msgspec import Struct, field
 
-from edge.model import Detour, Neighbour
+from edge.model import BOOT_WAIT_REASON, Detour, Neighbour
 from edge.names import Slot
 from edge.sealing import to_text
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
@@ -26,21 +26,25 @@ If there are more, healthy ones that reach the hub themselves are omitted first.
 """
 
 
-def build_neighbour_report(view: MeshView) -> tuple[Neighbour, ...]:
-    """Return the state of the neighbours, for this device's status report to the hub."""
+def build_neighbour_report(view: MeshView, awaited: Container[str] = ()) -> tuple[Neighbour, ...]:
+    """Return the neighbours' state for the hub; replicas wait for the ``awaited`` ones to boot."""
     peers = sorted(view.peers.values(), key=_is_healthy)[:MAX_NEIGHBOURS_PER_REPORT]
     return tuple(
         Neighbour(
             device=each.device,
             name=each.name,
             state=each.state,
-            reason=each.reason[:MAX_REASON_LENGTH] if each.state != "alive" else "",
+            reason=BOOT_WAIT_REASON if each.device in awaited else _reason(each),
             has_hub=each.has_hub,
             beat=to_text(each.heartbeat) if each.heartbeat and not each.has_hub else "",
             path=_detour(each),
         )
         for each in sorted(peers, key=lambda each: each.device)
     )
+
+
+def _reason(peer: Peer) -> str:
+    return peer.reason[:MAX_REASON_LENGTH] if peer.state != "alive" else ""
 
 
 def _detour(peer: Peer) -> Detour:

@@ -1,0 +1,81 @@
+"""Gives a site time to boot after a power cut, before replicas lose data or jobs run again.
+
+A device that has just booted cannot tell a failed neighbour from a slow one. Its record of the boot
+is on a tmpfs, so that a daemon restart neither begins nor ends the wait.
+"""
+
+from collections.abc import Container
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from edge.names import Slot
+from edge.placement import colocation, data_moves, volumes
+from edge.runs import dependencies
+from netmesh.view import NEVER_TIMESTAMP, MeshView
+from node.desired.site_config import MovableReplica
+from node.failover.models import FailoverInput
+from node.failover.owners import OwnershipTable
+
+BOOT_WAIT = 300.0
+"""Seconds after a boot; enough for a file system check, or a switch that starts slowly."""
+
+
+class BootRecord(Struct, frozen=True):
+    """When the daemon first started in this boot, and the neighbours that it has seen since."""
+
+    started_at: float
+    seen: frozenset[str] = frozenset()
+
+    @property
+    def wait_ends_at(self) -> float:
+        return self.started_at + BOOT_WAIT
+
+    def with_seen_peers(self, view: MeshView) -> "BootRecord":
+        seen = (device for device, peer in view.peers.items() if peer.heard_at > NEVER_TIMESTAMP)
+        return replace(self, seen=self.seen.union(seen))
+
+
+def waiting_replicas(
+    inputs: FailoverInput,
+    ownership: OwnershipTable,
+    seen: Container[str],
+    with_image_volumes: Container[Slot],
+) -> dict[Slot, str]:
+    """Return the replicas that wait for their owner to boot, each with that owner."""
+    waiting = {}
+    for slot, replica in inputs.movable.items():
+        planned_owner, planned_term = inputs.planned.get(slot, ("", 0))
+        is_plan_newer = planned_term > ownership.current_term(slot)  # this step will apply it
+        owner = planned_owner if is_plan_newer else ownership.owner_device_id(slot)
+        if owner in seen or owner not in inputs.view.peers:
+            continue
+        # `copy_holders` also has the jobs that share a replicated volume.
+        is_replicated = replica.is_replicated or slot in inputs.copy_holders
+        if is_replicated or _is_drained_without_data(inputs, owner, replica):
+            continue
+        if _has_data(replica, with_image_volumes) or _has_run_once_job(replica):
+            waiting[slot] = owner
+    return waiting
+
+
+def _is_drained_without_data(inputs: FailoverInput, owner: str, replica: MovableReplica) -> bool:
+    node = inputs.nodes.get(owner)
+    if node is None or node.scheduling != "drained":
+        return False
+    return not data_moves.drain_moves_data(node.scheduling, node.labels, replica.workloads)
+
+
+def _has_data(replica: MovableReplica, with_image_volumes: Container[Slot]) -> bool:
+    return any(
+        slot in with_image_volumes
+        or volumes.named_volumes(ask.workload)
+        or volumes.writable_mount_sources(ask.workload)
+        for slot, ask in colocation.colocated_replicas(replica.placement_request, replica.slot)
+    )
+
+
+def _has_run_once_job(replica: MovableReplica) -> bool:
+    jobs = [each.name for each in replica.workloads if each.run]
+    first_steps = (e for e in replica.workloads if not dependencies.is_workflow_step(e, jobs))
+    return any(each.run and each.run.is_once for each in first_steps)

@@ -1,0 +1,110 @@
+"""Connects `node.failover.boot_wait` and `node.failover.history` to the disk and the mesh."""
+
+from contextlib import suppress
+
+import msgspec
+from msgspec.structs import replace
+
+from edge.errors import StoreError
+from edge.names import Slot
+from edge.rate_limit import RateLimit, TokenBucket
+from edge.units import MIB
+from node.desired.agent import Agent
+from node.failover import boot_wait
+from node.failover.boot_wait import BootRecord
+from node.failover.history import HistoryTracker, ReplicaHistory
+from node.failover.models import FailoverInput, FailoverOutcome
+from node.failover.state_machine import STARTUP_WAIT, FailoverStateMachine
+from node.failover.state_store import FailoverStore
+from node.failover.update_permits import GossipSender
+
+HISTORY_FILE = "replica-history.json"
+BOOT_RECORD_FILE = "boot-wait.json"
+WRITE_RATE_LIMIT = RateLimit(burst=60.0, per_second=0.05)
+"""Keeps a neighbour that changes its gossip all the time from wearing out the disk."""
+
+
+class PowerCutGuard:
+    """Keeps a power cut of the whole site from emptying volumes and repeating runs."""
+
+    def __init__(
+        self, agent: Agent, mesh: GossipSender, store: FailoverStore, failover: FailoverStateMachine
+    ) -> None:
+        """Restore the history, and the record of this boot if only the daemon has restarted."""
+        self._agent = agent
+        self._mesh = mesh
+        self._store = store
+        self._failover = failover
+        self._written = self._read_history()
+        self._writes = TokenBucket(WRITE_RATE_LIMIT)
+        self._announced: dict[str, bytes] = {}
+        self.history = HistoryTracker(known=self._written, durable=self._written)
+        failover.ownership.ended |= {s: e.ended for s, e in self._written.items() if e.ended}
+        self.waiting: dict[Slot, str] = {}
+        """Replica ID → the owner whose boot it waits for."""
+        try:
+            content = store.read_run_file(BOOT_RECORD_FILE, at_most=MIB)
+            self._boot = msgspec.json.decode(content, type=BootRecord)
+        except (StoreError, msgspec.MsgspecError, UnicodeError):
+            self._set_boot_record(BootRecord(failover.started_at))
+
+    @property
+    def wake_at(self) -> float | None:
+        return self._boot.wait_ends_at if self.waiting else None
+
+    def hold_replicas(self, inputs: FailoverInput, now: float) -> FailoverInput:
+        """Return the failover input with the replicas that wait for their owner to boot."""
+        if now >= self._boot.wait_ends_at:
+            self.waiting = {}
+            return inputs
+        if (boot := self._boot.with_seen_peers(inputs.view)) != self._boot:
+            self._set_boot_record(boot)
+        with_volumes = {slot for slot, e in self.history.known.items() if e.has_image_volumes}
+        ownership = self._failover.ownership
+        self.waiting = boot_wait.waiting_replicas(inputs, ownership, boot.seen, with_volumes)
+        return replace(inputs, held=inputs.held.union(self.waiting))
+
+    def record_history(self, inputs: FailoverInput, outcome: FailoverOutcome, now: float) -> None:
+        """Update, save and gossip the history after a failover step."""
+        ownership = self._failover.ownership
+        self.history.update(inputs, ownership)
+        self._save_history(now)
+        entries = self.history.own_gossip(outcome.owned, self._agent.observed)
+        if now >= self._failover.started_at + STARTUP_WAIT:  # at first, all neighbours are missing
+            entries |= self.history.shared_gossip(inputs, ownership)
+        for key in sorted(self._announced.keys() - entries.keys()):
+            self._mesh.withdraw(key)
+        for key, body in sorted(entries.items() - self._announced.items()):
+            self._mesh.announce(key, body)
+        self._announced = entries
+
+    def _set_boot_record(self, boot: BootRecord) -> None:
+        self._boot = boot
+        with suppress(StoreError):  # a daemon restart then counts as a boot, which only delays
+            self._store.write_run_file(
+                BOOT_RECORD_FILE, msgspec.json.encode(boot, order="deterministic")
+            )
+
+    def _read_history(self) -> dict[Slot, ReplicaHistory]:
+        try:
+            content = self._store.read_state_file(HISTORY_FILE, at_most=MIB) or b"{}"
+            return msgspec.json.decode(content, type=dict[Slot, ReplicaHistory])
+        except (StoreError, msgspec.MsgspecError, UnicodeError) as error:
+            self._agent.emit_event("damaged", HISTORY_FILE, str(error))
+            with suppress(StoreError):
+                self._store.write_state_file(HISTORY_FILE, b"")
+            return {}
+
+    def _save_history(self, now: float) -> None:
+        """Save the history. A failure does not stop failover, and a later step tries again."""
+        durable = self.history.durable
+        if durable == self._written or not self._writes.take(now):
+            return
+        try:
+            self._store.write_state_file(
+                HISTORY_FILE, msgspec.json.encode(durable, order="deterministic")
+            )
+        except StoreError as error:
+            self._agent.emit_event("failed", "store", str(error))
+        else:
+            self._written = durable
