@@ -128,6 +128,13 @@ def test_rows_survive_an_update(lab: Lab, shared: Database) -> None:
 
 
 @pytest.mark.long
+def test_rows_survive_a_rolling_update(shared: Database) -> None:
+    shared.deploy('env = { ROLLING = "yes" }\n[rollout]\nhealthy_for = "1s"')
+    assert shared.rows() == ROWS
+    shared.deploy()
+
+
+@pytest.mark.long
 def test_rows_survive_a_secret_rotation(shared: Database) -> None:
     """A secret in a variable needs a new container."""
     shared.set_password("second")
@@ -177,7 +184,9 @@ def test_plan_warns_where_a_copy_would_start_empty(lab: Lab, shared: Database) -
 
     changed = 'env = { V = "2" }\n'
     assert warnings(changed) == []
-    for more in (f"{changed}[rollout]", f'volumes = ["pg:{postgres_image.DATA}"]'):
+    assert warnings(f"{changed}[rollout]") == []
+    overlap = f'{changed}[rollout]\norder = "start-first"'
+    for more in (overlap, f'volumes = ["pg:{postgres_image.DATA}"]'):
         (warning,) = warnings(more)
         assert postgres_image.DATA in warning
 
@@ -263,6 +272,30 @@ def test_a_failover_is_reported_and_can_be_undone(lab: Lab) -> None:
     )
     return_to_data(lab, database, node)
     lab.edgectl("delete", "moves")
+
+
+@pytest.mark.long
+def test_rows_survive_a_site_power_cut_and_a_late_boot(lab: Lab) -> None:
+    """The takeover of a stateless replica shows that the usual delay is over."""
+    database = Database(lab, "late", failover='failover = "available"\n')
+    database.set_password("first")
+    database.deploy()
+    node = database.replica["node"]
+    (other,) = {"n1", "n2"} - {node}
+    web = 'name = "web"\n[workload.web]\nimage = "REGISTRY/web:1"\nreplicas = 2\n'
+    lab.edgectl("deploy", "--yes", lab.manifest("web", web))
+    database.fill()
+    lab.lab("kill", other)
+    lab.lab("kill", node)
+    lab.lab("boot", other)
+    wait(lambda: len(lab.containers(other, "web")) == 2, "the stateless takeover")
+    wait(lambda: "booting" in database.replica["reason"], "the reason in ps", within=180)
+    assert lab.containers(other, "late") == []
+    lab.lab("boot", node)
+    database.wait_for_login()
+    assert database.rows() == ROWS
+    lab.edgectl("delete", "late")
+    lab.edgectl("delete", "web")
 
 
 @pytest.mark.long

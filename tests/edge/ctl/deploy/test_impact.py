@@ -8,7 +8,7 @@ from edge.ctl.deploy import impact
 from edge.model import MIB, Health, Port, Resources, Serve, Volume
 from edge.names import NodeName, Slot
 from edge.placement import Held
-from edge.rollout.order import stops_first
+from edge.rollout.order import IMAGE_VOLUMES_FEATURE, stops_first
 from edge.rollout.shapes import Limit, Wave, Window
 from edge.rollout.waves import wave_of
 from tests.support import builders as a
@@ -316,3 +316,13 @@ def test_names_devices_that_would_hide_the_folder_of_a_secret():
     notes = plan_in_place(impact_input(OLD, after, new, *THREE[1:]), 3).notes
     (note,) = [each for each in notes if "/etc/key" in each]
     assert ("n1" in note, "n2" in note, "n3" in note) == (False, True, True)
+
+
+@pytest.mark.parametrize("upgraded", [0, 2, 3])
+def test_image_volume_stops_first_and_older_devices_are_a_warning(upgraded):
+    new = [msgspec.structs.replace(e, features=(IMAGE_VOLUMES_FEATURE,)) for e in THREE[:upgraded]]
+    paths = {"image_volumes": {"web": ("/data",)}, "old_image_volumes": {"web": ("/data",)}}
+    inputs = impact_input(OLD, next_version(web()), *new, *THREE[upgraded:], **paths)
+    plan = plan_in_place(inputs, 3)
+    assert [each.order for each in plan.changes].count("stop-first") == upgraded
+    assert len(plan.warnings) == (upgraded < 3)
