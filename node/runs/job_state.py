@@ -19,7 +19,6 @@ EXIT_POLL_INTERVAL = 0.25
 CLOCK_POLL_INTERVAL = 10.0
 """Seconds between checks whether the clock is synchronised."""
 AWAITS_VOTERS_REASON = "waiting for the lease quorum"
-FAILED_ELSEWHERE_REASON = "the last run failed on the job's previous device"
 FAILED_STATES = frozenset({"failed", "interrupted"})
 DURATION_UNITS = ((HOUR, "h"), (MINUTE, "m"))
 STATUS_BY_STEP_STATE = {"waiting": "waiting", "due": "waiting", "passed over": "passed over"}
@@ -197,7 +196,7 @@ def _failed_elsewhere_status(record: JobRecord, job: JobConfig) -> IdleJobStatus
     """Return the status of a job that failed on its previous device in this revision, or None."""
     failed = _failed_elsewhere(record, job)
     if failed and (job.runs_once_per_revision or failed >= job.issued_at):
-        return "failed", False, FAILED_ELSEWHERE_REASON
+        return "failed", False, state_machine.FAILED_ELSEWHERE_REASON
     return None
 
 

@@ -309,6 +309,9 @@ class JobScheduler(Struct, kw_only=True):
                 },
                 records={name: self.history(e.slot) for name, e in first.items()},
                 version=replicas[0].version,
+                finished_elsewhere=frozenset(
+                    name for name, e in first.items() if self._is_finished_elsewhere(e)
+                ),
             )
             for each in replicas:
                 name = each.workload.name
@@ -337,6 +340,12 @@ class JobScheduler(Struct, kw_only=True):
                     has_pending_steps=workflow.has_pending_steps(name),
                 )
                 yield each.slot, job
+
+    def _is_finished_elsewhere(self, job: Replica) -> bool:
+        runs, finished = self.history(job.slot).runs, (job.ended, job.other_runs.failed)
+        return bool(runs) and any(
+            state_machine.is_covered_by(runs[-1], e, self.wall()) for e in finished
+        )
 
     def _advance_job(self, slot: Slot, job: JobConfig, observed: JobObservation) -> None:
         before = self.history(slot)

@@ -45,6 +45,7 @@ PAUSE_BETWEEN_MESSAGE_RUNS = 0.5
 """Seconds that a function waits after one message before it processes the next."""
 EXITED_STATES = frozenset({"exited", "stopped"})
 INTERRUPTED_REASON = "interrupted"
+FAILED_ELSEWHERE_REASON = "the last run failed on the job's previous device"
 UNASSIGNED_REASON = "the job was stopped, moved or lost its lease"
 OUTPUT_TOO_LARGE_REASON = (
     f"the job's output exceeds {MAX_JOB_OUTPUT_BYTES // MIB} MiB: write it to a volume instead"
@@ -248,13 +249,12 @@ class _StateMachine(Struct, kw_only=True):
         run = self.record.unfinished_run
         container = self.now.container
         is_here = container is not None and container.is_running
-        if run is not None and not is_here and self._is_done_elsewhere(run):
+        if run is None or is_here:
+            return
+        if is_covered_by(run, ended, self.now.wall):
             self._record_end(replace(run, state="done", reason=""))
-
-    def _is_done_elsewhere(self, run: JobRun) -> bool:
-        if run.due_at:
-            return run.due_at <= self.job.ended
-        return run.name == revision_run_name(self.job.name, self.job.ended)
+        elif is_covered_by(run, self.job.other_runs.failed, self.now.wall):
+            self._record_end(replace(run, state="failed", reason=FAILED_ELSEWHERE_REASON))
 
     def merge_voter_note(self) -> None:
         """Add to the history an attempt that another device recorded with the lease quorum."""
@@ -462,6 +462,13 @@ class _StateMachine(Struct, kw_only=True):
     def _record_end(self, run: JobRun) -> None:
         over = replace(run, ended_at=max(0.0, self.now.wall), since=self.now.since_boot)
         self.record = self.record.with_run(over)
+
+
+def is_covered_by(run: JobRun, finished: int, wall: float) -> bool:
+    """Return whether another device has finished a run; ``finished`` is like `JobConfig.ended`."""
+    if run.due_at:
+        return run.due_at <= finished <= wall + MAX_CLOCK_BACKWARD_JUMP
+    return run.name.endswith(f"@r{finished}")
 
 
 def counts_for_revision(run: JobRun, job: JobConfig) -> bool:

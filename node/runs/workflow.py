@@ -25,6 +25,8 @@ class Workflow(Struct, frozen=True, kw_only=True):
     records: Mapping[str, JobRecord]
     version: int = 0
     """The deployment's current revision."""
+    finished_elsewhere: frozenset[str] = frozenset()
+    """The first jobs whose last run another device has finished, with all later steps."""
     _states: dict[str, StepState] = field(default_factory=dict)
     _runs: dict[str, str] = field(default_factory=dict)
 
@@ -82,7 +84,8 @@ class Workflow(Struct, frozen=True, kw_only=True):
             return "waiting"
         is_wanted = all(state == outcome for state, outcome in before)
         is_late = not runs and self.began_in(name) < self.version
-        return "due" if is_wanted and not is_late else "passed over"
+        is_finished = self.first_job_in_chain(name) in self.finished_elsewhere
+        return "due" if is_wanted and not (is_late or is_finished) else "passed over"
 
     def began_in(self, name: str) -> int:
         """Return the deployment revision in which a job's current workflow run began."""

@@ -11,11 +11,6 @@ pytestmark = pytest.mark.long
 DELAYS = pytest.mark.parametrize("delay", [0.03, 0.6], ids=["released", "promoted"])
 
 
-def set_drained(simulation, *, is_drained):
-    parts = {"scenario": simulation.scenario, "hub": simulation.hub, "nodes": simulation.nodes}
-    operator.SimOperator(**parts).set_drained("n1", is_drained=is_drained)
-
-
 def lose_target(failover, delay):
     at, target = handover(failover)
     injected = (fault("drain", "n1@30s"), fault("kill", f"{target}@{at + delay:.3f}s"))
@@ -39,7 +34,7 @@ def test_replica_waits_and_ps_names_the_way_out(failover, delay):
 @pytest.mark.parametrize("pause", [0.0, 5.0])
 def test_promotion_starts_from_the_data_of_the_source(failover, delay, pause):
     simulation, _, handed_over_at = lose_target(failover, delay)
-    set_drained(simulation, is_drained=False)
+    simulation.operator.set_drained("n1", is_drained=False)
     promote(simulation.run(200.0 + pause), "n1")
     assert running(simulation) == ["n1"]
     assert all(at > handed_over_at for at in missing_rows(simulation))
@@ -57,5 +52,5 @@ def test_move_ends_when_the_target_returns(failover, delay):
 def test_drain_that_leaves_the_data_ends_the_wait(monkeypatch):
     simulation, _, _ = lose_target("available", 0.03)
     monkeypatch.setattr(operator, "DRAIN_LABELS", {DRAIN_LEAVE_DATA_LABEL: "true"})
-    set_drained(simulation, is_drained=True)
+    simulation.operator.set_drained("n1", is_drained=True)
     assert running(simulation.run(220.0))

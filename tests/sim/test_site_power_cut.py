@@ -1,5 +1,6 @@
 """A whole site loses power, and the device with the replicas boots last."""
 
+import dataclasses
 from collections import Counter
 
 import pytest
@@ -148,6 +149,25 @@ def test_finished_workflow_is_not_repeated(has_failed):
     simulation = start(*steps, job_failure_rate=float(has_failed)).run()
     assert has_moved(simulation)
     assert list(starts(simulation).values()) == [1, 1]
+
+
+@pytest.mark.parametrize("has_failed", [False, True], ids=["done", "failed"])
+def test_interrupted_workflow_is_not_resumed_after_a_neighbour_finished_it(has_failed):
+    steps = (
+        workload(run=Run(retries=1)),
+        workload("next", run=Run(retries=0), needs=("db",)),
+        workload("alarm", run=Run(retries=0), needs=("db:failed",)),
+    )
+    scenario = start(*steps, outages=(), job_failure_rate=float(has_failed)).scenario
+    simulation = Simulation(dataclasses.replace(scenario, sites={"a": 2}))
+    while not simulation.container_runs:
+        simulation.run(simulation.kernel.now + 0.2)
+    simulation.nodes["n1"].cut_power()
+    finished = starts(simulation.run(120.0))
+    simulation.nodes["n1"].boot()
+    simulation.run(140.0).nodes["n2"].cut_power()
+    assert starts(simulation.run(200.0)) == finished
+    assert {each.node for each in replica_rows(simulation)} == {"n1"}
 
 
 @pytest.mark.parametrize(("absent", "witness"), [("n2", "n3"), ("n3", "n2")])
