@@ -119,7 +119,7 @@ class SimBroker:
             session.on_connection(False)  # noqa: FBT003 - a callback
 
     def _publish_will(self, session: MqttSession, epoch: int) -> None:
-        is_back = session.is_up or session.epoch != epoch
+        is_back = self.sessions[session.client].is_up or session.epoch != epoch
         if session.will is not None and not is_back:
             self._arrived(*session.will, retain=True)
 
