@@ -111,7 +111,7 @@ PARTS = {
     "volumes": Part(
         10,
         "volumes and their data",
-        integration("data duplicate_volumes image_volumes volume_seeds"),
+        integration("data duplicate_volumes rename_in_outage image_volumes volume_seeds"),
     ),
     "log-forwarding": Part(
         6, "a log collector on a packaged device", integration("log_forwarding")
