@@ -180,6 +180,8 @@ class ListedVolume(msgspec.Struct, frozen=True, kw_only=True):
     """For data that was set aside: the volume that replaced it, if the device recorded that."""
     reason: Text = ""
     """Why the data was set aside."""
+    is_partial: bool = False
+    """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
     set_aside_at: float = 0.0
     modified_at: float = 0.0
     """The newest modification time of its files; 0 if they were not measured."""

@@ -19,6 +19,8 @@ class SetAside(Struct, frozen=True, kw_only=True, omit_defaults=True):
     reason: str
     empty: tuple[str, ...] = ()
     """The unit's volumes that were not set aside, because they had no files."""
+    is_partial: bool = False
+    """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
     seed: str = ""
     """With the fields below: as in `node.replication.models.VolumeSpec`."""
     slot: str = ""

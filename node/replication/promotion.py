@@ -74,6 +74,7 @@ def choose_version(
     lineage = replace(new.lineage, generation=generation)
     is_redundant = rival and rival.notice.is_settled and rival.notice.position.epoch == own.epoch
     sources = request.source.volumes if request.source else {}
+    is_partial = any(name == source for name, source in sources.items())
     history = replace(
         new.history,
         marks=_with_new_series(
@@ -81,7 +82,7 @@ def choose_version(
         ),
         is_chosen=True,
         is_staged=True,
-        cause=inputs.cause(primary.REPLACED),
+        cause=replace(inputs.cause(primary.REPLACED), is_partial=is_partial),
         replacement=Replacement(
             sources={k: v for k, v in sources.items() if k != v and k in names},
             copy=None if is_redundant else copy,

@@ -34,6 +34,8 @@ class Cause(Struct, frozen=True):
     group: str = ""
     """Identifies the volumes that belong together."""
     reason: str = ""
+    is_partial: bool = False
+    """As in `node.containers.set_aside.SetAside`."""
 
 
 class Regrouping(Struct, frozen=True):

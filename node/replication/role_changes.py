@@ -143,6 +143,7 @@ class RoleChanger(Struct, frozen=True, kw_only=True):
                 group=cause.group,
                 reason=cause.reason,
                 empty=empty,
+                is_partial=cause.is_partial,
                 seed=spec.seed,
                 slot=spec.slot,
                 path=spec.path,

@@ -79,7 +79,7 @@ class VersionPromoter:
         try:
             if self._source.kind == "volumes":
                 specs, empty = await self._describe_volumes(unit)
-                is_whole = {*unit.volumes} <= {*empty, *self._source.volumes}
+                is_whole = {*unit.volumes} <= {*empty, *(each.name for each in specs)}
                 request = replace(request, allow_empty=request.allow_empty or is_whole)
             else:
                 job = export_job(unit.deployment, unit.all_volumes, self._source)
@@ -100,7 +100,12 @@ class VersionPromoter:
         specs, empty = [], set[str]()
         for name, source in sources.items():
             volume = podman_volumes.find_volume(listing, unit.deployment, source)
-            is_spare = data_moves.is_diverged_volume(source) and source not in unit.all_volumes
+            if volume is None and source == name:  # declared, but not created yet
+                continue
+            anonymous = listing.find(unit.deployment, source)
+            is_earlier = anonymous is not None and anonymous.slot in unit.slots
+            is_unused = source not in {*unit.all_volumes, *present}
+            is_spare = is_unused and (is_earlier or data_moves.is_diverged_volume(source))
             if volume is None or not (source == name or is_spare):
                 problem = f"the device has no unused volume {source}"
                 raise ConfigError(f"{self._problem}: {problem}; see `edgectl volumes`")

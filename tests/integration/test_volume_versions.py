@@ -221,7 +221,7 @@ def test_restore_replaces_one_volume_and_keeps_its_data(lab: Lab, name: str) -> 
     files = Files(lab, name, REPLICATE if name == "replicated" else "")
     good, bad = str(lab.folder / "good.tar"), str(lab.folder / "bad.tar")
     files.write("first")
-    files.shell("busybox chown 12:34 /left")
+    files.shell("busybox chmod 751 /left")
     lab.edgectl("volumes", "backup", f"{name}/left", good)
     files.write("second")
     with tarfile.open(bad, "w") as archive:  # well-formed, so only the device can reject it
@@ -233,7 +233,7 @@ def test_restore_replaces_one_volume_and_keeps_its_data(lab: Lab, name: str) -> 
     assert (files.read(), files.versions("diverged")) == (["second", "second"], [])
     lab.edgectl(*restore, good, f"{name}/left")
     assert files.read() == ["first", "second"]
-    assert files.shell("busybox stat -c %u:%g /left") == ["12:34"]
+    assert files.shell("busybox stat -c %a /left") == ["751"]
     files.promote(files.find("diverged", "second"))
     assert files.read() == ["second", "second"]
     lab.edgectl("stop", name)

@@ -213,5 +213,8 @@ def _describe_change(
     loss += versions.compare_with_current(row, chosen_at, current_at)
     if present == row.id:
         loss = "data on other devices is set aside, not merged; it may be newer"
-    names = join_truncated(f"{row.deployment}/{each}" for each in sorted(unit.volumes))
+    members = {each.version_of for each in listing.versions if each.id == row.id} & unit.volumes
+    names = join_truncated(f"{row.deployment}/{e}" for e in sorted({row.version_of, *members}))
+    if isinstance(row, VolumeRow) and row.is_partial:
+        names += "; the workload's other volumes stay as they are"
     return f"{versions.describe_version(row, fleet.now())} replaces {names}", loss

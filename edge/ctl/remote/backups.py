@@ -95,7 +95,7 @@ def restore_volume(
     if needs_promotion:
         command = f"edgectl volumes promote {volume.reference}@{node}"
         terminal.print_message(f"once all its volumes are restored, start from them: {command}")
-        terminal.print_message("newer data on the offline device is set aside if that returns")
+        terminal.print_message("newer data on other devices is then set aside")
 
 
 def check_archive(source: Path) -> set[str]:
@@ -125,15 +125,14 @@ def upload_archive(
 def _check_restore_target(fleet: Fleet, volume: VolumeRequest, node: str) -> bool:
     """Refuse a device where a replicated workload would not use the restored data.
 
-    Returns whether the original is on an offline device, so that the data needs promotion.
+    Returns whether the original is offline or unusable, so that the data needs promotion.
     """
     holders = data_holders.find_holders(fleet, volume, node)
     if any(each.is_primary for each in holders if each.node == node):
         return False
     problem = f"cannot restore {volume.title} on {node}"
     if any(each.hold for each in holders if each.node == node):
-        advice = "use --replace, which also sets aside any newer data of other devices"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: its workload would not start; {advice}")
+        return True
     if primary := data_holders.online_primary(holders):
         advice = f"restore {volume.reference}@{primary}, and then run `edgectl move`"
         why = f"its workload uses the data on {primary}"

@@ -53,6 +53,8 @@ class VolumeRow(Struct, frozen=True, kw_only=True):
     """The time of a copy's snapshot, or else of the last write; None if it is unknown."""
     reason: str = ""
     """Why the version exists; "" for the current one."""
+    is_partial: bool = False
+    """Whether the unit's other volumes stayed in use, as in the restore of one volume."""
     set_aside_at: float | None = None
     key: str = ""
     """The device's own name for the version."""
@@ -148,6 +150,7 @@ def volume_rows(
             time=local_time(volume.modified_at) if volume.age is None else now - volume.age,
             reason=f"set aside: {volume.reason}" if volume.reason else STATE_REASONS.get(state, ""),
             set_aside_at=local_time(volume.set_aside_at),
+            is_partial=volume.is_partial,
             key=key,
         )
 

@@ -57,8 +57,8 @@ def promotion_source(
         if (each.deployment, each.node) == (row.deployment, row.node) and not each.is_copy
     ]
     members = [each for each in local if each.id == row.id]
-    if row.state != "diverged":  # a replica's earlier anonymous volume replaces only its successor
-        members = [*(each for each in local if not each.key), *members]
+    if row.is_partial:
+        members = [*(each for each in local if not each.key and each.volume in unit), *members]
     if row.set_aside_at is None:  # no label has recorded which volumes belong together
         members = [each for each in members if each.version_of in unit]
     return VolumeVersion(kind="volumes", volumes={e.version_of: e.volume for e in (*members, row)})

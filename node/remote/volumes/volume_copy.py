@@ -120,7 +120,9 @@ async def _create_upload_volume(context: HandlerContext, volume: VolumeRequest) 
     taken = {e.volume for e in inventory.deployment_volumes() if e.deployment == volume.deployment}
     names = (data_moves.diverged_volume_name(volume.volume, n) for n in count(FIRST_UPLOAD_NUMBER))
     name = next(each for each in names if each not in taken)
-    origin = SetAside(volume=volume.volume, group=os.urandom(8).hex(), reason=UPLOAD_REASON)
+    origin = SetAside(
+        volume=volume.volume, group=os.urandom(8).hex(), reason=UPLOAD_REASON, is_partial=True
+    )
     if anonymous := inventory.find(volume.deployment, volume.volume):
         origin = msgspec.structs.replace(
             origin, slot=anonymous.slot, path=anonymous.path, revision=anonymous.revision

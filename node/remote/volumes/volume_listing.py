@@ -67,13 +67,21 @@ def _describe(
         with suppress(ValueError):
             created = datetime.fromisoformat(stored.created_at)
             listed = replace(listed, set_aside_at=created.timestamp())
-        return replace(listed, group=origin.group, version_of=origin.volume, reason=origin.reason)
+        return replace(
+            listed,
+            group=origin.group,
+            version_of=origin.volume,
+            reason=origin.reason,
+            is_partial=origin.is_partial,
+        )
     if anonymous := inventory.find(volume.deployment, volume.volume):
         newest = inventory.volumes_of_replica(anonymous.slot, anonymous.path)[-1]
         if newest != anonymous:
             group = f"{anonymous.slot} {anonymous.revision}"
             reason = f"its replica got a new volume for {anonymous.path}"
-            return replace(listed, group=group, version_of=newest.name, reason=reason)
+            return replace(
+                listed, group=group, version_of=newest.name, reason=reason, is_partial=True
+            )
     return listed
 
 
