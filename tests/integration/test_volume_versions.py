@@ -177,7 +177,7 @@ class Files:
         return row
 
     def promote(self, row: dict) -> None:
-        self.lab.edgectl("volumes", "promote", f"{self.name}/right", "--from", row["id"], "--yes")
+        self.lab.edgectl("volumes", "promote", f"{self.name}/left", "--from", row["id"], "--yes")
 
 
 @pytest.mark.parametrize("failover", ["available", "none"])
@@ -242,3 +242,60 @@ def test_restore_replaces_one_volume_and_keeps_its_data(lab: Lab, name: str) -> 
     lab.edgectl("start", name)
     assert files.read() == ["first", "first"]
     lab.edgectl("delete", name)
+
+
+def test_earlier_anonymous_volume_is_promoted(lab: Lab) -> None:
+    def deploy(seconds: int) -> None:
+        text = f"""name = "unnamed"
+[workload.web]
+image = "REGISTRY/{postgres_image.NAME}"
+entrypoint = ["sh", "-c", "trap exit INT; while sleep {seconds}; do :; done"]
+{ROLLOUT}order = "start-first"
+"""
+        lab.edgectl("deploy", "--yes", lab.manifest("unnamed", text))
+
+    def shell(script: str) -> str:
+        return lab.edgectl("exec", "unnamed/web", "--", "sh", "-c", script).stdout.strip()
+
+    def promote(state: str) -> None:
+        def find() -> list[dict]:
+            rows = lab.rows("volumes")["volumes"]
+            return [e for e in rows if (e["deployment"], e["state"]) == ("unnamed", state)]
+
+        (row,) = wait(find, state)
+        lab.edgectl("volumes", "promote", f"unnamed/{row['volume']}", "--from", row["id"], "--yes")
+
+    for release in (1, 2):
+        deploy(release)
+        shell(f"echo {release} >> $PGDATA/f")
+    promote("left-behind")
+    assert shell("cat $PGDATA/f") == "1"
+    promote("diverged")
+    assert shell("cat $PGDATA/f") == "2"
+    lab.edgectl("delete", "unnamed")
+
+
+def test_versions_replace_an_emptied_original_and_a_lost_one(lab: Lab) -> None:
+    settings = f'{REPLICATE}failover = "none"\n'
+    files = Files(lab, "lost", settings)
+    node = files.node()
+    files.write("first")
+    standby = files.find("copy", "first")["node"]
+    files.deploy(settings + 'env = { TZ = "UTC" }')
+    files.write("second")
+    files.find("copy", "second")
+    lab.lab("kill", node)
+    (lab.machine(node) / "containers/volumes/tutti-lost_left/_data/f").unlink()
+    lab.lab("boot", node)
+    wait(lambda: "volumes promote" in lab.edgectl("ps", "lost").stdout, "advice", within=120)
+    wait(lambda: "vanished" in lab.edgectl("volumes").stdout, "the reason", within=120)
+    lab.edgectl("volumes", "promote", f"lost/left@{standby}", "--yes")
+    assert (files.read(), files.node()) == (["second", "second"], node)
+    point = files.find("point", "first")
+    lab.lab("kill", node)
+    wait(lambda: "offline" in lab.rows("volumes")["unheard"].get(node, ""), "the loss", within=180)
+    files.promote(point)
+    assert files.read() == ["first", "first"]
+    lab.lab("boot", node)
+    files.find("diverged", "second")
+    lab.edgectl("delete", "lost")
