@@ -289,7 +289,7 @@ def test_rows_survive_a_site_power_cut_and_a_late_boot(lab: Lab) -> None:
     lab.lab("kill", node)
     lab.lab("boot", other)
     wait(lambda: len(lab.containers(other, "web")) == 2, "the stateless takeover")
-    wait(lambda: "booting" in database.replica["reason"], "the reason in ps", within=180)
+    wait(lambda: "booting" in lab.edgectl("ps", "late").stdout, "the reason", within=180)
     assert lab.containers(other, "late") == []
     lab.lab("boot", node)
     database.wait_for_login()
