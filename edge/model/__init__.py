@@ -637,8 +637,6 @@ class Failure(Value, frozen=True):
 
 NeighbourState = Literal["unknown", "alive", "suspect", "dead", "leaving"]
 Detour = Literal["", "peer", "broker"]
-BOOT_WAIT_REASON = "it may still be booting, so data and run-once jobs wait for it up to 5 minutes"
-"""The `Neighbour.reason` of a device whose replicas are not taken over yet; the hub matches it."""
 
 
 class Neighbour(Value, frozen=True):

@@ -28,8 +28,9 @@ from edge.api.nodes import (
     VolumeStatusRow,
 )
 from edge.api.upgrades import UpgradeStatusRow
+from edge.boot_wait import BOOT_WAIT_REASON
 from edge.documents import compatible, schemas
-from edge.model import BOOT_WAIT_REASON, Facts, ReplicaPlace, ReplicaStatus
+from edge.model import Facts, ReplicaPlace, ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import NodeName, Slot, deployment_of, replica_of, slot_order, workload_of
 from edge.placement import Placement, Unmatched, Unplaced, cdi

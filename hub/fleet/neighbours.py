@@ -22,8 +22,9 @@ from typing import Literal
 from msgspec import Struct, field
 
 from edge import sealing
+from edge.boot_wait import BOOT_WAIT_REASON
 from edge.documents import Report
-from edge.model import BOOT_WAIT_REASON, Neighbour
+from edge.model import Neighbour
 from edge.names import NodeName
 from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus

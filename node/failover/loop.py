@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec.structs import replace
 
+from edge.boot_wait import BOOT_WAIT_REASON
 from edge.errors import RuntimeFailure, StoreError, WireError
-from edge.model import BOOT_WAIT_REASON, Neighbour
+from edge.model import Neighbour
 from edge.names import Slot
 from netmesh.view import MeshView, SiteMemberList
 from node.containers.processes import process_start_time

@@ -9,7 +9,8 @@ from typing import Any
 
 from msgspec import Struct, field
 
-from edge.model import BOOT_WAIT_REASON, Detour, Neighbour
+from edge.boot_wait import BOOT_WAIT_REASON
+from edge.model import Detour, Neighbour
 from edge.names import Slot
 from edge.sealing import to_text
 from netmesh.view import NEVER_TIMESTAMP, MeshView, Peer
