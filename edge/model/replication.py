@@ -61,7 +61,7 @@ class DataStatus(Value, frozen=True):
     is_damaged: bool = False
     """For a copy: whether its files were changed after the last sync."""
     generation: Counter = 0
-    """For a copy whose original is lost: a number that grows with each takeover or move."""
+    """For an original, or a copy whose original is lost: grows with each takeover or move."""
     sync: Counter = 0
     """For a copy whose original is lost: the number of its last sync in that generation."""
     problem: Text = ""

@@ -40,7 +40,16 @@ def find_new_failovers(
     taken = {slot: (node, place) for slot, (_, node, place) in best.items()}
     terms = {slot: replica.term for slot, replica in owners.items()}
     extended = colocation.include_colocated_in_failover(targets.deployments, taken, terms)
-    return dict(sorted(extended.items()))
+    # A group has one term on its device. Raising a member that has it already would never end.
+    return {
+        slot: (node, place)
+        for slot, (node, place) in sorted(extended.items())
+        if slot in taken or not _is_next_term(owners.get(slot), node, place.term)
+    }
+
+
+def _is_next_term(owner: ReplicaOwner | None, node: NodeName, term: int) -> bool:
+    return owner is not None and (owner.node, owner.term + 1) == (node, term)
 
 
 def reported_failovers(

@@ -40,6 +40,7 @@ class LocalReplicas(Struct, frozen=True, kw_only=True):
     is_fully_assigned: bool = False
     term: int = 0
     is_running: bool = False
+    """Whether a container uses the data."""
     is_stopped: bool = False
     """Whether no container runs, and the reconciler has confirmed that it will start none."""
     is_healthy: bool = False

@@ -169,7 +169,7 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
             is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
-            is_running=bool(running),
+            is_running=any(spec.uses_data(each.slot) for each in running),
             is_stopped=not running and is_confirmed and observed.busy.isdisjoint(slots),
             is_healthy=all(observed.healthy_revision(each) for each in services),
             has_running_job=any(each.attempt is not None for each in running)

@@ -151,6 +151,7 @@ def _with_copies(
     problem = state.schedule.problem(inputs, standbys, settings.copies)
     return replace(
         status,
+        generation=record.lineage.generation,
         copies=state.schedule.copies(inputs, standbys),
         problem=f"cannot check its volumes: {machine.problem}" if machine.problem else problem,
         is_behind=state.schedule.is_behind(standbys, settings, inputs.now),

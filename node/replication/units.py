@@ -34,6 +34,11 @@ class UnitSpec(Struct, frozen=True, kw_only=True):
         services = tuple(slot for slot, each in self.workloads.items() if each.run is None)
         return services or self.unit.slots
 
+    def uses_data(self, slot: str) -> bool:
+        """Return False for a replica that only accompanies those with the replicated volumes."""
+        workload = self.workloads.get(slot)
+        return not (workload and self.settings) or bool(volumes.named_volumes(workload))
+
 
 def describe_unit(unit: Unit, deployments: Mapping[str, Deployment]) -> UnitSpec:
     """Look up the workloads of a unit that is known from a record or from a neighbour."""
