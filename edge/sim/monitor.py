@@ -4,9 +4,11 @@
 """
 
 from dataclasses import dataclass, field
+from itertools import pairwise
 
 from edge.documents import Deployment
 from edge.errors import WireError
+from edge.names import deployment_of, workload_of
 from edge.sim.device.daemon import SimDaemon
 from edge.sim.device.node import SimDevice
 from node.device.journal import MAX_EVENTS
@@ -63,9 +65,15 @@ class InvariantMonitor:
         saved = _decode_state(node.disk.read_file(STATE_FILE))
         seen = self._terms.setdefault(node.name, {})
         for slot, owner in saved.owners.items():
-            if owner.term < seen.get(slot, 0):
+            if owner.term < seen.get(slot, 0) and not self._was_removed(slot):
                 self._report(node, f"the failover count of replica {slot} fell to {owner.term}")
             seen[slot] = owner.term
+
+    def _was_removed(self, slot: str) -> bool:
+        """Return whether a revision has dropped a replica, which makes devices forget its term."""
+        own = (v for k, v in sorted(self.signed.items()) if k[0] == deployment_of(slot))
+        present = [any(e.name == workload_of(slot) for e in each.workloads) for each in own]
+        return (True, False) in pairwise(present)
 
     def _check_sizes(self, node: SimDevice, daemon: SimDaemon) -> None:
         membership = daemon.mesh.membership

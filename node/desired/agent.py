@@ -246,6 +246,7 @@ class Agent:
         site = self.site_decision
         replicas = desired_replicas.with_job_progress(self._desired, site.ended, site.notes)
         replicas = desired_replicas.with_other_runs(replicas, site.other_runs)
+        replicas = desired_replicas.with_finished_init_jobs(replicas, site.data.finished)
         return self._with_site_conditions(replicas)
 
     def _with_site_conditions(self, replicas: tuple[Replica, ...]) -> tuple[Replica, ...]:

@@ -29,6 +29,8 @@ class DataDecision(Struct, frozen=True, kw_only=True):
     """Replica ID → why it must not start."""
     stops: Mapping[str, str] = field(default_factory=dict)
     """Replica ID → why it must stop."""
+    finished: Mapping[str, int] = field(default_factory=dict)
+    """Replica ID → the revision whose one-time jobs have their output in the data already."""
     handed_over: frozenset[str] = frozenset()
     """The replicas whose data is on a neighbour, so that the hub may move them."""
     standby: frozenset[str] = frozenset()

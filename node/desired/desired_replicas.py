@@ -144,6 +144,18 @@ def with_other_runs(
     )
 
 
+def with_finished_init_jobs(
+    replicas: Iterable[Replica], finished: Mapping[str, int]
+) -> tuple[Replica, ...]:
+    """Mark the one-time jobs whose output came with replicated data as finished."""
+    return tuple(
+        replace(each, ended=finished[each.slot])
+        if each.fills_volume and each.slot in finished
+        else each
+        for each in replicas
+    )
+
+
 def _with_progress(replica: Replica, ended: int, note: str | None) -> Replica:
     if not replica.workload.run:
         return replica

@@ -16,7 +16,7 @@ from edge.remote.bodies import (
     VolumeRequest,
     VolumeVersion,
 )
-from node.replication import podman_volumes, versions
+from node.replication import podman_volumes, startup, versions
 from node.replication.engine.jobs import DATA_FOLDER
 from node.replication.machine import UnitMachine
 from node.replication.orders import InspectOrder
@@ -104,7 +104,10 @@ class CopyCommands:
         if not (vanished := record.history.vanished):
             return False
         local = podman_volumes.unit_volumes(await self._service.volumes.listing(), record.unit)
-        return all(e in local and not podman_volumes.is_empty(local[e].folder) for e in vanished)
+        if any(e not in local or podman_volumes.is_empty(local[e].folder) for e in vanished):
+            return False
+        order = startup.check_order(record, is_boot=True)
+        return not (await self._service.check(record.unit, order)).emptied
 
     def snapshot(self, folder: Path, slots: tuple[str, ...]) -> AbstractAsyncContextManager[Path]:
         return self._service.snapshot(folder, slots)

@@ -42,6 +42,12 @@ def limit_replicas(
         checked={slot: each.version for slot, each in assigned.items()},
         waits=waits | {slot: each.wait for slot, each in pairs if each.wait},
         stops={slot: each.stop for slot, each in pairs if each.stop},
+        finished={
+            slot: each.record.history.finished
+            for each in stored
+            for slot in each.unit.slots
+            if each.record and each.record.history.finished
+        },
         handed_over=frozenset(slot for slot, each in pairs if each.hand_to),
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         stored=frozenset(slot for each in stored for slot in each.unit.slots),

@@ -83,6 +83,7 @@ class DataCoordinator(Struct, kw_only=True):
     _units: SiteUnits = field(default_factory=SiteUnits)
     _regrouping: frozenset[str] = frozenset()
     """The units that rest until their records have followed a change of the manifest."""
+    _is_unsaved: bool = False
     _revisions: dict[str, RevisionInfo] = field(default_factory=dict)
     _announced: dict[str, bytes] = field(default_factory=dict)
     _reported: tuple[object, float] = ((), 0.0)
@@ -116,6 +117,8 @@ class DataCoordinator(Struct, kw_only=True):
             stored=self.driver.stored_volumes(),
             announcements=tuple(notices.decode_gossip(failover.view.gossip)),
         )
+        if self._is_unsaved:
+            self._write((), ())
         self._find_units(site)
         specs = self._units.specs
         for name in self.machines.keys() - specs.keys():
@@ -269,10 +272,10 @@ class DataCoordinator(Struct, kw_only=True):
 
     def _find_units(self, site: SiteObservation) -> None:
         """Find the units, and make the records follow them as far as that is possible now."""
-        while True:
+        for remaining in reversed(range(MAX_CHANGES_PER_STEP)):
             joinable = [name for name in self.records if self._is_undisputed(name)]
             self._units = site_units.find_units(site, self.records.values(), joinable)
-            if not any(map(self._regroup, self._units.regroups)):
+            if not (remaining and any(map(self._regroup, self._units.regroups))):
                 break
         moving = {
             e.history.regrouping.source for e in self.records.values() if e.history.regrouping
@@ -360,7 +363,7 @@ class DataCoordinator(Struct, kw_only=True):
             if isinstance(result, UnitDecision):
                 machine.decision = result
                 break
-            if not self._save(spec.unit, result):
+            if not (self._save(spec.unit, result) or self._save_later(machine, result)):
                 is_unchanged = record_files.is_stored(self.loop.store, self.records.values())
                 machine.hold_unsaved(inputs, is_disk_unchanged=is_unchanged)
                 break
@@ -387,17 +390,30 @@ class DataCoordinator(Struct, kw_only=True):
             self._emit_event(unit, change.event, cause)
         return True
 
+    def _save_later(self, machine: UnitMachine, change: RecordChange) -> bool:
+        """Keep a primary's new history in memory, so that a full disk stops no sync."""
+        new, state = change.record, machine.state
+        if not (new and isinstance(state, PrimaryRules) and state.has_begun):
+            return False
+        if self.records[new.unit.id].with_history(new.history) != new:
+            return False
+        self.records[new.unit.id] = new
+        self._is_unsaved = True
+        return True
+
     def _write(self, removed: Collection[str], added: Iterable[UnitRecord]) -> bool:
         new = {name: each for name, each in self.records.items() if name not in removed}
         new |= {each.unit.id: each for each in added}
-        if new == self.records:
+        if new == self.records and not self._is_unsaved:
             return True
         try:
             record_files.write_records(self.loop.store, self.records.values(), new.values())
         except StoreError as error:
-            self.loop.agent.emit_event("failed", "store", str(error))
-            return False
+            if new != self.records:
+                self.loop.agent.emit_event("failed", "store", str(error))
+            return new == self.records
         self.records = new
+        self._is_unsaved = False
         return True
 
     def _emit_event(self, unit: Unit, text: str, cause: str = "") -> None:

@@ -134,7 +134,7 @@ class UnitInput(Struct, frozen=True, kw_only=True):
     has_awaited_site: bool = True
     """Whether neighbours that boot a little later, and the hub, have had time to answer too."""
     is_boot: bool = False
-    """Whether the original has not been used or checked since the daemon started."""
+    """Whether the original was unused when the daemon started, and is still unchecked."""
     is_busy: bool = False
     """Whether an order is in progress."""
     is_isolated: bool = False

@@ -48,7 +48,7 @@ class UnitMachine(Struct, kw_only=True):
     problem: str = ""
     """Why the last work on the local disk failed, or ""."""
     is_boot: bool = True
-    """Whether the original has been here, unused and unchecked, since the daemon started."""
+    """Whether the original was unused when the daemon started, and is still unchecked."""
     unsaved_failure: MoveFailure | None = None
     """A move that failed because the record could not be saved."""
     _retry_at: float = 0.0
@@ -110,7 +110,8 @@ class UnitMachine(Struct, kw_only=True):
             self._retry_at = 0.0
         is_unchecked = isinstance(state, PrimaryRules) and not state.has_begun
         self.is_boot &= is_unchecked or isinstance(state, Released)
-        self.is_boot &= not inputs.local.is_running
+        if not (isinstance(state, PrimaryRules) and state.is_boot_pending):
+            self.is_boot &= not inputs.local.is_running
 
     def _with_retry(
         self, inputs: UnitInput, result: RecordChange | UnitDecision

@@ -79,11 +79,16 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The last revision that was allowed to start."""
     revision: Counter = 0
     """The last revision that could change the data."""
+    is_updating: bool = False
+    """Whether that revision has yet to become healthy, and finish its one-time jobs."""
     spec: EpochId = 0
     """The hash of that revision's workloads."""
     update_series: EpochId = 0
     salt: EpochId = 0
-    """Changes when an operator chooses another version, so that a new series of updates begins."""
+    """Keeps apart two series of updates that began from the same workloads."""
+
+    def with_new_series(self, salt: int) -> "Marks":
+        return replace(self, salt=salt, update_series=self.update_series ^ self.salt ^ salt)
 
 
 class Snapshot(Struct, frozen=True, kw_only=True):

@@ -21,6 +21,8 @@ class SyncOffer(Struct, frozen=True, kw_only=True):
     """Why the data is sent back to the device that it came from, or ""."""
     needs_point: bool = False
     """Whether the data is unverified, so that the receiver must keep its state before the boot."""
+    freezes_points: bool = False
+    """Whether there is time to prepare the receiver's restore points for its promotion."""
     follows_volumes: bool = False
     """Whether the sender keeps one history across edits of the manifest; 0.3.0 does not."""
 

@@ -7,7 +7,15 @@ from typing import Any
 from edge.errors import EdgeError
 from node.failover.state_store import HISTORY_FILE
 from node.replication.coordinator import DataCoordinator
-from node.replication.engine.jobs import POINTS_FOLDER, Job, JobResult, PointInfo, PointsJob
+from node.replication.engine.jobs import (
+    POINTS_FOLDER,
+    STAGED_FOLDER,
+    DeleteJob,
+    Job,
+    JobResult,
+    PointInfo,
+    PointsJob,
+)
 
 CHECK_INTERVAL = 60.0
 
@@ -24,6 +32,7 @@ class PointMonitor:
         self._coordinator, self._run_job, self._spawn = coordinator, run_job, spawn
         self._check_at = 0.0
         self._reported: set[str] = set()
+        self._is_cleaned = False
         self.has_points = False
 
     def check_if_due(self) -> None:
@@ -46,6 +55,16 @@ class PointMonitor:
 
     async def _check(self) -> None:
         with suppress(EdgeError):  # it is repeated
-            if not (await self.list_points() or self._coordinator.records):
+            points = await self.list_points()
+            await self._remove_abandoned_exports()
+            if not (points or self._coordinator.records):
                 # While this file exists, the daemon loads replication at its start.
                 self._coordinator.loop.store.write_state_file(HISTORY_FILE, b"")
+
+    async def _remove_abandoned_exports(self) -> None:
+        """Delete what a `promote --from` had staged when the previous daemon ended."""
+        coordinator = self._coordinator
+        is_promoting = any(each.role == "promoting" for each in coordinator.records.values())
+        if not (self._is_cleaned or is_promoting or coordinator.reserved):
+            await self._run_job(STAGED_FOLDER, DeleteJob())
+            self._is_cleaned = True

@@ -43,7 +43,7 @@ RECORD_LINGER = 120.0
 """Seconds for which the record of an unreplicated unit outlasts its purpose, for late news."""
 VERIFY_TIME = 20.0
 """Seconds for which the replicas must be healthy after a boot; a crash loop is, for a moment."""
-CHECK_RETRY_DELAY = 5.0
+CHECK_RETRY_DELAY, CHECK_ATTEMPTS = 5.0, 4
 MAX_TRACKED_COPIES = 16
 REPLACED = "current until an operator promoted another version"
 
@@ -59,12 +59,14 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
     has_failed: bool = False
     has_begun: bool = False
     """Whether the disk has been checked, and a new epoch has been saved."""
+    is_boot_pending: bool = False
+    """Whether a boot has to be marked, even if the replicas start first."""
     start_condition: UnitDecision | None = None
     """What keeps the replicas from starting, whether or not the record can be saved."""
     _is_cleaned: bool = False
     _check: DiskCheck | None = None
     _check_at: float = 0.0
-    """When to repeat a check that failed; 0 if none did."""
+    _failed_checks: int = 0
     _epoch: int | None = None
     _has_run: bool = False
     """Whether the replicas have run since the last check."""
@@ -82,6 +84,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.has_begun |= record.lineage.epoch == self._epoch
         new = record
         if not self.has_begun and (inputs.settings or record.history.marker):
+            self.is_boot_pending = inputs.is_boot
             if self._check is None or inputs.local.has_volumes is None:
                 return self._check_disk(inputs, record)
             new = startup.begin_epoch(inputs, record, self._check)
@@ -115,7 +118,8 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         """Record the end of an order."""
         if isinstance(order, CheckOrder):
             self._check = result.check
-            self._check_at = inputs.now + CHECK_RETRY_DELAY if result.problem else 0.0
+            self._check_at = inputs.now + CHECK_RETRY_DELAY
+            self._failed_checks += bool(result.problem)
         elif not isinstance(order, SendOrder):
             self._is_cleaned = isinstance(order, DeleteOrder) and not result.problem
         elif result.created is not None:
@@ -138,9 +142,9 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         return self.move is not None and not self.move.is_overdue(inputs.now)
 
     def _check_disk(self, inputs: UnitInput, record: UnitRecord) -> UnitDecision:
-        """Read the marker. If that fails, the replicas may run, but nothing is synced."""
+        """Read the marker. If that keeps failing, the replicas may run, but nothing is synced."""
         decision = _start_condition(inputs, _with_news(inputs, record))
-        if decision is None and inputs.is_boot and not self._check_at:
+        if decision is None and inputs.is_boot and self._failed_checks < CHECK_ATTEMPTS:
             decision = UnitDecision(wait=CHECKING, is_checking=True)
         is_due = self._check is None and inputs.now >= self._check_at
         order = startup.check_order(record, is_boot=inputs.is_boot) if is_due else None
@@ -171,16 +175,17 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         self.schedule.forget_copies()
         self._has_run = True
         text = "a volume was deleted, so the standbys keep their copies as diverged"
-        return RecordChange(replace(new, lineage=lineage), text)
+        history = replace(record.history, finished=0)
+        return RecordChange(replace(new, lineage=lineage, history=history), text)
 
     def _update_marks(
         self, inputs: UnitInput, record: UnitRecord, updates: UpdateGate
     ) -> RecordChange | None:
         """Note that a revision may start, or that the data has proved itself after a boot."""
-        if inputs.settings is None:
-            return None
-        can_sync = not (self.move or record.peer)
-        marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
+        marks = record.history.marks
+        if inputs.settings:
+            can_sync = not (self.move or record.peer)
+            marks = updates.next_marks(inputs, record, self.schedule, can_sync=can_sync)
         if not (inputs.local.is_assigned and inputs.local.is_running and inputs.local.is_healthy):
             self._healthy_since = None
         elif self._healthy_since is None:
@@ -281,7 +286,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
             return RecordChange(replace(record, standbys=standbys))
         if record.failure and not _has_failed(inputs, record) and inputs.local.is_assigned:
             return RecordChange(replace(record, failure=None))
-        is_unverified = settings is not None and record.history.marks.is_unverified
+        is_unverified = record.history.marks.is_unverified
         is_proven = inputs.exists and not (is_on_trial or is_unverified)
         decision = UnitDecision(
             move="starting" if is_on_trial else "failed" if record.failure else "",
@@ -312,6 +317,7 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         local = inputs.local
         is_dormant = not inputs.exists and record.standbys and local.has_volumes is not False
         is_awaited = inputs.exists and _is_needed_by_neighbour(inputs, record)
+        is_awaited |= local.is_assigned and record.history.marks.is_unverified
         if is_dormant or is_awaited or (local.is_assigned and (record.peer or record.failure)):
             self._needed_at = inputs.now
             return None
@@ -329,14 +335,15 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
         # Release 0.3.0 refuses volumes that no workload mounts.
         is_capable = has_notice and not inputs.is_old_release(peer)
         unit = record.unit if is_capable else replace(record.unit, unmounted=())
-        is_requested = self.move is not None and self.move.goal.cause == "request"
+        cause = self.move.goal.cause if self.move else ""
         offer = SyncOffer(
             snapshot=Snapshot(
                 unit=unit, volumes=(), lineage=record.lineage, sync=sync, marks=history.marks
             ),
             mode=mode,
             return_reason=record.return_reason,
-            needs_point=history.marks.is_unverified and not is_requested,
+            needs_point=history.marks.is_unverified and cause != "request",
+            freezes_points=mode == "precopy" and cause != "shutdown",
             follows_volumes=True,
         )
         verify = mode == "precopy" and self.move is not None and self.move.needs_verification
@@ -348,7 +355,12 @@ class PrimaryRules(Struct, kw_only=True, tag="primary"):
 def _with_news(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
     """Return a record with what the neighbours announce about newer data and about their copies."""
     if inputs.settings is None:
-        return record
+        is_current = inputs.local.is_running and record.history.later_owners
+        return (
+            record.with_history(outdated.as_current(inputs, record.history))
+            if is_current
+            else record
+        )
     copies = {e.device: e.notice.position.epoch for e in inputs.peers if e.notice.role == "copy"}
     epochs = record.history.copy_epochs | copies
     epochs = {k: v for k, v in epochs.items() if k in copies or k not in inputs.heard}
@@ -360,7 +372,7 @@ def _with_news(inputs: UnitInput, record: UnitRecord) -> UnitRecord:
 def _start_condition(inputs: UnitInput, record: UnitRecord) -> UnitDecision | None:
     if inputs.local.is_running:
         return None
-    if inputs.settings and (hold := startup.find_hold(inputs, record)):
+    if hold := startup.find_hold(inputs, record):
         return hold
     if not inputs.has_met_peers or (inputs.settings and startup.is_checking(inputs, record)):
         return UnitDecision(wait=CHECKING, is_checking=True)

@@ -9,7 +9,7 @@ from node.replication import outdated, primary, standby, waiting
 from node.replication.inputs import RecordChange, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.machine import UnitMachine
-from node.replication.models import Marks, Snapshot, VolumeSpec
+from node.replication.models import Snapshot, VolumeSpec
 from node.replication.records import Replacement, UnitRecord
 from node.replication.standby import StandbyRules
 
@@ -73,13 +73,12 @@ def choose_version(
     new = replace(standby.new_primary(inputs), role="promoting")
     lineage = replace(new.lineage, generation=generation)
     is_redundant = rival and rival.notice.is_settled and rival.notice.position.epoch == own.epoch
+    marks = copy.marks if copy else (record or new).history.marks
     sources = request.source.volumes if request.source else {}
     is_partial = any(name == source for name, source in sources.items())
     history = replace(
         new.history,
-        marks=_with_new_series(
-            copy.marks if copy else (record or new).history.marks, lineage.epoch
-        ),
+        marks=replace(marks.with_new_series(lineage.epoch), is_unverified=False),
         is_chosen=True,
         is_staged=True,
         cause=replace(inputs.cause(primary.REPLACED), is_partial=is_partial),
@@ -104,11 +103,6 @@ def require_replaceable(inputs: UnitInput) -> None:
     for device in (rival.device, inputs.me):
         if why := inputs.own_refusal if device == inputs.me else inputs.refusals.get(device):
             raise _refusal(inputs, f"the data cannot move, because {inputs.name(device)} {why}")
-
-
-def _with_new_series(marks: Marks, salt: int) -> Marks:
-    series = marks.update_series ^ marks.salt ^ salt
-    return replace(marks, salt=salt, update_series=series, is_unverified=False)
 
 
 def _promote_original(

@@ -81,6 +81,8 @@ class History(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The devices that were away when the original started. It does not yield to their copies."""
     vanished: tuple[str, ...] = ()
     """The volumes that have lost all their files across a boot."""
+    finished: int = 0
+    """The revision whose one-time jobs do not run again, because the data has their output."""
     is_chosen: bool = False
     """Whether an operator has chosen this version, and it has not started yet."""
     is_staged: bool = False

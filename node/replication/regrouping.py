@@ -122,7 +122,9 @@ class Grouping(Struct, frozen=True, kw_only=True):
         if not record.history.is_linked and self._has_second_history(record, target):
             return _retire(record)
         for occupant in (each for each in self.records if each.unit.id == target.id):
-            return self._evict(occupant)
+            # Unreplicated units have no parts, so two records may belong to one.
+            is_entitled = occupant.unit.shares_volume(target) and not occupant.history.is_retired
+            return None if is_entitled else self._evict(occupant)
         names = [each for each in own.all_volumes if each in target.volumes]
         rest = [each for each in own.all_volumes if each not in names]
         unit = replace(target, volumes=tuple(sorted(names)))

@@ -190,7 +190,7 @@ class ReplicationService:
             case ReceiveOrder():
                 return await self._receive(unit, order)
             case orders.CheckOrder():
-                return await self._check(unit, order)
+                return OrderResult(check=await self.check(unit, order))
             case orders.InspectOrder(move):
                 if move:
                     await self.require(unit.key, jobs.RegroupJob(move.source, move.unit, move.rest))
@@ -218,7 +218,8 @@ class ReplicationService:
         mounted = [volume for each in containers for volume in each.volumes]
         return podman_volumes.unit_volumes(listing, unit, mounted)
 
-    async def _check(self, unit: Unit, order: orders.CheckOrder) -> OrderResult:
+    async def check(self, unit: Unit, order: orders.CheckOrder) -> DiskCheck:
+        """Compare an original with its marker."""
         job = jobs.CheckJob(
             volumes={name: each.folder for name, each in (await self._local_volumes(unit)).items()},
             previous=order.previous,
@@ -226,8 +227,7 @@ class ReplicationService:
             is_boot=order.is_boot,
         )
         result = await self.require(unit.key, job)
-        check = DiskCheck(order=order, sent=result.sent, base=result.base, emptied=result.emptied)
-        return OrderResult(check=check)
+        return DiskCheck(order=order, sent=result.sent, base=result.base, emptied=result.emptied)
 
     async def _send(self, unit: Unit, order: SendOrder) -> OrderResult:
         local = await self._local_volumes(order.offer.snapshot.unit)
@@ -298,7 +298,7 @@ class ReplicationService:
             snapshot=replace(order.offer.snapshot, taken_at=0.0),
             copy_age=order.copy_age,
             needs_point=order.offer.needs_point,
-            freezes_points=order.offer.mode == "precopy",
+            freezes_points=order.offer.freezes_points,
         )
         result = await self._run_job(unit, job, session.connection)
         if result.snapshot and result.taken_at is not None:

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from edge.model.replication import Replicate
-from node.replication import outdated, waiting
+from node.replication import outdated, restore_points, waiting
 from node.replication.inputs import PeerData, RecordChange, UnitDecision, UnitInput
 from node.replication.lineage import Lineage
 from node.replication.models import Snapshot
@@ -107,7 +107,7 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         if new.lineage.descends_from(copy.position, new.sync):
             if {each.name for each in copy.volumes}.intersection(new.missing_volumes(inputs.unit)):
                 return f"does not have this revision of {inputs.unit.deployment} yet"
-            return accept_sync(inputs.record, sender, offer)
+            return accept_sync(inputs.record, sender, offer, has_copy=True)
         if inputs.settings and new.lineage.generation <= copy.lineage.generation:
             return "has a newer copy of the data"
         return _diverge(inputs, copy, f"a copy with writes that {inputs.name(sender)} lacked")
@@ -131,6 +131,9 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             history = outdated.learn_as_copy(inputs, record, self.copy)
         new = replace(
             record,
+            unit=self.copy.unit
+            if self.copy and self.copy.unit.id == record.unit.id
+            else record.unit,
             has_moved=record.has_moved and inputs.local.is_assigned,
             history=replace(history, regrouping=None),
         )
@@ -147,7 +150,10 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
         is_due = inputs.now >= original.takeover_at(inputs)
         if is_fresh and is_due and _may_take_over(inputs, record, copy):
             text = f"taking over from a copy that lacks at most the last {lag:.1f} s of writes"
-            return RecordChange(promotion(inputs, record, copy), text, lag)
+            new = promotion(inputs, record, copy)
+            if not (original.holder or copy.marks.is_updating):  # both devices lost power
+                new = new.with_history(replace(new.history, finished=copy.marks.applied))
+            return RecordChange(new, text, lag)
         return _diverge_on_verdict(inputs, copy)
 
     def _step_retired(
@@ -190,7 +196,13 @@ class StandbyRules(Struct, kw_only=True, tag="copy"):
             or inputs.now < self._received_at + UNUSED_COPY_DELAY
         ):
             return False
-        return self.copy is None or _is_superseded(inputs, self.copy)
+        if self.copy is None:
+            return True
+        # The other standbys may have no restore point of an update that this copy has missed.
+        is_point = inputs.settings and 0 < self.copy.marks.applied < primary.notice.revision
+        if is_point and inputs.now < self._received_at + restore_points.MAX_AGE:
+            return False
+        return _is_superseded(inputs, self.copy)
 
     def _wait(
         self, inputs: UnitInput, record: UnitRecord, original: OriginalTracker
@@ -223,9 +235,12 @@ def step_without_data(inputs: UnitInput, original: OriginalTracker) -> RecordCha
     return waiting.wait_for_data(inputs, original)
 
 
-def accept_sync(record: UnitRecord | None, sender: str, offer: SyncOffer) -> RecordChange:
+def accept_sync(
+    record: UnitRecord | None, sender: str, offer: SyncOffer, *, has_copy: bool = False
+) -> RecordChange:
     """Return the change with which a device begins to receive a sync."""
-    unit = offer.snapshot.unit
+    # A complete copy keeps its list of volumes until the sync is committed.
+    unit = record.unit if record and has_copy else offer.snapshot.unit
     record = record or UnitRecord(unit=unit, role="copy")
     history = replace(record.history, is_linked=offer.follows_volumes)
     return RecordChange(replace(record, unit=unit, peer=sender, history=history))

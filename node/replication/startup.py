@@ -39,7 +39,7 @@ def begin_epoch(inputs: UnitInput, record: UnitRecord, check: DiskCheck) -> Unit
     )
     if is_boot:
         gone = record.created.keys() & set(inputs.local.missing_volumes)
-        vanished = {*history.vanished, *check.emptied, *gone}
+        vanished = set() if inputs.local.is_running else {*history.vanished, *check.emptied, *gone}
         marks = _after_boot(history.marks, inputs.new_epoch)
         history = replace(history, marks=marks, vanished=tuple(sorted(vanished)))
     return replace(record, lineage=lineage, history=history)
@@ -79,11 +79,14 @@ def _marker_name(unit: Unit) -> str:
 
 
 def _last_sync(record: UnitRecord, check: DiskCheck) -> Position | None:
-    """Return the last sync that the disk contains; None if there was none in this epoch."""
+    """Return the last sync that the disk contains; None if there was none in this epoch.
+
+    Without a marker, as after release 0.3.0, all reserved sync numbers count.
+    """
     history = record.history
-    if not history.marker or (check.sent is None and not check.order.is_boot):
+    if not history.marker or check.sent is None:
         return Position(record.lineage.epoch, record.sync - 1) if record.sync else None
-    return None if check.sent == history.marker_base else check.sent or Position()
+    return None if check.sent == history.marker_base else check.sent
 
 
 def _after_boot(marks: Marks, boot: int) -> Marks:

@@ -8,6 +8,7 @@ such as a migration job, asks for the same through its notice.
 from msgspec import Struct
 from msgspec.structs import replace
 
+from edge.units import HOUR
 from node.replication.inputs import RevisionInfo, UnitInput
 from node.replication.models import Marks
 from node.replication.records import UnitRecord
@@ -15,6 +16,8 @@ from node.replication.standbys import StandbySchedule
 
 SYNC_TIMEOUT, UPDATE_TIMEOUT = 25.0, 28.0
 """Seconds for which a primary, and a neighbour, hold an update. Both stay below the stated 30."""
+SERIES_TIMEOUT = 6 * HOUR
+"""For how long the old revision must be healthy again until the next update counts as no retry."""
 WAITING = "saving a restore point before the update"
 
 
@@ -27,8 +30,9 @@ class UpdateGate(Struct):
     """How old that sync was; None if that is unknown."""
     _revision: int = 0
     _since: float = 0.0
-    _has_succeeded: bool = True
-    """Whether the last revision has become healthy here, and has not failed since."""
+    _has_failed: bool = False
+    """Whether the last revision keeps failing here, or was rolled back."""
+    _healthy_since: float | None = None
 
     def allowed_revision(self, inputs: UnitInput) -> int | None:
         """Return the highest revision that may start on this device; None for any."""
@@ -46,16 +50,15 @@ class UpdateGate(Struct):
         self, inputs: UnitInput, record: UnitRecord, schedule: StandbySchedule, *, can_sync: bool
     ) -> Marks:
         """Return a primary's marks, which change when a new revision may start."""
-        marks, new = record.history.marks, inputs.newest
-        self._observe_outcome(inputs, marks)
+        marks, new = self._with_outcome(inputs, record.history.marks), inputs.newest
         if not marks.applied:
             number = inputs.local.revision or new.number
-            return replace(marks, applied=number, revision=number, spec=new.spec)
+            return replace(marks, applied=number, revision=number, spec=new.spec, is_updating=True)
         asked = (e.notice.revision for e in inputs.peers if e.notice.role != "primary")
         wanted = min(new.number, max((inputs.local.revision, *asked)))
         if wanted <= marks.applied:
             return marks
-        if new.spec == marks.spec and self._has_succeeded and not new.runs_jobs:
+        if new.spec == marks.spec and self._has_succeeded(marks) and not new.runs_jobs:
             return replace(marks, applied=wanted)  # it only stops, starts or moves replicas
         is_overdue = self._waited(wanted, inputs.now) >= SYNC_TIMEOUT
         standbys = [each for each in record.standbys if not inputs.is_old_release(each)]
@@ -65,8 +68,14 @@ class UpdateGate(Struct):
         self.lag = schedule.lag(standbys, self._since, inputs.now)
         self.marked_revision = wanted
         series = self._series(marks, new)
-        self._has_succeeded = False
-        return replace(marks, applied=wanted, revision=wanted, spec=new.spec, update_series=series)
+        return replace(
+            marks,
+            applied=wanted,
+            revision=wanted,
+            spec=new.spec,
+            update_series=series,
+            is_updating=True,
+        )
 
     def _waited(self, revision: int, now: float) -> float:
         if revision > self._revision:
@@ -74,17 +83,32 @@ class UpdateGate(Struct):
             self._since = now
         return now - self._since
 
-    def _observe_outcome(self, inputs: UnitInput, marks: Marks) -> None:
+    def _with_outcome(self, inputs: UnitInput, marks: Marks) -> Marks:
+        """Note how the last update has ended."""
         local = inputs.local
         if not local.is_assigned or local.revision > marks.applied:
-            return
+            self._healthy_since = None
+            return marks
         if local.has_failed_revision or local.revision < marks.applied:
-            self._has_succeeded = False
+            self._has_failed = True
         elif local.has_healthy_revision:
-            self._has_succeeded = True
+            self._has_failed = False
+            marks = replace(marks, is_updating=False)
+        is_back = self._has_failed or marks.spec ^ marks.salt == marks.update_series
+        if not (is_back and local.has_healthy_revision):
+            self._healthy_since = None
+        elif self._healthy_since is None:
+            self._healthy_since = inputs.now
+        elif inputs.now >= self._healthy_since + SERIES_TIMEOUT:
+            self._healthy_since = float("inf")  # once is enough
+            return marks.with_new_series(inputs.new_epoch)
+        return marks
+
+    def _has_succeeded(self, marks: Marks) -> bool:
+        return not (marks.is_updating or self._has_failed)
 
     def _series(self, marks: Marks, new: RevisionInfo) -> int:
         """Name the series after the last good revision. A retry or an undo continues it."""
         is_undo = new.spec ^ marks.salt == marks.update_series
-        is_continued = not self._has_succeeded or is_undo or new.spec == marks.spec
+        is_continued = not self._has_succeeded(marks) or is_undo or new.spec == marks.spec
         return marks.update_series if is_continued else marks.spec ^ marks.salt
