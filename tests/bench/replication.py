@@ -4,9 +4,13 @@ The database, its replica and rsync's copy each have an ext4 on a loop file. Wri
 the block device, so they include the file system's own journal. Changed blocks are counted by
 comparing the replica before and after each sync. rsync copies the running database without a pause,
 so its copy need not be consistent.
+
+The part ``points`` measures syncs to a standby that keeps a restore point. The engine of release
+0.3.0 copies the same database in turns with it, for comparison.
 """
 
 import argparse
+import os
 import re
 import socket
 import struct
@@ -16,9 +20,10 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from random import Random
 
 from edge.image.package.debian import NODE_PACKAGE
 from edge.units import MIB
@@ -27,12 +32,20 @@ from tests.bench import measure, packages
 from tests.bench.measure import BenchFailed, Measurement, Report, Target
 from tests.support.disks_and_cgroups import Cgroup, LoopDisk
 from tests.support.live_databases import DATABASES, LiveDatabase
-from tests.support.replication import Engine, Pair, pair_in, tcp_pair
+from tests.support.replication import Engine, Pair, command_without_points, pair_in, tcp_pair
 
 BLOCK, ALLOWANCE = 4096, 64 * 1024
 PAUSE_AT_MOST, P95 = 250.0, 0.95
 MEMORY_GROWTH_AT_MOST = 1.1
 """The target is no growth; this allows for caches of a fixed size that fill up."""
+POINTS_ALLOWANCE = 256 * 1024
+"""The fixed cost of a sync with restore points, most of which is the journal of ext4."""
+POINTS_INTERVAL = 2.0
+PAUSE_GROWTH_AT_MOST, PAUSE_GROWTH_MS = 1.2, 10.0
+RANDOM_BLOCK_COUNTS = (1, 10, 100, 1000)
+RANDOM_FILE_BLOCKS = 8192
+PREVIOUS = "tutti 0.3.0"
+SHARE = "written, share of the limit"
 KILO, MEGA = 1e3, 1e6
 IDLE_ROUNDS, SETTLE = 3, 1.5
 BYTES_RECEIVED = struct.Struct("128xQ")
@@ -71,7 +84,10 @@ def run_benchmark(args: argparse.Namespace) -> Report:
         bench="replication",
         figures=tuple(each for figures, _ in results for each in figures),
         targets=tuple(each for _, targets in results for each in targets),
-        notes=(f"{args.rate:g} transactions a second, and a sync every {args.every:g} s",),
+        notes=(
+            f"{args.rate:g} transactions a second, and a sync every {args.every:g} s",
+            f"with a restore point, a sync every {POINTS_INTERVAL:g} s",
+        ),
     )
 
 
@@ -100,16 +116,36 @@ def _measure_database(kind: str, args: argparse.Namespace) -> PartResult:
     return figures, targets
 
 
+def _measure_points(args: argparse.Namespace) -> PartResult:
+    samples = {kind: _sample_points(kind, args) for kind in DATABASES}
+    samples["random blocks"] = _sample_random_blocks()
+    figures: list[Measurement] = []
+    targets = []
+    for kind, values in samples.items():
+        name = f"{kind} with a restore point"
+        measured = _figures(name, values)
+        figures += measured.values()
+        share = max(values[SHARE, "tutti"])
+        targets.append(Target(what=f"{name}: {SHARE}, max", value=share, at_most=1.0, unit="×"))
+        if old := measured.get(("pause", PREVIOUS)):
+            limit = max(old.median * PAUSE_GROWTH_AT_MOST, old.median + PAUSE_GROWTH_MS)
+            pause = measured["pause", "tutti"].median
+            targets.append(
+                Target(what=f"{name}: pause, median", value=pause, at_most=limit, unit="ms")
+            )
+    return figures, targets
+
+
 PARTS: dict[str, Callable[[argparse.Namespace], PartResult]] = {
     kind: partial(_measure_database, kind) for kind in DATABASES
-}
+} | {"points": _measure_points}
 
 
 def _figures(name: str, samples: Samples) -> dict[tuple[str, str], Measurement]:
     return {
         (what, who): Measurement(what=f"{name}: {what}", who=who, unit=unit, values=tuple(values))
         for what, unit in UNITS.items()
-        for who in ("tutti", "rsync")
+        for who in ("tutti", PREVIOUS, "rsync")
         if (values := samples.get((what, who)))
     }
 
@@ -170,6 +206,81 @@ def _sample(kind: str, args: argparse.Namespace, megabytes: int, *, has_rsync: b
             setup.database.verify(pair.receiver.copy)
             _sample_idle(setup, samples)
     return samples
+
+
+def _sample_points(kind: str, args: argparse.Namespace) -> Samples:
+    measure.progress(f"{kind} with a restore point")
+    samples: Samples = defaultdict(list)
+    with (
+        _running_database(kind, args.megabytes, args.rate) as setup,
+        _previous_release(setup) as old,
+    ):
+        pair = setup.pair
+        pair.marker = "marker"
+        measure.wait_quiet()
+        _sync(old)
+        _sync(setup)
+        pair.note_boot()
+        blocks = _block_checksums(pair.receiver.copy)
+        due_at = time.monotonic()
+        for _ in range(args.rounds):
+            for who, each in ((PREVIOUS, old), ("tutti", setup)):
+                time.sleep(max(0.0, (due_at := due_at + POINTS_INTERVAL / 2) - time.monotonic()))
+                for what, value in _sync(each).items():
+                    samples[what, who].append(value)
+            before, blocks = blocks, _block_checksums(pair.receiver.copy)
+            _add_share(samples, _count_changed(before, blocks))
+        samples["peak memory of the receiver", "tutti"].append(_peak_memory(pair.receiver))
+        samples["peak memory of the receiver", PREVIOUS].append(_peak_memory(old.pair.receiver))
+        (point,) = pair.receiver.points()
+        setup.database.verify(pair.receiver.export(point.id))
+    return samples
+
+
+@contextmanager
+def _previous_release(setup: Setup) -> Iterator[Setup]:
+    """Yield a second pair for the same volume, which copies it to rsync's disk."""
+    disk = setup.disks["rsync"]
+    folder = disk.path.with_name("previous")
+    command = command_without_points(folder, packages.packaged_command(NODE_PACKAGE, COMMAND))
+    with pair_in(folder, command, (setup.disks["sender"].path, disk.path)) as pair:
+        pair.writers = setup.pair.writers
+        yield replace(setup, pair=pair, disks={"receiver": disk})
+
+
+def _sample_random_blocks() -> Samples:
+    """Sample the worst case: scattered blocks that do not compress, and change only once."""
+    samples: Samples = defaultdict(list)
+    rng = Random(0)
+    unchanged = rng.sample(range(RANDOM_FILE_BLOCKS), RANDOM_FILE_BLOCKS)
+    command = packages.packaged_command(NODE_PACKAGE, COMMAND)
+    with (
+        tempfile.TemporaryDirectory(dir="/var/tmp") as folder,
+        closing(LoopDisk(Path(folder, "receiver"), 1024)) as disk,
+        pair_in(Path(folder), command, (Path(folder, "sender"), disk.path)) as pair,
+        (pair.volume / "file").open("wb", buffering=0) as file,
+    ):
+        file.write(rng.randbytes(RANDOM_FILE_BLOCKS * BLOCK))
+        pair.sync("final")
+        pair.note_boot()
+        for count in RANDOM_BLOCK_COUNTS * 2:
+            for _ in range(count):
+                os.pwrite(file.fileno(), rng.randbytes(BLOCK), unchanged.pop() * BLOCK)
+            before = disk.written_bytes()
+            pair.sync("final")
+            samples["written by the receiver", "tutti"].append(
+                (disk.written_bytes() - before) / KILO
+            )
+            _add_share(samples, count)
+    return samples
+
+
+def _add_share(samples: Samples, changed_blocks: int) -> None:
+    """Compare the last sync's writes with the limit for a standby that has restore points."""
+    changed = changed_blocks * BLOCK
+    written = samples["written by the receiver", "tutti"][-1] * KILO
+    samples["changed blocks", "tutti"].append(changed / KILO)
+    samples[SHARE, "tutti"].append(written / (3 * changed + POINTS_ALLOWANCE))
 
 
 def _sample_idle(setup: Setup, samples: Samples) -> None:

@@ -14,12 +14,20 @@ from edge.units import MIB
 from node.replication import process
 from node.replication.engine import jobs, snapshots
 from node.replication.engine.jobs import JobRequest
-from node.replication.engine.points.catalogue import DISK_FULL
+from node.replication.engine.points.catalogue import BASE_CHANGED, DISK_FULL
 from node.replication.process import ReplicationProcess
 from node.replication.restore_points import NO_POINT
 from tests.support.disks_and_cgroups import Cgroup, freezer_roots, tmpfs
 from tests.support.labs import wait
-from tests.support.replication import EXPORT_NAME, VOLUME, pair_in, tree
+from tests.support.replication import (
+    COPY_NAME,
+    EXPORT_NAME,
+    VOLUME,
+    Engine,
+    command_without_points,
+    pair_in,
+    tree,
+)
 from tests.support.restore_points import History
 
 COUNT_IN_TWO_FILES = """
@@ -131,6 +139,32 @@ def test_a_volume_that_changes_too_fast_leaves_the_old_copy(container, tmp_path)
         assert snapshots.TOO_FAST in sync.sent.problem
         assert (sync.received.snapshot.sync, tree(pair.receiver.copy)) == (1, before)
         assert not container.is_frozen
+
+
+@pytest.mark.long
+def test_a_sync_by_the_previous_release_costs_only_the_points_on_that_copy(tmp_path):
+    command = command_without_points(tmp_path / "source")
+    with pair_in(tmp_path) as pair:
+        history = History(pair)
+        history.write(100)
+        history.sync()
+        frozen = history.sync("boot")
+        history.promote()
+        history.sync()
+        attached = history.sync("boot")
+        new = pair.receiver
+        unit = new.inspect().unit
+        new.run(jobs.RegroupJob(COPY_NAME, unit, None), "renamed")
+        new.run(jobs.RegroupJob("renamed", unit, None))
+        new.close()
+        with closing(Engine(new.store, new.notes, command)) as pair.receiver:
+            assert not pair.receiver.inspect().is_damaged
+            history.write(100)
+            pair.sync()
+        pair.receiver = new
+        new.start()
+        assert (history.verified(), history.dropped()) == ([frozen], {attached: BASE_CHANGED})
+        assert pair.sync().sent.changed_bytes == 0
 
 
 def fill(disk: Path) -> Path:

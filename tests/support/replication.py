@@ -21,6 +21,8 @@ from node.replication.models import Marks, Snapshot, SyncMode, Unit, VolumeSpec
 
 KEY, VOLUME, COPY_NAME = bytes(range(32)), "data", "unit"
 EXPORT_NAME = f"{jobs.STAGED_FOLDER}/{COPY_NAME}"
+BEFORE_POINTS = "d4bdac93"
+"""A commit with the engine of release 0.3.0."""
 ENDED = "the process ended"
 JOB_TIMEOUT = 600.0
 REPLY_DECODER = msgspec.msgpack.Decoder(PauseNotice | JobResult)
@@ -33,6 +35,17 @@ def snapshot(sync: int, volumes: Sequence[str] = (VOLUME,)) -> Snapshot:
         lineage=Lineage(epoch=1, generation=1),
         sync=sync,
     )
+
+
+def command_without_points(
+    folder: Path, command: Sequence[str] = process.COMMAND
+) -> tuple[str, ...]:
+    """Unpack the last engine that had no restore points; return the command that runs it."""
+    folder.mkdir()
+    export = ("git", "-c", "safe.directory=*", "archive", BEFORE_POINTS, "edge", "node")
+    archive = subprocess.run(export, cwd=Path(__file__).parents[2], capture_output=True, check=True)
+    subprocess.run(("tar", "-xC", folder), input=archive.stdout, check=True)
+    return ("env", f"PYTHONPATH={folder}", *command)
 
 
 def tcp_pair() -> tuple[socket.socket, socket.socket]:

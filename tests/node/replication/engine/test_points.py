@@ -87,6 +87,7 @@ def test_points_keep_their_state_through_random_changes(first, steps, compacts):
                 pair.receiver.run(jobs.MarkJob(None))
                 apply_changes(pair.receiver.copy, first)
                 pair.receiver.run(jobs.MarkJob(stored))
+        pair.receiver.inspect()  # closes the journal of a precopy
         assert bool(history.verified()) == bool(history.states)
         assert set(history.dropped().values()) <= {catalogue.TOO_LARGE}
 
