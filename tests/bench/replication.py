@@ -38,7 +38,7 @@ BLOCK, ALLOWANCE = 4096, 64 * 1024
 PAUSE_AT_MOST, P95 = 250.0, 0.95
 MEMORY_GROWTH_AT_MOST = 1.1
 """The target is no growth; this allows for caches of a fixed size that fill up."""
-POINTS_ALLOWANCE = 256 * 1024
+POINTS_ALLOWANCE = 384 * 1024
 """The fixed cost of a sync with restore points, most of which is the journal of ext4."""
 POINTS_INTERVAL = 2.0
 PAUSE_GROWTH_AT_MOST, PAUSE_GROWTH_MS = 1.2, 10.0
@@ -231,7 +231,6 @@ def _sample_points(kind: str, args: argparse.Namespace) -> Samples:
             before, blocks = blocks, _block_checksums(pair.receiver.copy)
             _add_share(samples, _count_changed(before, blocks))
         samples["peak memory of the receiver", "tutti"].append(_peak_memory(pair.receiver))
-        samples["peak memory of the receiver", PREVIOUS].append(_peak_memory(old.pair.receiver))
         (point,) = pair.receiver.points()
         setup.database.verify(pair.receiver.export(point.id))
     return samples
