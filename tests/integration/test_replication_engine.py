@@ -220,7 +220,7 @@ def test_a_restore_point_gives_way_to_verified_data_only(tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("job", [jobs.PointsJob(), jobs.MarkJob(None), jobs.DeleteJob()], ids=repr)
-def test_restore_points_are_dropped_and_reported_without_a_free_block(tmp_path, job):
+def test_without_a_free_block_only_a_promotion_costs_restore_points(tmp_path, job):
     with (
         tmpfs(tmp_path / "small", "size=280m") as small,
         pair_in(tmp_path, disks=(tmp_path / "n1", small)) as pair,
@@ -229,11 +229,15 @@ def test_restore_points_are_dropped_and_reported_without_a_free_block(tmp_path, 
         for reason in ("", "boot", "boot"):
             history.write(MIB // 4)
             history.sync(reason)
-        fill(small)
+        filler = fill(small)
         pair.receiver.run(job)
+        filler.unlink()
         pair.receiver.restart()
-        assert history.dropped() == dict.fromkeys(history.states, DISK_FULL)
-        assert not history.stored_files()
+        if isinstance(job, jobs.MarkJob):
+            assert history.dropped() == dict.fromkeys(history.states, DISK_FULL)
+            assert not history.stored_files()
+        else:
+            assert history.verified() == list(history.states)
 
 
 @pytest.mark.long

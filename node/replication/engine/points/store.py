@@ -1,12 +1,14 @@
 """The restore points of all deployments on a device: listing, expiry and making room."""
 
 import threading
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
 from edge.units import HOUR
+from node.replication import restore_points
 from node.replication.engine import copy_store
 from node.replication.engine.copy_store import CopyStore, Growth
 from node.replication.engine.jobs import MESSAGE_MAX_BYTES, POINTS_FOLDER, PointInfo
@@ -57,31 +59,30 @@ class PointStore:
             with folder.locked(can_wait=False) as is_locked:
                 if is_locked:
                     self._maintain(folder)
-        while self._stored_bytes() and not copy_store.has_space(self._store, Growth()):
-            if not self.drop_least_valuable():
-                break
+        if self._store.is_dir() and not copy_store.has_space(self._store, Growth()):
+            guards = {point for each in self._all_folders() for point in _guarding_points(each)}
+            self.make_room(Growth(), guards)
         return _fit_in_message([each.draft() for each in self._all_folders()])
 
-    def make_room(self, growth: Growth) -> None:
-        """Drop points until a copy can grow, unless even all of them would not be enough."""
+    def make_room(self, growth: Growth, spared: Collection[str] = ()) -> None:
+        """Drop points, except the ``spared`` IDs, until a copy can grow; none if that is futile."""
         while not copy_store.has_space(self._store, growth):
-            stored = self._stored_bytes()
-            remaining = Growth(growth.size - stored, -copy_store.RESERVED_INODES)
-            if not (stored and copy_store.has_space(self._store, remaining)):
-                return
-            if not self.drop_least_valuable():
+            if not (self._can_free(growth, spared) and self.drop_least_valuable(spared=spared)):
                 return
 
-    def drop_least_valuable(self, own: PointFolder | None = None) -> bool:
+    def drop_least_valuable(
+        self, own: PointFolder | None = None, spared: Collection[str] = ()
+    ) -> bool:
         """Drop one point for lack of space, and return whether there was one.
 
-        Points that take no space are spared, except in ``own``, where they are about to grow.
+        Points that take no space are kept, except in ``own``, where they are about to grow.
         """
         candidates = [
             (rank, folder is own, stored, point, folder)
             for folder in self._all_folders()
             if (stored := _stored_bytes(folder)) or folder is own
             for point, rank in folder.saved.ranks().items()
+            if point not in spared
         ]
         for *_, point, folder in sorted(candidates, key=lambda each: each[:-1], reverse=True):
             with folder.locked(can_wait=False) as is_locked:
@@ -99,8 +100,14 @@ class PointStore:
             names |= {e.name for e in (self._store / POINTS_FOLDER).iterdir() if e.is_dir()}
         return [self.folder(name) for name in sorted(names)]
 
-    def _stored_bytes(self) -> int:
-        return sum(map(_stored_bytes, self._all_folders()))
+    def _can_free(self, growth: Growth, spared: Collection[str]) -> bool:
+        catalogues = [each.saved for each in self._all_folders()]
+        stored = sum(e.stored for each in catalogues for e in each.listing() if e.id not in spared)
+        has_bases = any(chain.base for each in catalogues for chain in each.chains)
+        inodes = -copy_store.RESERVED_INODES if has_bases else growth.inodes  # deltas use few
+        return stored > 0 and copy_store.has_space(
+            self._store, Growth(growth.size - stored, inodes)
+        )
 
     def _maintain(self, folder: PointFolder) -> None:
         draft = drop_unusable(folder, folder.draft().drop_expired())
@@ -138,6 +145,17 @@ def _is_base_changed(folder: PointFolder, chain: Chain) -> bool:
     if not chain.base or chain.base_checksum is None or chain.next_base:
         return False
     return chain.base_checksum != trees.volume_checksum(folder.base_of(chain), chain.volume.name)
+
+
+def _guarding_points(folder: PointFolder) -> Iterator[str]:
+    """Yield the IDs of the points that are the last good state of an unverified copy."""
+    saved = folder.saved
+    for name in {each.copy for each in saved.chains}:
+        snapshot = CopyStore(folder.store / name).read_snapshot()
+        if snapshot and snapshot.marks.is_unverified:
+            points = saved.points(saved.volumes_of(name, snapshot))
+            if guard := restore_points.guarding_point(points, snapshot):
+                yield guard.id
 
 
 def _stored_bytes(folder: PointFolder) -> int:

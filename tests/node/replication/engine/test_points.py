@@ -212,6 +212,24 @@ def test_points_are_freed_when_the_disk_is_below_its_reserve(history, point, mon
     assert not history.stored_files()
 
 
+def test_points_stay_if_dropping_them_would_not_restore_the_reserve(history, point, monkeypatch):
+    with monkeypatch.context() as patch:
+        limit_disk(patch, history, -SIZE)
+        assert not history.dropped()
+    assert history.verified() == [point]
+
+
+def test_a_full_disk_spares_the_last_good_state_of_an_unverified_copy(history, point, monkeypatch):
+    history.pair.marks = msgspec.structs.replace(history.pair.marks, is_unverified=True)
+    history.write(SIZE // 4)
+    boot = history.sync("boot")
+    for _ in range(2):
+        with monkeypatch.context() as patch:
+            limit_disk(patch, history, -1)
+            assert list(history.dropped()) == [point]
+    assert history.verified() == [boot]
+
+
 def test_a_promotion_without_room_drops_the_points_and_succeeds(history, point, monkeypatch):
     limit_disk(monkeypatch, history, SIZE // 2)
     history.pair.receiver.run(jobs.MarkJob(None))
