@@ -35,14 +35,18 @@ class DataMonitor:
     """The containers that have written to each volume, in the order of their starts."""
     _outdated: dict[tuple[str, SiteVolume, str], int] = field(default_factory=dict)
     """Device, volume and its identity → the polls in which the device knew of a later owner."""
-    _promoted: dict[tuple[str, SiteVolume], bool] = field(default_factory=dict)
-    """Device and volume → whether it may be empty, from a promotion until the next start."""
+    _promoted: set[tuple[str, SiteVolume]] = field(default_factory=set)
+    """Device and volume, from a promotion until the next start."""
+    _emptied: set[SiteVolume] = field(default_factory=set)
+    """Promoted with ``--empty``. That allows one empty start, on any device, as the data moves."""
     _unreported_since: dict[tuple[str, SiteVolume, str], float] = field(default_factory=dict)
     """By the replica's device, the volume, and the device that has the missing rows."""
 
     def on_promotion(self, node: str, volume: SiteVolume, *, allow_empty: bool) -> None:
         """Allow a start that an operator has asked for."""
-        self._promoted[node, volume] = allow_empty
+        self._promoted.add((node, volume))
+        if allow_empty:
+            self._emptied.add(volume)
 
     def on_disk_restored(self, node: str) -> None:
         """Forget what a device has learned, as the device does."""
@@ -55,7 +59,10 @@ class DataMonitor:
                 self.oracle.kernel.after(POLL_INTERVAL, self._poll)
             self._writers.setdefault(volume, []).append(run)
             is_promoted = (run.node, volume) in self._promoted
-            may_be_empty = self._promoted.pop((run.node, volume), False)
+            self._promoted.discard((run.node, volume))
+            may_be_empty = volume in self._emptied
+            if mounted.files.is_empty:
+                self._emptied.discard(volume)
             polls = self._outdated.pop((run.node, volume, mounted.identity), 0)
             if mounted.files.is_empty and not may_be_empty and self.oracle.copied_rows(volume):
                 self.oracle.report(run.node, "empty-start", f"{run.slot} has no data in {volume}")
