@@ -14,7 +14,7 @@ from edge.ctl.volumes import failed_update
 from edge.ctl.volumes.failed_update import UpdatePoints
 from edge.ctl.volumes.rows import FleetVolumes
 from edge.documents import Deployment
-from edge.errors import EdgeError
+from edge.errors import EdgeError, RequestError, TrustError
 from edge.model.replication import VERSIONS_FEATURE
 from edge.text_utils import join_truncated
 
@@ -114,7 +114,7 @@ def _find_points(
 
 
 def _undo_command(fleet: Fleet, deployment: Deployment, first_failed: int) -> str:
-    """Return the command that restores the workloads from before ``first_failed``, if needed."""
+    """Return the command that ends the revisions from ``first_failed`` on, or "" if none runs."""
     current = current_revision.fetch_current(fleet, deployment)
     if current.effective.version < first_failed:
         return ""
@@ -123,9 +123,12 @@ def _undo_command(fleet: Fleet, deployment: Deployment, first_failed: int) -> st
     if not earlier:
         return f"edgectl stop {deployment.name}"
     failed = deployment
-    if first_failed < deployment.version:
-        failed = old_revisions.fetch_revision(fleet, deployment, first_failed, history)
-    good = old_revisions.fetch_revision(fleet, failed, failed.fallback or max(earlier), history)
+    try:
+        if first_failed < deployment.version:
+            failed = old_revisions.fetch_revision(fleet, deployment, first_failed, history)
+        good = old_revisions.fetch_revision(fleet, failed, failed.fallback or max(earlier), history)
+    except (RequestError, TrustError):  # an undo could not load that revision either
+        return f"edgectl stop {deployment.name}"
     if good.workloads == current.effective.workloads:
         return ""
     if not current.is_done and deployment.fallback == good.version:

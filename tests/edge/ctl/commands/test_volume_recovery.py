@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from edge.ctl.fleet.fleet import Fleet
 from edge.model.replication import VERSIONS_FEATURE, CopyStatus, Replicate
 from tests.support import builders, scripted_site
 from tests.support.scripted_site import COPY, DB, LISTED, data_status, db
@@ -37,8 +38,9 @@ def first_id(site, field="restore_points"):
 
 def update(site, **changes):
     workloads = (db(replicate=Replicate(), **changes),)
-    fields = {"workloads": workloads}
-    assert not site.hub.submit(builders.deployment("shop", site.revision.version + 1, **fields))
+    assert not site.hub.submit(
+        builders.deployment("shop", site.revision.version + 1, workloads=workloads)
+    )
 
 
 def test_promotion_waits_for_a_lasting_restart_and_signs_nothing(site):
@@ -93,3 +95,20 @@ def test_an_update_reports_the_age_of_its_restore_point(site):
         report_primary(site, {"marked_revision": 2, "marked_lag": lag})
         assert site.run("rollout watch shop") == 0
         assert ("warning" in site.err, "77 s" in site.err) == (bool(lag), bool(lag))
+
+
+def test_a_failed_update_waits_for_its_restore_point(site):
+    command = f"edgectl volumes promote shop/data@n2 --from {first_id(site)}"
+    site.points.clear()
+    update(site, env={"RELEASE": "2"})
+    report_primary(site, {"marked_revision": 2, "marked_lag": 0}, state="failed", healthy=False)
+    site.steps += [lambda: site.points.update(n2=[POINT])]
+    assert (site.run("rollout watch shop"), site.err.count(command)) == (6, 1)
+
+
+def test_a_failed_update_keeps_its_exit_code_without_a_usable_key(site, monkeypatch):
+    update(site, env={"RELEASE": "2"})
+    report_primary(site, state="failed", healthy=False)
+    monkeypatch.setattr(Fleet, "is_key_unlocked", False)
+    assert site.run("rollout watch shop") == 6
+    assert ("`edgectl volumes`" in site.err, "shop/data@n2" in site.err) == (True, False)
