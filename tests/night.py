@@ -122,7 +122,7 @@ PARTS = {
         integration("replication replication_recovery lossless_drains replication_systemd"),
     ),
     "volume-versions": Part(
-        15, "restore points, promotions and restores", integration("volume_versions")
+        20, "restore points, promotions and restores", integration("volume_versions")
     ),
     "replication-engine": Part(
         8,

@@ -12,7 +12,7 @@ from edge.model import ReplicaStatus
 from edge.model.replication import DataStatus
 from edge.names import Slot
 from edge.remote.bodies import PromoteVolumeRequest
-from node.containers.stored_volumes import StoredVolume
+from node.containers.stored_volumes import StoredVolume, is_image_volume_of_replica
 from node.desired.decide import DataDecision
 from node.failover.loop import FailoverLoop
 from node.failover.models import FailoverInput
@@ -232,8 +232,7 @@ class DataCoordinator(Struct, kw_only=True):
         if site and site.stored is not None:
             find = units.local_units if request.source else units.replicated_units
             for spec in find(site.agent.ledger.deployments, request.slots):
-                unit = spec.unit
-                if unit.deployment == request.deployment and request.volume in unit.volumes:
+                if _has_volume(spec.unit, request.deployment, request.volume):
                     return self._refresh_input(site, spec)
         kind = "workload" if request.source else "replicated workload"
         raise ConfigError(f"cannot promote {request.reference}: no {kind} at this site uses it now")
@@ -264,8 +263,8 @@ class DataCoordinator(Struct, kw_only=True):
         matches = []
         for name, inputs in self.inputs.items():
             copy = self.machines[name].copy
-            names = (*inputs.unit.all_volumes, *(e.name for e in (copy.volumes if copy else ())))
-            if inputs.unit.deployment == deployment and volume in names:
+            copied = [each.name for each in copy.volumes] if copy else []
+            if _has_volume(inputs.unit, deployment, volume, copied):
                 record = self.records.get(name)
                 matches.append(replace(inputs, record=record, new_epoch=self._new_epoch()))
         return sorted(matches, key=lambda each: each.is_detached)
@@ -446,3 +445,10 @@ class DataCoordinator(Struct, kw_only=True):
         if is_due or essence != self._reported[0]:
             self._reported = (essence, now)
             self.loop.request_report()
+
+
+def _has_volume(unit: Unit, deployment: str, volume: str, copied: Iterable[str] = ()) -> bool:
+    is_anonymous = any(is_image_volume_of_replica(volume, slot) for slot in unit.slots)
+    return unit.deployment == deployment and (
+        is_anonymous or volume in {*unit.all_volumes, *copied}
+    )

@@ -82,7 +82,9 @@ def stopped_slot(volume: VolumeRequest, workload: Workload, node: NodeRow) -> st
     for slot in (_last_user(volume, node), *reported, *(node.former_slots or ())):
         if (deployment_of(slot), workload_of(slot)) == (volume.deployment, workload.name):
             return slot
-    return f"{volume.deployment}/{workload.name}.1"
+    separator = slot_kinds.replica_id_separator(workload)
+    suffix = {".": "1", "@": node.name, "~": node.site}[separator]
+    return f"{volume.deployment}/{workload.name}{separator}{suffix}"
 
 
 def _last_user(volume: VolumeRequest, node: NodeRow) -> str:
