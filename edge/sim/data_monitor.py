@@ -39,6 +39,8 @@ class DataMonitor:
     """Device and volume, from a promotion until the next start."""
     _emptied: set[SiteVolume] = field(default_factory=set)
     """Promoted with ``--empty``. That allows one empty start, on any device, as the data moves."""
+    _restored: set[tuple[str, SiteVolume]] = field(default_factory=set)
+    """Device and volume, from a restore of the disk until the next start."""
     _unreported_since: dict[tuple[str, SiteVolume, str], float] = field(default_factory=dict)
     """By the replica's device, the volume, and the device that has the missing rows."""
 
@@ -51,6 +53,7 @@ class DataMonitor:
     def on_disk_restored(self, node: str) -> None:
         """Forget what a device has learned, as the device does."""
         self._outdated = {key: polls for key, polls in self._outdated.items() if key[0] != node}
+        self._restored |= {(node, volume) for volume in self._writers}
 
     def check_start(self, run: ContainerRun) -> None:
         """Check the volumes of a container before its first write."""
@@ -60,7 +63,8 @@ class DataMonitor:
             self._writers.setdefault(volume, []).append(run)
             is_promoted = (run.node, volume) in self._promoted
             self._promoted.discard((run.node, volume))
-            may_be_empty = volume in self._emptied
+            may_be_empty = volume in self._emptied or self._is_restored_and_alone(run.node, volume)
+            self._restored.discard((run.node, volume))
             if mounted.files.is_empty:
                 self._emptied.discard(volume)
             polls = self._outdated.pop((run.node, volume, mounted.identity), 0)
@@ -69,6 +73,16 @@ class DataMonitor:
             if polls >= POLLS_TO_LEARN and not is_promoted and self._is_replicated(run):
                 text = f"{run.slot} uses the old {volume}, although a later owner was known"
                 self.oracle.report(run.node, "outdated-start", text)
+
+    def _is_restored_and_alone(self, name: str, volume: SiteVolume) -> bool:
+        """Return whether a restored disk has to start as it is, because no copy can answer."""
+        network, rows = self.nodes[name].environment.network, self.oracle.copied_rows(volume)
+        return (name, volume) in self._restored and not any(
+            each.is_working
+            and all(network.is_connected(*link) for link in permutations({name, each.name}, 2))
+            and rows & each.storage.all_rows()
+            for each in self.nodes.values()
+        )
 
     def _poll(self) -> None:
         working = [node for _, node in sorted(self.nodes.items()) if node.is_working]

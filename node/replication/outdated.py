@@ -17,16 +17,21 @@ def learn_as_primary(inputs: UnitInput, record: UnitRecord) -> History:
     """Return an original's history with the news of this step."""
     history = record.history
     newer = newer_peers(inputs, record)
-    if inputs.local.is_running:
-        if not inputs.local.is_assigned:
-            return _note_owners(inputs, history, record.lineage.generation)
-        # The failover rules decide between replicas that have both run.
-        unheard = _unheard(inputs, history, {each.device for each in newer})
-        return as_current(inputs, replace(history, is_chosen=False, unheard=unheard))
     generation = record.lineage.generation
-    for peer in newer:
-        if peer.notice.generation > generation or peer.device not in history.unheard:
-            history = _note_newer(history, peer)
+    if not inputs.local.is_running:
+        for peer in newer:
+            if peer.notice.generation > generation or peer.device not in history.unheard:
+                history = _note_newer(history, peer)
+    elif inputs.local.is_assigned:
+        # The failover rules decide between replicas that both run, so only present owners count.
+        history = replace(
+            history,
+            newer_on="",
+            newer_generation=0,
+            later_owners=(),
+            is_chosen=False,
+            unheard=_unheard(inputs, history, {each.device for each in newer}),
+        )
     return _note_owners(inputs, history, generation)
 
 
