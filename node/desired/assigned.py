@@ -58,7 +58,9 @@ def apply_replica_assignment(
     offered = {place.slot: place for place in assignment.replicas}
     accepted = _accept_offered(valid, offered, rules)
     omitted = {slot: place for slot, place in valid.items() if slot not in offered}
-    kept = {slot: place for slot, place in omitted.items() if not _may_remove(place, rules)}
+    kept = {
+        slot: place for slot, place in omitted.items() if not _may_remove(place, offered, rules)
+    }
     slots = {*kept, *offered, *status.ownership.ours} - status.ownership.others
     present = {(deployment_of(slot), workload_of(slot)) for slot in slots}
     kept = {slot: e for slot, e in kept.items() if not _has_lost_service(e, present, rules)}
@@ -174,10 +176,12 @@ def _is_within_limits(place: ReplicaPlace, rules: PlacementRules) -> bool:
     return signed is None or limits.check_placement_rules(place, rules) is None
 
 
-def _may_remove(place: ReplicaPlace, rules: PlacementRules) -> bool:
+def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: PlacementRules) -> bool:
     """Return whether an update, drain, scale-down or rollback lets the hub remove a replica."""
     newest = rules.deployments[place.deployment]
-    is_old = newest.version > place.version and not limits.is_taken_over(place, rules)
+    is_updated = any(rules.deployment_for_replica(each) is newest for each in offered.values())
+    is_taken_over = limits.is_taken_over(place, rules, is_updated=is_updated)
+    is_old = newest.version > place.version and not is_taken_over
     is_drained = rules.device.scheduling == "drained"
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over

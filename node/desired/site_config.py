@@ -5,7 +5,7 @@ and limits come from operator and device documents that this device verified its
 loop runs every second or two while the documents change every few days, so the results are cached.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 from msgspec import Struct, field
@@ -16,6 +16,7 @@ from edge.names import SLOT, NodeName, SiteName, Slot, deployment_of
 from edge.placement import Ask, NodeView, colocation, facts_labels, slot_kinds, volumes
 from edge.trust import Ledger
 from netmesh.view import SiteMemberEntry, SiteMemberList
+from node.desired.desired_replicas import DeploymentsByRevision
 
 
 class MovableReplica(Struct, frozen=True, kw_only=True):
@@ -72,13 +73,15 @@ def devices_for_placement(ledger: Ledger, plan: Plan | None) -> dict[str, NodeVi
     return {each.device: _view(ledger, each) for each in enrolled_site_devices(ledger, plan)}
 
 
-def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, MovableReplica]:
+def movable_replicas(
+    ledger: Ledger, slots: Iterable[str], revisions: DeploymentsByRevision | None = None
+) -> dict[Slot, MovableReplica]:
     """Return the replicas that can fail over, out of the given replica IDs."""
     result: dict[Slot, MovableReplica] = {}
     for slot in sorted(set(slots)):
         if SLOT.fullmatch(slot) is None:
             continue
-        deployment = ledger.deployments.get(deployment_of(slot))
+        deployment = _defining_revision(ledger, slot, revisions or {})
         for workload in deployment.workloads if deployment else ():
             if deployment and _can_fail_over(workload, slot):
                 copy = colocation.replica_number(slot)
@@ -91,6 +94,41 @@ def movable_replicas(ledger: Ledger, slots: Iterable[str]) -> dict[Slot, Movable
                     follows=_followed(deployment, workload),
                 )
     return result
+
+
+def _defining_revision(
+    ledger: Ledger, slot: str, revisions: DeploymentsByRevision
+) -> Deployment | None:
+    """Return the newest revision, or its rollback target while only that describes a replica.
+
+    A replica that the newest one renames, removes or regroups runs until the rollout ends, and for
+    good after a rollback. It must keep its failover and its lease.
+    """
+    newest = ledger.deployments.get(name := deployment_of(slot))
+    if newest is None or (previous := revisions.get((name, newest.fallback))) is None:
+        return newest
+    is_kept = any(slot_kinds.workload_has_replica(each, slot) for each in newest.workloads)
+    is_regrouped = _group_members(previous) != _group_members(newest)
+    if is_kept and not is_regrouped:
+        return newest
+    running = _scheduled_revisions(ledger, name)
+    if is_regrouped and {*running.values()} == {previous.version}:
+        return previous
+    if is_kept or running.get(slot) != previous.version or previous.together:
+        return newest
+    return previous
+
+
+def _group_members(deployment: Deployment) -> set[str]:
+    return {each.name for each in deployment.workloads if deployment.together}
+
+
+def _scheduled_revisions(ledger: Ledger, deployment: str) -> dict[str, int]:
+    """Return the revision of each replica that the hub has placed at the site or on this device."""
+    versions = {each.slot: each.version for each in (ledger.plan.slots if ledger.plan else ())}
+    assigned = ledger.assignment.replicas if ledger.assignment else ()
+    versions |= {each.slot: each.version for each in assigned}
+    return {slot: each for slot, each in versions.items() if deployment_of(slot) == deployment}
 
 
 def _followed(deployment: Deployment, job: Workload) -> tuple[str, ...]:
@@ -141,6 +179,8 @@ class SiteConfig(Struct, kw_only=True):
 
     ledger: Ledger
     port: int
+    revisions: Callable[[], DeploymentsByRevision] = dict
+    """Returns the stored revisions, which include the rollback targets."""
     roster: SiteMemberList = field(default_factory=SiteMemberList)
     """The members of the site's mesh."""
     nodes: Mapping[str, NodeView] = field(default_factory=dict)
@@ -152,7 +192,7 @@ class SiteConfig(Struct, kw_only=True):
     has_plan: bool = False
     listed: frozenset[str] = frozenset()
     """The devices in the site's failover plan that are not revoked."""
-    _revision: int = -1
+    _source: object = None
     _known: dict[str, MovableReplica | None] = field(default_factory=dict)
     _asked: frozenset[str] = frozenset()
     _movable: Mapping[Slot, MovableReplica] = field(default_factory=dict)
@@ -161,7 +201,8 @@ class SiteConfig(Struct, kw_only=True):
     def refresh(self) -> None:
         """Recompute the cached site configuration if any verified document has changed."""
         ledger = self.ledger
-        if ledger.revision == self._revision:
+        source = (ledger.revision, self.revisions())
+        if source == self._source:
             return
         plan, site = ledger.plan, ledger.site_of(ledger.me)
         self.roster = mesh_member_list(ledger, plan, site, self.port)
@@ -173,7 +214,7 @@ class SiteConfig(Struct, kw_only=True):
         named = (each.device for each in plan.members) if plan else ()
         self.listed = frozenset(each for each in named if not ledger.is_revoked(each))
         self._known, self._asked, self._movable = {}, frozenset(), {}
-        self._revision = ledger.revision
+        self._source = source
 
     def filter_movable_replicas(self, slots: Iterable[str]) -> Mapping[Slot, MovableReplica]:
         """Return those of the given replicas that can fail over, plus their co-located replicas."""
@@ -211,5 +252,5 @@ class SiteConfig(Struct, kw_only=True):
 
     def _load(self, slots: Iterable[str]) -> None:
         new = [slot for slot in slots if slot not in self._known]
-        entries = movable_replicas(self.ledger, new)
+        entries = movable_replicas(self.ledger, new, self.revisions())
         self._known.update({slot: entries.get(Slot(slot)) for slot in new})

@@ -146,7 +146,9 @@ class FailoverLoop:
     def __post_init__(self) -> None:
         """Restore the saved replica owners, lease votes and leases."""
         now = self.clock()
-        self.site_config = SiteConfig(ledger=self.agent.ledger, port=self.port)
+        self.site_config = SiteConfig(
+            ledger=self.agent.ledger, port=self.port, revisions=lambda: self.agent.revisions
+        )
         saved = self._load_state()
         me = self.agent.device.identity.device
         notes = {slot: JobRunRecord(*each) for slot, each in saved.notes.items()}

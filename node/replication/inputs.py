@@ -147,10 +147,17 @@ class UnitInput(Struct, frozen=True, kw_only=True):
         return self.names.get(device, device)
 
     @property
+    def stored_volumes(self) -> tuple[str, ...]:
+        """Return the unit's named volumes, without those that it has gained since its record."""
+        held = self.unit.limited_to(self.record.unit.all_volumes) if self.record else self.unit
+        return held.volumes or self.unit.volumes
+
+    @property
     def volume_name(self) -> str:
         """Return the name that `edgectl volumes promote` takes for this unit on this device."""
-        present = (each for each in self.unit.volumes if each not in self.local.missing_volumes)
-        volume = next(present, self.unit.volumes[0] if self.unit.volumes else "VOLUME")
+        names = self.stored_volumes
+        present = (each for each in names if each not in self.local.missing_volumes)
+        volume = next(present, names[0] if names else "VOLUME")
         return f"{self.unit.deployment}/{volume}@{self.name(self.me)}"
 
     def promote_command(self, node: str = "") -> str:

@@ -109,7 +109,7 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
     orphan = copy if machine.original.lost_at is not None else None
     status = DataStatus(
         slots=inputs.unit.slots,
-        volumes=inputs.unit.volumes,
+        volumes=inputs.stored_volumes,
         role=("copy" if copy else "none") if is_copy else "primary",
         is_damaged=copy is not None and copy.is_damaged,
         generation=orphan.lineage.generation if orphan else 0,

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from edge import files
 from edge.errors import ConfigError, EdgeError, RuntimeFailure, TemporaryError
+from edge.placement.volumes import named_volumes
 from node.containers.stored_volumes import StoredVolume
 from node.failover.loop import FailoverLoop
 from node.replication import orders, podman_volumes, standbys
@@ -257,7 +258,7 @@ class ReplicationService:
             key=session.key("data"),
             volumes={name: each.folder for name, each in local.items()},
             mode=order.offer.mode,
-            writers=self._writers(unit.slots),
+            writers=self._writers(self._users(unit)),
             verify=order.verify,
             marker=order.marker,
             position=snapshot.position,
@@ -339,13 +340,19 @@ class ReplicationService:
         request = JobRequest(store=str(await self.volumes.store_folder()), name=unit.key, job=job)
         on_start = self._sockets[unit.id].append
         return await self._process.run(
-            request, connection, partial(self._note_pause, unit.slots), on_start
+            request, connection, partial(self._note_pause, self._users(unit)), on_start
         )
 
     def _note_pause(self, slots: Iterable[str], is_paused: bool) -> None:
         """Keep health checks from counting while containers are paused."""
         until = float("inf") if is_paused else self._loop.clock()
         self._agent.paused_until.update(dict.fromkeys(slots, until))
+
+    def _users(self, unit: Unit) -> set[str]:
+        """Return a unit's replicas, and those of an outgoing revision that mount its volumes."""
+        related = (each for each in self._agent.replicas() if each.deployment == unit.deployment)
+        names = frozenset(unit.all_volumes)
+        return {*unit.slots, *(e.slot for e in related if names & named_volumes(e.workload))}
 
     def _writers(self, slots: Iterable[str]) -> tuple[Writer, ...]:
         running = (each for each in self._agent.observed.containers if each.is_running)

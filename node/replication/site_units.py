@@ -38,6 +38,7 @@ def find_units(
         result.specs[record.unit.id] = detached if is_detached else spec
     slots = (*site.failover.planned, *site.agent.assigned)
     running = list(units.replicated_units(deployments, slots))
+    running += _outgoing_units(site, deployments, running)
     names = {e.unit.deployment for e in running} | {e.unit.deployment for e in records}
     for name in sorted(names & deployments.keys()):
         own = [each for each in records if each.unit.deployment == name]
@@ -54,16 +55,38 @@ def _deployments_in_use(site: SiteObservation) -> Mapping[str, Deployment]:
     """Return the newest revisions, or older ones that still run and group volumes differently."""
     agent = site.agent
     newest = agent.ledger.deployments
-    versions: dict[str, int] = {str(k): v for k, v in site.failover.versions.items()}
-    versions |= {slot: each.version for slot, each in agent.assigned.items()}
     running: dict[str, Deployment] = {}
-    for slot, version in sorted(versions.items(), key=lambda each: each[1]):
+    for slot, version in sorted(_running_revisions(site).items(), key=lambda each: each[1]):
         name, workload = deployment_of(slot), workload_of(slot)
         revision = agent.revisions.get((name, version))
         if revision and any(e.replicate and e.name == workload for e in revision.workloads):
             running[name] = revision
     older = {k: v for k, v in running.items() if k in newest and v.version < newest[k].version}
     return {**newest, **{k: v for k, v in older.items() if not units.groups_alike(v, newest[k])}}
+
+
+def _outgoing_units(
+    site: SiteObservation, deployments: Mapping[str, Deployment], running: list[UnitSpec]
+) -> list[UnitSpec]:
+    """Return the units that a rollout removes, which run beside the new revision until it ends."""
+    stored = (site.agent.revisions.get((name, e.fallback)) for name, e in deployments.items())
+    previous = {each.name: each for each in stored if each}
+    slots = [
+        slot
+        for slot, version in (_running_revisions(site) if previous else {}).items()
+        if (revision := previous.get(deployment_of(slot))) and revision.version == version
+        if all(e.name != workload_of(slot) for e in deployments[revision.name].workloads)
+    ]
+    return [e for e in units.replicated_units(previous, slots) if not _overlaps(e, running)]
+
+
+def _overlaps(spec: UnitSpec, others: list[UnitSpec]) -> bool:
+    return any(e.unit.id == spec.unit.id or e.unit.shares_volume(spec.unit) for e in others)
+
+
+def _running_revisions(site: SiteObservation) -> dict[str, int]:
+    versions = {str(slot): each for slot, each in site.failover.versions.items()}
+    return versions | {slot: each.version for slot, each in site.agent.assigned.items()}
 
 
 def _grouping(
@@ -100,7 +123,7 @@ def _idle_units(
 ) -> Iterator[UnitSpec]:
     """Yield the units with data here that are stopped, unscheduled or no longer replicated."""
     for spec in declared:
-        if any(e.unit.id == spec.unit.id or e.unit.shares_volume(spec.unit) for e in running):
+        if _overlaps(spec, running):
             continue
         stored = [each.unit for each in records if each.unit.shares_volume(spec.unit)]
         # Other replicas of an unreplicated workload have volumes with the same names.

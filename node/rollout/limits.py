@@ -90,15 +90,19 @@ def check_placement_rules(place: ReplicaPlace, limits: PlacementRules) -> Refuse
     return check_device_eligibility(place, signed, limits.device)
 
 
-def is_taken_over(place: ReplicaPlace, limits: PlacementRules) -> bool:
+def is_taken_over(place: ReplicaPlace, limits: PlacementRules, *, is_updated: bool = True) -> bool:
     """Return whether a local replica came by failover, and the hub has not moved it since.
 
     The hub's assignment omits such a replica until the hub learns of the takeover. The site's
-    failover plan then has a lower term, or already names this device.
+    failover plan then has a lower term, or already names this device. Until the device
+    ``is_updated`` to the newest revision, a workload that only the rollback target has counts too.
     """
     planned = limits.device.planned.get(place.slot)
     newest = limits.deployments.get(place.deployment)
     workload = workload_of_replica(place, newest) if newest else None
+    if newest and not (workload or is_updated) and place.version == newest.fallback:
+        own = limits.deployment_for_replica(place)
+        workload = workload_of_replica(place, own) if own else None
     if planned is None or workload is None or workload.failover == "none" or place.term <= 1:
         return False
     return planned.term < place.term or planned.node == limits.device.name
