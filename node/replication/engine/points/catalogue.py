@@ -40,6 +40,8 @@ class Layer(Struct, frozen=True, array_like=True):
     initial_age: float
     is_kept: bool = True
     """False for a dropped point whose delta has yet to be merged into the older one."""
+    apparent_size: int = 0
+    """Unlike `size`, it includes holes, like the listed size of the volume's other versions."""
 
 
 class Chain(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -205,7 +207,7 @@ class Catalogue(Struct, frozen=True, kw_only=True):
             revision=point.revision,
             taken_at=point.taken_at,
             age=layer.initial_age + max(0.0, self.clock - layer.created_at),
-            size=layer.size,
+            size=layer.apparent_size,
             stored=stored,
             dropped=dropped,
         )

@@ -155,6 +155,6 @@ class PointTaker:
             points = [replace(each, taken_at=time.time() - age) for each in points]
         digest = trees.volume_digest(self._copy.data, volume.name)
         size = trees.volume_size(self._copy.data, volume.name)
-        return [
-            Layer(replace(e, volumes=(volume,)), Delta(), digest, size, now, age) for e in points
-        ]
+        apparent = trees.apparent_size(self._copy.data, volume.name)
+        own = (replace(each, volumes=(volume,)) for each in points)
+        return [Layer(e, Delta(), digest, size, now, age, apparent_size=apparent) for e in own]

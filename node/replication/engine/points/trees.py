@@ -138,6 +138,11 @@ def volume_size(base: Path, volume: str) -> int:
     return sum(each.size for each in entries(base, volume))
 
 
+def apparent_size(base: Path, volume: str) -> int:
+    """Return a volume's bytes including holes, as Podman counts them."""
+    return sum(each.shape.size for each in entries(base, volume))
+
+
 def volume_checksum(base: Path, volume: str) -> int:
     """Return the `reading.tree_checksum` of a volume, which reads no file."""
     with open_folder(base) as root:

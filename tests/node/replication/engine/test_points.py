@@ -139,6 +139,12 @@ def test_a_block_is_saved_once_however_often_it_changes(history, point):
     assert (listed.size, listed.stored, listed.revision) == (SIZE, history.stored_bytes(), 2)
 
 
+def test_listed_size_includes_holes(history):
+    (history.pair.volume / "zeros").write_bytes(bytes(MIB))
+    take_first_point(history)
+    assert [each.size for each in history.pair.receiver.points()] == [SIZE + MIB]
+
+
 def test_retries_keep_the_first_and_the_newest_point_and_free_the_others(history, point):
     for _ in range(3):
         history.write(SIZE // 4)
