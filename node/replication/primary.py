@@ -391,11 +391,12 @@ def _is_outranked(inputs: UnitInput, record: UnitRecord) -> bool:
 
 
 def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision | None) -> str:
-    is_new = new.history.vanished != old.history.vanished or (
-        new.history.newer_on and not old.history.newer_on
-    )
-    is_fault = condition and condition.hold in {"restored", "vanished"}
-    return condition.wait if condition and is_new and is_fault else ""
+    if condition is None:
+        return ""
+    if condition.hold == "vanished":
+        return condition.wait if new.history.vanished != old.history.vanished else ""
+    is_new = new.history.newer_on and not old.history.newer_on
+    return condition.wait if is_new and condition.hold == "restored" else ""
 
 
 def _describe_loser(inputs: UnitInput, record: UnitRecord, winner: str) -> str:
