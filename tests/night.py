@@ -121,6 +121,12 @@ PARTS = {
         "replicated volumes, and drains under load",
         integration("replication replication_recovery lossless_drains replication_systemd"),
     ),
+    "replication-boots": Part(
+        10, "restored, outdated and damaged volumes", integration("replication_boots")
+    ),
+    "replication-mixed": Part(
+        20, "replication with devices of 0.3.0", integration("replication_upgrade")
+    ),
     "volume-versions": Part(
         20, "restore points, promotions and restores", integration("volume_versions")
     ),
@@ -191,7 +197,7 @@ PARTS = {
     "sharing": Part(5, "a site downloads each image once", integration("image_sharing")),
     "image-origin": Part(6, "images of deploy keys", integration("image_origin image_origin_site")),
     "upgrade": Part(
-        20,
+        28,
         "upgrades from earlier releases, and installation with pip",
         integration("upgrade upgrade_loop device_downgrade install pip distribution"),
     ),

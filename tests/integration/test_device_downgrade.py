@@ -16,14 +16,14 @@ from edge.lab.layout import HUB_MACHINE_NAME
 from tests.adversary import victim, world
 from tests.integration.test_builds import project
 from tests.integration.test_pipelines import Runner
-from tests.integration.test_upgrade import RELEASES, SECRET, Mixed, release  # noqa: F401 - fixture
+from tests.integration.test_upgrade import RELEASE_0_2, SECRET, Mixed, release  # noqa: F401 - fixture
 from tests.support import builders, image_builders, labs, podman_box
 from tests.support.labs import Lab, wait
 
 pytestmark = [
     pytest.mark.long,
     pytest.mark.timeout(600),
-    pytest.mark.parametrize("release", RELEASES[1:], indirect=True),
+    pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True),
 ]
 STACK = """
 name: stack

@@ -30,7 +30,9 @@ from tests.support.labs import ROOT, Lab, wait
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 FIRST_RELEASE = "b0045ad"
-RELEASES = (FIRST_RELEASE, "ce474095")
+RELEASE_0_2 = "ce474095"
+RELEASE_0_3 = "d4bdac93"
+RELEASES = (FIRST_RELEASE, RELEASE_0_2, RELEASE_0_3)
 SECRET = "correct-horse-battery-staple-7151"
 HUB_FIRST, DEVICES_FIRST = (
     (HUB_MACHINE_NAME, "n1", "n2", "n3"),
@@ -304,7 +306,7 @@ def test_the_way_back(mixed: Mixed):
     mixed.before("deploy", lab.manifest("web", changed(4)), "--yes")
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
+@pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True)
 def test_the_audit_log_survives_upgrades_and_a_downgrade(mixed: Mixed):
     """The devices stay on the release, and the downgraded hub keeps the upgraded database."""
     lab, command = mixed.lab, ("exec", "web/web.1", "--", "sh", "-c", ":")
@@ -336,7 +338,7 @@ def test_the_audit_log_survives_upgrades_and_a_downgrade(mixed: Mixed):
     }
 
 
-@pytest.mark.parametrize("release", RELEASES[1:], indirect=True)
+@pytest.mark.parametrize("release", [RELEASE_0_2], indirect=True)
 def test_a_compose_file_is_downgraded_until_its_machines_are_upgraded(release, tmp_path):
     for name in ("conf/a", "seed/a", "run.sh"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
