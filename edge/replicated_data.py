@@ -110,15 +110,19 @@ def find_replicated_units(
     deployments: Mapping[str, Deployment],
     devices: Iterable[DeviceData],
     places: Mapping[Slot, NodeName],
+    previous: Mapping[str, Deployment],
 ) -> Iterator[ReplicatedUnit]:
     """Yield the replicated units as their originals report them.
 
     ``places`` maps each replica to its assigned device. After a failover, it shows that the failed
-    device's last report is out of date.
+    device's last report is out of date. ``previous`` has the old revision of each unfinished
+    rollout, which counts for the replicas that are still assigned.
     """
     for device in devices:
         for status in (each for each in device.data if each.role == "primary"):
-            slot = next((e for e in status.slots if _sets_replicate(deployments, e)), None)
+            owners = [e for e in status.slots if _sets_replicate(deployments, e)]
+            owners += [e for e in status.slots if e in places and _sets_replicate(previous, e)]
+            slot = next(iter(owners), None)
             if slot is not None and places.get(Slot(slot), device.name) == device.name:
                 yield ReplicatedUnit(
                     slot=slot,
@@ -133,18 +137,22 @@ def find_lagging_units(
     deployments: Mapping[str, Deployment],
     devices: Sequence[DeviceData],
     replicas: Iterable[ReplicaRow],
+    previous: Mapping[str, Deployment],
 ) -> Iterator[ReplicatedUnit]:
     """Yield the units that are behind, and running replicas that their device does not copy."""
     assigned = sorted((e for e in replicas if e.wanted and e.node), key=lambda row: row.term)
     newest = {Slot(row.slot): row for row in assigned}  # a handover has two rows
     places = {slot: NodeName(row.node) for slot, row in newest.items()}
-    yield from (e for e in find_replicated_units(deployments, devices, places) if e.is_behind)
+    units = find_replicated_units(deployments, devices, places, previous)
+    yield from (each for each in units if each.is_behind)
     by_name = {device.name: device for device in devices}
     for slot, row in sorted(newest.items()):
-        if row.state != "running" or not _sets_replicate(deployments, slot):
+        old = previous.get(row.deployment)
+        revisions = previous if old and old.version == row.revision else deployments
+        if row.state != "running" or not _sets_replicate(revisions, slot):
             continue
         device = by_name.get(row.node)
-        if device is None or row.revision != deployments[row.deployment].version:
+        if device is None or row.revision != revisions[row.deployment].version:
             continue
         if not any(slot in each.slots and each.role == "primary" for each in device.data):
             problem = f"{device.name} does not report that it replicates the volumes"
@@ -168,7 +176,8 @@ def find_diverged_volumes(
 
 def _origin(deployment: Deployment, diverged: str) -> str:
     mounted = sorted(name for each in deployment.workloads for name in volumes.named_volumes(each))
-    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), diverged)
+    stem = diverged.rpartition("-diverged-")[0]
+    return next((e for e in mounted if data_moves.diverged_versions(e, [diverged])), stem)
 
 
 def find_vanished_volumes(

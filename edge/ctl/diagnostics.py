@@ -63,6 +63,10 @@ class DoctorInput(Struct, frozen=True, kw_only=True):
     broker_problem: str = ""
     nodes: tuple[NodeRow, ...] = ()
     replicas: tuple[ReplicaRow, ...] = ()
+    effective: Mapping[str, Deployment] = field(default_factory=dict)
+    """Like `deployments`, but with the rollback target of a revision that was rolled back."""
+    previous: Mapping[str, Deployment] = field(default_factory=dict)
+    """The old revision of each unfinished rollout."""
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
     rollouts: tuple[RolloutRow, ...] = ()
     upgrade: UpgradeProgress = UpgradeProgress()
@@ -451,7 +455,10 @@ def _device_data(fleet: DoctorInput) -> list[DeviceData]:
 
 def _replication(fleet: DoctorInput) -> Iterator[Finding]:
     devices = _device_data(fleet)
-    lagging = [*replicated_data.find_lagging_units(fleet.deployments, devices, fleet.replicas)]
+    running = fleet.effective or fleet.deployments
+    lagging = [
+        *replicated_data.find_lagging_units(running, devices, fleet.replicas, fleet.previous)
+    ]
     for unit in lagging[:MAX_LISTED]:
         finding = warning_finding if unit.is_syncing_first_copy else problem_finding
         yield finding(
@@ -472,7 +479,8 @@ def _vanished_volumes(fleet: DoctorInput) -> Iterator[Finding]:
 
 
 def _diverged_volumes(fleet: DoctorInput) -> Iterator[Finding]:
-    diverged = [*replicated_data.find_diverged_volumes(fleet.deployments, _device_data(fleet))]
+    running = fleet.effective or fleet.deployments
+    diverged = [*replicated_data.find_diverged_volumes(running, _device_data(fleet))]
     for volume in diverged[:MAX_LISTED]:
         yield problem_finding("volumes", volume.summary, volume.advice)
     if len(diverged) > MAX_LISTED:

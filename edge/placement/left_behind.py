@@ -127,11 +127,12 @@ def find_left_behind_volumes(
 
 
 def unused_image_volumes(
-    deployments: Mapping[str, Deployment], nodes: Iterable[NodeView]
+    deployments: Mapping[str, Deployment], nodes: Iterable[NodeView], assigned: Collection[str] = ()
 ) -> tuple[str, ...]:
     """Return the volumes created for an image's `VOLUME` paths that are no longer in use.
 
-    That happens when a workload is renamed, or mounts another volume on the path.
+    That happens when a workload is renamed, or mounts another volume on the path. A replica with
+    the old name stays among the ``assigned`` ones until its rollout ends, or after a rollback.
     """
     names = []
     for node in nodes:
@@ -140,7 +141,8 @@ def unused_image_volumes(
             if deployment is None or not volume.from_image:
                 continue
             workloads = {each.name for each in deployment.workloads}
-            if volume.replaced or workload_of(volume.slot) not in workloads:
+            has_user = workload_of(volume.slot) in workloads or volume.slot in assigned
+            if volume.replaced or not has_user:
                 names.append(f"{volume.deployment}/{volume.volume}@{node.name}")
     return tuple(sorted(names))
 

@@ -6,6 +6,7 @@ Data is identified by deployment and volume name, because a replica's ID changes
 from collections.abc import Collection, Iterable, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model.replication import DataStatus
 from edge.names import NodeName, deployment_of, parts_of, workload_of
@@ -103,12 +104,25 @@ def is_outdated(holder: Holder, holders: Iterable[Holder]) -> bool:
 
 
 def find_recovery(reports: Sequence[Holder], slot: str, names: Collection[str]) -> Recovery | None:
-    """Return the remedy for the first of a replica's volumes whose original is unavailable."""
+    """Return the remedy if the original of one of a replica's volumes is unavailable.
+
+    It names a volume of which an online device has a copy, if there is one.
+    """
+    names = names or {v for e in reports if slot in e.status.slots for v in e.status.volumes}
+    uncopied: dict[str, Recovery] = {}
     for name in sorted(names) or [""]:
         holders = find_holders(reports, slot, [name] if name else [])
-        if holders and not (holders[0].is_original and holders[0].is_online):
-            return _describe_recovery(holders, f"{deployment_of(slot)}/{name or 'VOLUME'}")
-    return None
+        if not holders or (holders[0].is_original and holders[0].is_online):
+            continue
+        recovery = _describe_recovery(holders, f"{deployment_of(slot)}/{name or 'VOLUME'}")
+        if not recovery.command:
+            uncopied[name] = recovery
+        elif uncopied:
+            missing = f"no online device has a copy of volume {join_truncated(uncopied)}"
+            return replace(recovery, state=f"{recovery.state}, and {missing}")
+        else:
+            return recovery
+    return next(iter(uncopied.values()), None)
 
 
 def version_advice(name: str) -> str:
@@ -133,7 +147,8 @@ def _describe_recovery(holders: Sequence[Holder], volume: str) -> Recovery:
     wait = f"bring back {join_truncated(newer)}, or " if newer else ""
     source = f"the copy on {copy.node}"
     loss = "the writes since its last sync"
-    if is_outdated(copy, holders):
+    emptied = {each.node for each in holders if each.status.hold == "vanished"}
+    if is_outdated(copy, holders) and (newer or copy.status.newer_on not in emptied):
         source = f"the outdated data on {copy.node}"
         loss = f"the newer data on {copy.status.newer_on or join_truncated(newer) or 'others'}"
     if copy.status.is_damaged:

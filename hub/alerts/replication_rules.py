@@ -17,11 +17,13 @@ FIRST_SYNC_ALERT_DELAY = 600.0
 def check_replication_lag(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     """Yield replicated workloads with a copy that is missing or older than ``max_lag``."""
     view = snapshot.view
-    deployments = view.ledger.deployments
-    if not replicated_data.uses_replication(deployments.values()):
+    targets = view.targets
+    if not replicated_data.uses_replication(targets.revisions):
         return
     devices = replication.device_data(view.statuses.values(), snapshot.now)
-    for unit in replicated_data.find_lagging_units(deployments, devices, rows.replica_rows(view)):
+    for unit in replicated_data.find_lagging_units(
+        targets.deployments, devices, rows.replica_rows(view), targets.previous
+    ):
         yield DetectedProblem(
             kind="replication-lag",
             subject=unit.slot,
@@ -38,7 +40,7 @@ def check_diverged_volumes(snapshot: AlertInput) -> Iterator[DetectedProblem]:
     view = snapshot.view
     with_volumes = (device for device in view.statuses.values() if device.volumes)
     devices = replication.device_data(with_volumes, snapshot.now)
-    for volume in replicated_data.find_diverged_volumes(view.ledger.deployments, devices):
+    for volume in replicated_data.find_diverged_volumes(view.targets.deployments, devices):
         yield DetectedProblem(
             kind="data-left-behind",
             subject=volume.name,

@@ -57,10 +57,11 @@ class MetricsRoutes(Struct):
         upgrade = self._writer.state.plan_upgrade(view.statuses, self._writer.clock())
         metrics.add_upgrade_metrics(exposition, upgrade.progress)
         units = replication.replicated_units(
-            view.ledger.deployments,
+            view.targets.deployments,
             view.statuses.values(),
             view.placement.places,
             self._writer.clock(),
+            view.targets.previous,
         )
         metrics.add_replication_metrics(exposition, units)
         for count, (name, device) in enumerate(view.statuses.items()):

@@ -186,7 +186,7 @@ def replica_rows(view: FleetView, deployment: str = "") -> tuple[ReplicaRow, ...
         for each in (*view.placement.unplaced, *view.placement.waiting)
         if deployment in {"", deployment_of(each.slot)}
     ]
-    rows = replication.with_recovery_advice(rows, view.ledger, view.statuses)
+    rows = replication.with_recovery_advice(rows, view.ledger, view.statuses, view.cache.history)
     return tuple(sorted(rows, key=lambda row: (slot_order(row.slot), row.node)))
 
 
@@ -397,7 +397,7 @@ def _with_boot_wait(view: FleetView, row: ReplicaRow, link: Connectivity) -> Rep
     """Explain why neighbours that have just booted do not take a replica over."""
     if link.reason != BOOT_WAIT_REASON or not row.wanted:
         return row
-    spec = moves.find_replica_spec(view.ledger.deployments, Slot(row.slot))
+    spec = view.targets.spec_for_replica(Slot(row.slot))
     if spec is None or not moves.can_fail_over(spec[1], row.slot) or replicating_workload(*spec):
         return row
     return structs.replace(row, reason=f"{row.reason}; {link.reason}")
@@ -416,7 +416,7 @@ def _takeover_candidates(view: FleetView) -> dict[str, FailoverCandidates]:
         if is_online and device.site in remaining and name not in gone:
             remaining[device.site].append(device)
     inputs = takeover_reasons.FailoverCheckInput(
-        deployments=view.ledger.deployments,
+        deployments=view.targets.deployments,
         assignments=view.assignments,
         sealed=view.sealed,
         lapsed=view.lapsed,
@@ -435,7 +435,7 @@ def _takeover_problem(candidates: FailoverCandidates, slot: Slot, drained: str =
 
 def _unscheduled_row(view: FleetView, unplaced: Unplaced) -> ReplicaRow:
     owner = deployment_of(unplaced.slot)
-    document = view.ledger.deployments.get(owner)
+    document = view.targets.deployments.get(owner)
     version = document.version if document else 0
     return ReplicaRow(
         deployment=owner,

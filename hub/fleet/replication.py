@@ -14,6 +14,7 @@ from edge.placement.replicated import Holder, Recovery
 from edge.replicated_data import DeviceData, ReplicatedUnit
 from edge.trust import Ledger
 from hub.fleet.devices import DeviceStatus
+from hub.fleet.revisions import RevisionHistory
 
 PROMOTE_COMMAND = "edgectl volumes promote"
 
@@ -23,12 +24,13 @@ def replicated_units(
     devices: Iterable[DeviceStatus],
     places: Mapping[Slot, NodeName],
     now: float,
+    previous: Mapping[str, Deployment],
 ) -> list[ReplicatedUnit]:
     """Return the replicated units of these deployments, with the age of each copy at ``now``."""
-    if not replicated_data.uses_replication(deployments.values()):
+    if not replicated_data.uses_replication((*deployments.values(), *previous.values())):
         return []
     reports = device_data((device for device in devices if device.data), now)
-    return list(replicated_data.find_replicated_units(deployments, reports, places))
+    return list(replicated_data.find_replicated_units(deployments, reports, places, previous))
 
 
 def device_data(devices: Iterable[DeviceStatus], now: float) -> list[DeviceData]:
@@ -51,21 +53,22 @@ def with_recovery_advice(
     rows: list[ReplicaRow],
     ledger: Ledger,
     devices: Mapping[NodeName, DeviceStatus],
+    history: RevisionHistory,
 ) -> list[ReplicaRow]:
     """Add the command that starts a replica whose current data has no online original."""
     stranded = [at for at, e in enumerate(rows) if e.wanted and e.state in {"unknown", "waiting"}]
     if not stranded:
         return rows
-    deployments = ledger.deployments
     holders = device_data((each for each in devices.values() if each.data), now=0.0)
     reports = replicated.ReportIndex(replicated_data.list_reports(holders))
     online = [each for each in devices.values() if each.data and each.is_reporting]
     rows = list(rows)
     for at in stranded:
         row = replace(rows[at], reason=_with_device_names(rows[at].reason, ledger))
-        deployment = deployments.get(row.deployment)
+        assigned = history.deployment(row.deployment, row.wanted)
+        deployment = assigned or ledger.deployments.get(row.deployment)
         nearby = reports.for_replica(row.slot)
-        if row.state == "unknown" and (text := _lost_target_advice(row, deployments, online)):
+        if row.state == "unknown" and (text := _lost_target_advice(row, deployment, online)):
             row = replace(row, reason=f"{row.reason}; {text}")
         elif deployment and nearby:
             recovery = replicated_data.recovery_advice(deployment, row.slot, nearby)
@@ -99,10 +102,9 @@ def _with_recovery(row: ReplicaRow, recovery: Recovery, reports: Sequence[Holder
 
 
 def _lost_target_advice(
-    row: ReplicaRow, deployments: Mapping[str, Deployment], sources: Iterable[DeviceStatus]
+    row: ReplicaRow, deployment: Deployment | None, sources: Iterable[DeviceStatus]
 ) -> str:
     """Return how to start an unreplicated replica from the data that the source of a move has."""
-    deployment = deployments.get(row.deployment)
     workloads = deployment.workloads if deployment else ()
     workload = next((each for each in workloads if each.name == row.workload), None)
     if deployment is None or workload is None or not row.node:

@@ -41,6 +41,11 @@ class DeploymentsToSchedule(Struct, frozen=True, kw_only=True):
     rolling: frozenset[str] = frozenset()
     """The deployments that use a rollout."""
 
+    @property
+    def revisions(self) -> tuple[Deployment, ...]:
+        """Return every revision that replicas may run."""
+        return (*self.deployments.values(), *self.previous.values())
+
     def with_replica_counts(self, counts: ReplicaCounts) -> "DeploymentsToSchedule":
         """Return these deployments with each autoscaling range replaced by a replica count."""
         after, before = (

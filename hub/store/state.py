@@ -70,6 +70,8 @@ class FleetView(Struct, frozen=True, kw_only=True):
     assignments: Mapping[str, Assignment]
     """The latest signed list of replicas for each device, by device ID."""
     placement: Placement
+    targets: DeploymentsToSchedule
+    """The revisions that replicas run; the ledger has the newest, even if it was rolled back."""
     sealed: Mapping[str, frozenset[str]]
     """The names of the secrets that each device can decrypt, by device ID."""
     alarms: Mapping[str, str]
@@ -211,6 +213,7 @@ class HubState(Struct, kw_only=True):
             statuses=statuses,
             assignments=self.assignments,
             placement=self.placement,
+            targets=self.targets,
             sealed=devices.secret_names_by_device(self.ledger),
             alarms=self.alarms,
             connectivity=neighbours.connectivity_by_device(statuses, self.heartbeats, now),

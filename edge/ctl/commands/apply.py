@@ -79,7 +79,7 @@ def apply(  # noqa: PLR0913 - one parameter for each option
             submission.check_schedulable(draft, allow_unplaced=allow_unplaced)
             advice = "choose a device with `require` under x-edge in the Compose file"
             submission.confirm_data_location(draft, is_yes=yes, advice=advice)
-            if warning := data_warnings.replaced_project_warning(draft.before, draft.deployment):
+            if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
                 terminal.print_message(warning)
             for warning in draft.plan.warnings:
                 terminal.print_message(f"warning: {draft.plan.name}: {warning}")

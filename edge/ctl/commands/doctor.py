@@ -23,7 +23,7 @@ from edge.ctl.options import GlobalOptions, global_options
 from edge.ctl.output import findings
 from edge.ctl.output.exits import CommandExit, ExitCode, exit_code_for
 from edge.ctl.output.findings import Finding
-from edge.ctl.rollout import outcome
+from edge.ctl.rollout import current_revision, outcome
 from edge.ctl.secrets import distribution, eligibility, recipients, registry_logins, sealed
 from edge.ctl.secrets.eligibility import FleetStatus, SecretEligibility
 from edge.documents import SiteSettings
@@ -89,6 +89,7 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
     info, status = hub.info(), hub.get_hub_status()
     rows = FleetStatus(nodes=hub.nodes(), replicas=hub.replicas())
     devices = eligibility.load_eligibility(fleet, rows, lambda _: False)
+    effective, previous = current_revision.fetch_all_running(fleet, rows.replicas)
     operator, ends_at = _operator(fleet)
     rollouts = tuple(_rollouts(fleet))
     return DoctorInput(
@@ -106,11 +107,17 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         nodes=rows.nodes,
         replicas=rows.replicas,
         deployments=fleet.ledger.deployments,
+        effective=effective,
+        previous=previous,
         rollouts=rollouts,
         upgrade=_upgrade(fleet),
-        left_behind=device_rows.volumes_of_moved_replicas(rows.nodes, rows.replicas, fleet.ledger),
+        left_behind=device_rows.volumes_of_moved_replicas(
+            rows.nodes, rows.replicas, fleet.ledger, effective
+        ),
         detached=left_behind.unused_image_volumes(
-            fleet.ledger.deployments, device_rows.scheduler_views(rows.nodes, fleet.ledger)
+            effective,
+            device_rows.scheduler_views(rows.nodes, fleet.ledger),
+            {row.slot for row in rows.replicas if row.wanted},
         ),
         alerts=_alerts(fleet),
         maintenance=fleet.ledger.quiet(fleet.now()),

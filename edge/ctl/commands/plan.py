@@ -65,7 +65,7 @@ def plan(
     render = plan_text.plan_to_json if opts.is_json else plan_text.format_plan
     _show(opts, file, [render(each) for each in plans])
     for draft in drafts:
-        if warning := data_warnings.replaced_project_warning(draft.before, draft.deployment):
+        if warning := data_warnings.replaced_project_warning(draft.running, draft.deployment):
             terminal.print_message(warning)
     _finish(opts, plans, settings, exit_code=exit_code)
 

@@ -190,6 +190,7 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     """
     from edge.ctl.deploy import submission, watch
     from edge.ctl.deploy.reattach import prepare_volume_reattach
+    from edge.ctl.rollout import current_revision
 
     wanted, node = volumes.parse_reference(name)
     if not node:
@@ -197,7 +198,11 @@ def reattach(opts: GlobalOptions, name: str, *, timeout: float | None, yes: bool
     with open_fleet(opts.context) as fleet:
         listing = volumes.list_volumes(fleet, [node], has_sizes=False)
         row, hub = volumes.find_volume(listing, wanted), fleet.hub
-        left = volumes.volumes_of_moved_replicas(listing, hub.nodes(), hub.replicas(), fleet.ledger)
+        replicas = hub.replicas()
+        effective, _ = current_revision.fetch_all_running(fleet, replicas)
+        left = volumes.volumes_of_moved_replicas(
+            listing, hub.nodes(), replicas, fleet.ledger, effective
+        )
         volume = next((each for each in left if each.name == row.name), None)
         if volume is None:
             problem = f"cannot reattach {row.name}: no replica moved away from this volume"

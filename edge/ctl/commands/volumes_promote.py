@@ -16,14 +16,16 @@ from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import call_client, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
+from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.move_progress import MoveTracker
 from edge.ctl.rollout.promotion_progress import PromotionTracker
+from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.volumes import users, versions
 from edge.ctl.volumes.rows import FleetVolumes
 from edge.documents import Deployment
 from edge.placement import data_moves, slot_kinds
 from edge.placement.volumes import named_volumes
-from edge.remote.bodies import PromoteVolumeRequest
+from edge.remote.bodies import PromoteVolumeRequest, VolumeRequest
 from edge.units import MIB
 
 RESPONSE_TIMEOUT = 120.0  # seconds; the device only renames folders
@@ -40,6 +42,8 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
     slot: str = ""
     """The replica that uses the volume; "" if its workload is stopped."""
     is_job: bool = False
+    services: frozenset[str] = frozenset()
+    """The replicas that must start on `node` together with `slot`."""
     draft: PreparedDeploy | None = None
     """The revision that reassigns a replica that cannot fail over."""
     tracker: PromotionTracker | None = None
@@ -48,37 +52,56 @@ class PreparedPromotion(Struct, frozen=True, kw_only=True):
     """Whether the device has nothing to do, because the replica only returns to its volumes."""
 
 
+def fetch_volume_revision(
+    fleet: Fleet, volume: VolumeRequest, node: str
+) -> tuple[Deployment, FleetStatus]:
+    """Return the revision that uses a volume at the site of ``node``, and the fleet's status."""
+    newest = fleet.require_deployment(volume.deployment)
+    revisions = current_revision.fetch_running(fleet, newest, fleet.hub.replicas(newest.name))
+    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
+    workloads = [each for revision in revisions for each in revision.workloads]
+    status = planner.fetch_fleet_state(fleet, newest.name, workloads)
+    sites = {row.site for row in status.nodes if row.name == node}
+    nearby = [row for row in status.replicas if row.site in sites]
+    return users.find_revision(revisions, volume, status.nodes, nearby), status
+
+
 def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) -> PreparedPromotion:
     """Check a promotion and describe its effects, without changing anything."""
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
-    holders = data_holders.find_holders(fleet, request, node)
+    deployment, rows = fetch_volume_revision(fleet, request, node)
+    holders = data_holders.find_holders(fleet, request, node, deployment)
     notes = [_describe_loss(listing, request, node, holders)]
-    if (
-        len(
-            copies := [e.id for e in volumes.rows_for_volume(listing.volumes, request) if e.is_copy]
-        )
-        > 1
-    ):
+    copies = [row.id for row in volumes.rows_for_volume(listing.volumes, request) if row.is_copy]
+    if len(copies) > 1:
         advice = "compare them with `edgectl volumes`, and choose one with --from"
         notes.append(f"{node} has the copies {', '.join(copies)}, and may use the older; {advice}")
     if newer := data_holders.newer_copy(holders, node):
         advice = _promote_advice(request, newer)
         notes.append(f"{newer.node} has a newer copy; to lose less data, {advice}")
-    deployment = fleet.require_deployment(request.deployment)
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    rows = planner.fetch_fleet_state(fleet, deployment.name, deployment.workloads)
     _refuse_diverged(deployment, request, node, listing)
     workload = users.find_owner(deployment, request, rows.nodes)
     request = replace(request, slots=next((each.slots for each in holders), ()))
     site = next(row.site for row in rows.nodes if row.name == node)
     replica = _find_replica(rows.replicas, deployment.name, workload.name, site)
     if replica is None:
+        notes.append(f"{workload.name} has no replica at site {site}, so nothing starts")
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
+    unit = users.unit_workloads(deployment, workload)
+    members = users.unit_replicas(rows.replicas, unit, replica)
+    tracker = PromotionTracker.for_unit(unit, members)
+    if request.slots and replica.slot not in request.slots:  # reported for another revision
+        request = replace(request, slots=tuple(sorted(row.slot for row in members)))
+    if data_moves.replication_settings(deployment, workload):
+        replaced = (row for row in rows.nodes if row.name == replica.node != node)
+        warnings = (
+            versions.standby_warning(e, deployment.name, [request.volume]) for e in replaced
+        )
+        notes += filter(None, warnings)
     if replica.node != node and any(
         e.hold and e.is_online for e in holders if e.node == replica.node
     ):
         notes.append(f"the data moves to {replica.node}, which sets its own version aside")
-        tracker = PromotionTracker.for_unit(users.unit_workloads(deployment, workload), [replica])
         return PreparedPromotion(
             request=request,
             node=node,
@@ -102,6 +125,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
         notes=tuple(notes),
         slot=replica.slot,
         is_job=workload.run is not None,
+        services=frozenset(tracker.moving),
         draft=draft,
     )
 
@@ -133,7 +157,9 @@ def promote(fleet: Fleet, promotion: PreparedPromotion, timeout: float | None) -
         terminal.print_message(f"{slot}: {state} on the promoted data")
     elif slot:
         jobs = [slot] if promotion.is_job else []
-        tracker = MoveTracker(requests={}, moving={slot}, target=node, jobs=jobs)
+        tracker = MoveTracker(
+            requests={}, moving={slot, *promotion.services}, target=node, jobs=jobs
+        )
         watch.wait_until_moved(fleet.hub, tracker, f"the start of {slot} on {node}", timeout)
         terminal.print_message(f"{slot}: {'assigned to' if jobs else 'healthy on'} {node}")
 

@@ -1,5 +1,6 @@
 """`volumes promote --from` and `volumes restore --replace`: replace a workload's current data."""
 
+from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec import Struct
@@ -8,13 +9,12 @@ from msgspec.structs import replace
 from edge.api.nodes import NodeRow, ReplicaRow
 from edge.ctl.commands import volumes_promote
 from edge.ctl.commands.volumes_promote import PreparedPromotion
-from edge.ctl.deploy import planner, reattach
-from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.deploy import reattach
+from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
 from edge.ctl.remote import backups, data_holders, volumes
 from edge.ctl.remote.data_holders import DataHolder
-from edge.ctl.rollout import current_revision
 from edge.ctl.rollout.promotion_progress import PromotionTracker
 from edge.ctl.secrets.eligibility import FleetStatus
 from edge.ctl.volumes import users, versions
@@ -127,18 +127,13 @@ def replace_volume(fleet: Fleet, archive: Path, name: str, *, is_yes: bool) -> N
 
 
 def _find_unit(fleet: Fleet, volume: VolumeRequest, node_name: str) -> _Unit:
-    newest = fleet.require_deployment(volume.deployment)
-    deployment = current_revision.fetch_current(fleet, newest).effective
-    fleet.fetch(*DEVICE_DOCUMENT_PREFIXES)
-    status = planner.fetch_fleet_state(fleet, newest.name, newest.workloads)
+    deployment, status = volumes_promote.fetch_volume_revision(fleet, volume, node_name)
     node = next(row for row in status.nodes if row.name == node_name)
     owner = users.find_owner(deployment, volume, status.nodes)
     workloads = users.unit_workloads(deployment, owner)
     replicas: tuple[ReplicaRow, ...] = ()
     if user := users.find_user(status.replicas, volume, owner, node):
-        names = {each.name for each in workloads}
-        beside = (e for e in status.replicas if (e.deployment, e.node) == (newest.name, user.node))
-        replicas = (user, *(e for e in beside if e.workload in names and e.wanted and e != user))
+        replicas = users.unit_replicas(status.replicas, workloads, user)
     slots = [row.slot for row in replicas] or [
         users.stopped_slot(volume, e, node) for e in workloads
     ]
@@ -149,8 +144,8 @@ def _find_unit(fleet: Fleet, volume: VolumeRequest, node_name: str) -> _Unit:
         workloads=workloads,
         replicas=replicas,
         slots=tuple(sorted(slots)),
-        volumes=frozenset(users.unit_volumes(newest.name, workloads, slots, status.nodes)),
-        holders=data_holders.find_holders(fleet, volume, node_name),
+        volumes=frozenset(users.unit_volumes(deployment.name, workloads, slots, status.nodes)),
+        holders=data_holders.find_holders(fleet, volume, node_name, deployment),
     )
 
 
@@ -173,6 +168,7 @@ def _prepare(
         for each in unit.holders
         if each.hold
     ]
+    notes += _standby_warnings(request, unit)
     if not unit.replicas:
         notes.append(f"{unit.owner.name} is stopped, and stays stopped")
         return PreparedPromotion(request=request, node=node, notes=tuple(notes))
@@ -196,6 +192,16 @@ def _prepare(
         draft=draft,
         tracker=tracker,
     )
+
+
+def _standby_warnings(request: PromoteVolumeRequest, unit: _Unit) -> Iterator[str]:
+    """Warn of the devices that set their original or copy aside, and reach their limit."""
+    holders = {each.node for each in unit.holders if unit.is_replicated}
+    for node in (row for row in unit.status.nodes if row.name in holders):
+        source = request.source if node.name == unit.node.name else None
+        promoted = tuple(source.volumes.values()) if source else ()
+        if warning := versions.standby_warning(node, request.deployment, unit.volumes, promoted):
+            yield warning
 
 
 def _describe_change(

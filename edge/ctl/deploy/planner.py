@@ -108,6 +108,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     deployment: Deployment
     before: Deployment | None
     """The revision that is replaced. It may be unverified, so use it only for comparisons."""
+    running: Deployment | None = None
+    """Like `before`, but its rollback target if no replica is assigned that revision."""
     plan: DeployPlan
     secret_changes: SecretChanges
     impact_input: ImpactInput
@@ -252,7 +254,10 @@ def _plan(
     known = device_rows.scheduler_views(rows.nodes, ledger)
     labelled = device_rows.with_extra_labels(known, rows.labels)
     views = distribution.devices_after_changes(labelled, sealed)
-    deployed = [*others, before] if before else others
+    older = old_revisions.fetch_running_fallback(opened, before, rows.replicas)
+    assigned = {row.wanted for row in rows.replicas if row.deployment == deployment.name}
+    running = older[0] if before and older and before.version not in assigned else before
+    deployed = [*others, running] if running else others
     current = device_rows.current_replica_assignments(rows.replicas, deployed)
     placed = placement.assign([_with_current_counts(deployment, rows)], views, current)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
@@ -268,30 +273,31 @@ def _plan(
         ids={NodeName(row.name): row.id for row in rows.nodes},
     )
     failover = initial_voters.plan_failover(opened, inputs, rows.voters)
-    older = old_revisions.fetch_running_fallback(opened, before, rows.replicas) if is_new else ()
     impact_input = ImpactInput(
         before=before,
         after=deployment,
         nodes={view.name: view for view in views},
         others=inputs.others,
-        older_workloads=device_rows.running_workloads(rows.replicas, older),
+        older_workloads=device_rows.running_workloads(rows.replicas, older if is_new else ()),
         unavailable=device_rows.unavailable_devices(rows.nodes),
         free_disk=device_rows.free_disk_space(rows.nodes),
         missing_secrets=frozenset(sealed.missing),
         image_volumes=_image_volumes(opened, request, deployment),
-        old_image_volumes=_image_volumes(opened, request, before),
+        old_image_volumes=_image_volumes(opened, request, running),
     )
     plan = make_deploy_plan(before, deployment, placed, where, impact_input.older_workloads)
     plan = impact.add_rollout_impact(plan, impact_input)
     plan = network_policy.add_policy_changes(plan, ledger.deployments, deployment)
-    plan = data_warnings.add_data_warnings(plan, impact_input, request.default_failover)
+    data_input = replace(impact_input, before=running)
+    plan = data_warnings.add_data_warnings(plan, data_input, request.default_failover)
     secrets = (*(f"secret {name} was never set" for name in sealed.missing), *sealed.notes)
     plan = replace(plan, voters=failover.voters, prospects=failover.predictions, secrets=secrets)
     approved = replication_plan.approved_devices(ledger, deployment) | sealed.newly_approved
-    plan = replication_plan.add_replication(plan, impact_input, approved)
+    plan = replication_plan.add_replication(plan, data_input, approved)
     return PreparedDeploy(
         deployment=deployment,
         before=before,
+        running=running,
         plan=_with_site_conflicts(opened, plan, inputs, is_new=is_new),
         secret_changes=sealed,
         impact_input=impact_input,

@@ -1,7 +1,7 @@
 """Prepares a revision that moves a replica to another device, such as the one with its volume.
 
 A device stops running a replica only on an operator's signed instruction. So the current revision
-is signed again, unchanged except for that one move.
+is signed again, unchanged except for that one move. After a rollback, that is the rollback target.
 """
 
 from collections.abc import Callable, Sequence
@@ -12,8 +12,12 @@ from edge import placement
 from edge.ctl.deploy import planner
 from edge.ctl.deploy.planner import DeployRequest, PreparedDeploy
 from edge.ctl.fleet.fleet import DEVICE_DOCUMENT_PREFIXES, Fleet
+from edge.ctl.output import terminal
 from edge.ctl.output.exits import CommandExit, ExitCode
+from edge.ctl.rollout import current_revision
+from edge.ctl.rollout.current_revision import CurrentRevision
 from edge.ctl.secrets.eligibility import FleetStatus
+from edge.documents import Deployment
 from edge.model import Workload
 from edge.names import NodeName, Slot, deployment_of, workload_of
 from edge.placement import Load, data_moves, locality
@@ -27,8 +31,9 @@ def prepare_volume_reattach(opened: Fleet, volume: LeftBehindVolume) -> Prepared
     """
     name = deployment_of(volume.slot)
     opened.fetch(*DEVICE_DOCUMENT_PREFIXES)  # listing volumes did not fetch their labels
-    rows = planner.fetch_fleet_state(opened, name, opened.ledger.deployments[name].workloads)
-    problem, deployment = f"cannot reattach {volume.name}", opened.ledger.deployments[name]
+    deployment = current_revision.fetch_current(opened, opened.ledger.deployments[name]).effective
+    rows = planner.fetch_fleet_state(opened, name, deployment.workloads)
+    problem = f"cannot reattach {volume.name}"
     users = (each for each in deployment.workloads if each.name == workload_of(volume.slot))
     if any(data_moves.replication_settings(deployment, each) for each in users):
         why = f"{volume.slot} is replicated, so it would bring its current data along"
@@ -47,8 +52,15 @@ def prepare_reassignment(
 
     If the replica would not move, raises `CommandExit` with a message that begins with ``problem``.
     """
-    current = opened.ledger.deployments[deployment_of(slot)]
-    _require_no_rollout(rows, current.name, current.version, problem)
+    newest = opened.ledger.deployments[deployment_of(slot)]
+    progress = current_revision.fetch_current(opened, newest)
+    current = progress.effective
+    if progress.is_rolled_back:
+        planner.fetch_fleet_state(opened, current.name, current.workloads)  # for its secrets
+        basis = f"the new revision is based on revision {current.version}"
+        terminal.print_message(f"revision {newest.version} was rolled back, so {basis}")
+    elif not progress.is_done:
+        _require_no_rollout(rows, progress, problem)
     revision = opened.store.next_document_version(current.stream)
 
     def add_request(workload: Workload) -> Workload:
@@ -58,7 +70,7 @@ def prepare_reassignment(
 
     slots = [row.slot for row in rows.replicas if row.deployment == current.name]
     rows = _with_secret_recipient(rows, slots if current.together else [slot], node)
-    draft = _prepare_revision(opened, rows, current.name, add_request)
+    draft = _prepare_revision(opened, rows, current, add_request)
     places = {change.slot: change.node for change in draft.plan.changes}
     if places.get(Slot(slot)) != node:
         state = f"{slot} cannot run on {node}: {_refusal(draft, slot, NodeName(node))}"
@@ -75,7 +87,7 @@ def prepare_data_move(
     """
     current = opened.ledger.deployments[deployment_of(unit[0])]
     problem = f"cannot move {unit[0]} to {node}"
-    _require_no_rollout(rows, current.name, current.version, problem)
+    _require_no_rollout(rows, current_revision.fetch_current(opened, current), problem)
     terms = {row.slot: row.term for row in rows.replicas if row.wanted}
 
     def add_requests(workload: Workload) -> Workload:
@@ -85,7 +97,7 @@ def prepare_data_move(
         return workload
 
     rows = _with_secret_recipient(rows, unit, node)
-    draft = _prepare_revision(opened, rows, current.name, add_requests)
+    draft = _prepare_revision(opened, rows, current, add_requests)
     for secret, denied in sorted(draft.secret_changes.denied.items()):
         if node in denied:
             state = f"{node} cannot receive secret {secret}: {denied[node]}"
@@ -93,11 +105,20 @@ def prepare_data_move(
     return draft
 
 
-def _require_no_rollout(rows: FleetStatus, name: str, revision: int, problem: str) -> None:
-    if any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
-        state = f"revision {revision} is still rolling out, or was rolled back"
-        advice = f"see `edgectl rollout status {name}`, and after a rollback deploy again first"
-        raise CommandExit(ExitCode.FAILURE, f"{problem}: {state}; {advice}")
+def _require_no_rollout(rows: FleetStatus, progress: CurrentRevision, problem: str) -> None:
+    name = progress.newest.name
+    revision = progress.newest.version
+    if not any(r.deployment == name and 0 < r.wanted < revision for r in rows.replicas):
+        return
+    state = "is still rolling out"
+    advice = f"let it finish (see `edgectl rollout status {name}`)"
+    if progress.is_rolled_back:
+        state = "was rolled back"
+        advice = f"run `edgectl rollout undo {name}`"
+    elif not progress.is_done:
+        advice += f" or run `edgectl rollout abort {name}`"
+    why = f"revision {revision} {state}; {advice}, then repeat this command"
+    raise CommandExit(ExitCode.FAILURE, f"{problem}: {why}")
 
 
 def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -> FleetStatus:
@@ -107,11 +128,13 @@ def _with_secret_recipient(rows: FleetStatus, slots: Sequence[str], node: str) -
 
 
 def _prepare_revision(
-    opened: Fleet, rows: FleetStatus, name: str, add_request: Callable[[Workload], Workload]
+    opened: Fleet,
+    rows: FleetStatus,
+    current: Deployment,
+    add_request: Callable[[Workload], Workload],
 ) -> PreparedDeploy:
-    current = opened.ledger.deployments[name]
     request = DeployRequest(
-        name=name,
+        name=current.name,
         workloads=tuple(map(add_request, map(locality.without_move_requests, current.workloads))),
         together=current.together,
         origins=current.origins,

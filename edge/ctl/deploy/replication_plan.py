@@ -14,8 +14,8 @@ from edge.ctl.deploy.impact import ImpactInput
 from edge.ctl.deploy.plan import DeployPlan
 from edge.documents import Deployment
 from edge.model import Workload
-from edge.model.replication import Replicate
-from edge.names import NodeName
+from edge.model.replication import VERSIONS_FEATURE, Replicate
+from edge.names import NodeName, deployment_of, workload_of
 from edge.placement import Load, NodeView, colocation, data_moves, volumes
 from edge.text_utils import join_truncated, pluralise
 from edge.trust import Ledger, secrets
@@ -45,7 +45,7 @@ def add_replication(plan: DeployPlan, inputs: ImpactInput, approved: Collection[
     """Return the deploy preview with the effects of `replicate`, and warnings about standbys."""
     deployment = inputs.after
     lines: list[str] = []
-    warnings = list(_ended_replication(inputs))
+    warnings = [*_ended_replication(inputs), *_split_histories(inputs)]
     for workload in deployment.workloads:
         settings = workload.replicate
         if not settings or replicated_data.replicating_workload(deployment, workload) != workload:
@@ -156,3 +156,38 @@ def _ended_replication(inputs: ImpactInput) -> Iterator[str]:
         was_replicated = replicated_data.replicating_workload(before, old)
         if was_replicated and not replicated_data.replicating_workload(after, workload):
             yield f"{workload.name}: its volumes are no longer replicated"
+
+
+def _split_histories(inputs: ImpactInput) -> Iterator[str]:
+    """Warn of a rename or regrouping on devices that identify data by its replicas' IDs."""
+    if inputs.before is None or (inputs.before.together and inputs.after.together):
+        return  # a group keeps its ID
+    is_regrouped = inputs.before.together != inputs.after.together
+    before = _units_by_volume(inputs.before)
+    after = _units_by_volume(inputs.after)
+    changed = sorted(e for e in before if e in after and (is_regrouped or before[e] != after[e]))
+    workloads = {each for name in changed for each in before[name]}
+    outdated = {
+        node.name
+        for node in inputs.nodes.values()
+        if VERSIONS_FEATURE not in node.features
+        for data in node.data or ()
+        for slot in data.slots
+        if deployment_of(slot) == inputs.after.name and workload_of(slot) in workloads
+    }
+    if outdated:
+        yield (
+            f"this renames or regroups the workloads of volume {join_truncated(changed)};"
+            f" the older edge-node on {join_truncated(sorted(outdated))} then keeps two histories"
+            " of the data, and may start from the stale one. Upgrade to 0.4.0 or later first"
+        )
+
+
+def _units_by_volume(deployment: Deployment) -> dict[str, set[str]]:
+    """Return each replicated volume with the names of the workloads in its unit."""
+    units = {}
+    for owner in (each for each in deployment.workloads if each.replicate):
+        unit = data_moves.replicated_workloads(deployment, owner)
+        for name in (name for each in unit for name in volumes.named_volumes(each)):
+            units[name] = {each.name for each in unit}
+    return units

@@ -96,7 +96,7 @@ def confirm_deploy(draft: PreparedDeploy, *, is_yes: bool, is_shown: bool = Fals
             terminal.print_message(line)
     else:
         _print_notes(draft)
-    if replaced := data_warnings.replaced_project_warning(draft.before, draft.deployment):
+    if replaced := data_warnings.replaced_project_warning(draft.running, draft.deployment):
         terminal.print_message(replaced)
     if not is_asked:
         return

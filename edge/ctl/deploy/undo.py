@@ -53,8 +53,9 @@ def previous_content(
     while revision is newest or min(kept) < revision.version:
         parent = load(revision, revision_to_restore(revision, rows, None))
         is_overridden = bool(overrides.summarise_overrides(revision))
-        if is_overridden and not revision.fallback and parent.fallback in kept:
-            # After a failed rollout, an override is based on that rollout's rollback target.
+        is_move = any(each != locality.without_move_requests(each) for each in revision.workloads)
+        if (is_overridden or is_move) and not revision.fallback and parent.fallback in kept:
+            # After a failed rollout, an override or a move is based on its rollback target.
             target = load(parent, parent.fallback)
             parent = target if _content(target) == content else parent
         is_skipping = is_overridden or revision is not newest

@@ -76,12 +76,18 @@ def _assigned(rows: Iterable[ReplicaRow]) -> dict[Slot, NodeName]:
 
 
 def volumes_of_moved_replicas(
-    node_rows: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+    node_rows: Iterable[NodeRow],
+    replicas: Iterable[ReplicaRow],
+    ledger: Ledger,
+    effective: Mapping[str, Deployment] | None = None,
 ) -> tuple[LeftBehindVolume, ...]:
-    """Return the volumes that were left on a device when their replica moved to another device."""
+    """Return the volumes that were left on a device when their replica moved to another device.
+
+    ``effective`` replaces the newest revisions, which may have been rolled back.
+    """
     by_term = sorted(replicas, key=lambda row: row.term)  # two during a handover
     views = scheduler_views(node_rows, ledger)
-    return find_left_behind_volumes(ledger.deployments, views, _assigned(by_term))
+    return find_left_behind_volumes(effective or ledger.deployments, views, _assigned(by_term))
 
 
 def running_workloads(

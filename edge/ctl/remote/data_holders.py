@@ -6,6 +6,7 @@ from msgspec import Struct
 
 from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
+from edge.documents import Deployment
 from edge.model.replication import DataStatus
 from edge.names import deployment_of, workload_of
 from edge.placement.volumes import named_volumes
@@ -34,10 +35,12 @@ class DataHolder(Struct, frozen=True, kw_only=True):
         return self.is_online and not (self.is_primary or self.is_damaged or self.hold)
 
 
-def find_holders(fleet: Fleet, volume: VolumeRequest, node: str) -> tuple[DataHolder, ...]:
+def find_holders(
+    fleet: Fleet, volume: VolumeRequest, node: str, revision: Deployment | None = None
+) -> tuple[DataHolder, ...]:
     """Return the devices at the site of ``node`` with the original, a complete copy or a hold."""
     fleet.fetch("deployment/")
-    deployment = fleet.ledger.deployments.get(volume.deployment)
+    deployment = revision or fleet.ledger.deployments.get(volume.deployment)
     workloads = deployment.workloads if deployment else ()
     unrelated = {each.name for each in workloads if volume.volume not in named_volumes(each)}
     views = device_rows.scheduler_views(fleet.hub.nodes(), fleet.ledger)

@@ -1,7 +1,7 @@
 """Lists a fleet's volumes by querying each device, since only devices know them."""
 
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 from msgspec.structs import replace
@@ -12,6 +12,7 @@ from edge.ctl.fleet import device_rows
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.remote import fanout
+from edge.ctl.rollout import current_revision
 from edge.ctl.volumes.rows import (
     STATE_REASONS,
     FleetVolumes,
@@ -20,6 +21,7 @@ from edge.ctl.volumes.rows import (
     point_rows,
     volume_rows,
 )
+from edge.documents import Deployment
 from edge.model.replication import VERSIONS_FEATURE
 from edge.placement.left_behind import LeftBehindVolume, unused_image_volumes
 from edge.remote.bodies import ListVolumesRequest, VolumeListing, VolumeRequest
@@ -63,7 +65,9 @@ def list_volumes(fleet: Fleet, nodes: Collection[str], *, has_sizes: bool) -> Fl
     listing = mark_held(listing, rows)
     if all(each.state != "unused" for each in listing.volumes):
         return listing
-    return mark_left_behind(listing, rows, fleet.hub.replicas(), fleet.ledger)
+    replicas = fleet.hub.replicas()
+    effective, _ = current_revision.fetch_all_running(fleet, replicas)
+    return mark_left_behind(listing, rows, replicas, fleet.ledger, effective)
 
 
 def mark_held(listing: FleetVolumes, nodes: Iterable[NodeRow]) -> FleetVolumes:
@@ -96,14 +100,19 @@ def require_versions(nodes: Iterable[NodeRow], node: str, problem: str) -> None:
 
 
 def mark_left_behind(
-    listing: FleetVolumes, nodes: Sequence[NodeRow], replicas: Sequence[ReplicaRow], ledger: Ledger
+    listing: FleetVolumes,
+    nodes: Sequence[NodeRow],
+    replicas: Sequence[ReplicaRow],
+    ledger: Ledger,
+    effective: Mapping[str, Deployment] | None = None,
 ) -> FleetVolumes:
     """Mark as ``left-behind`` each unused volume whose replica moved to another device."""
     views = device_rows.scheduler_views(nodes, ledger)
-    left = dict.fromkeys(
-        unused_image_volumes(ledger.deployments, views), STATE_REASONS["left-behind"]
-    )
-    left |= {e.name: e.reason for e in volumes_of_moved_replicas(listing, nodes, replicas, ledger)}
+    assigned = {row.slot for row in replicas if row.wanted}
+    unused = unused_image_volumes(effective or ledger.deployments, views, assigned)
+    left = dict.fromkeys(unused, STATE_REASONS["left-behind"])
+    moved = volumes_of_moved_replicas(listing, nodes, replicas, ledger, effective)
+    left |= {each.name: each.reason for each in moved}
     rows = (
         replace(row, state="left-behind", reason=left[row.name])
         if row.state == "unused" and row.name in left
@@ -114,7 +123,11 @@ def mark_left_behind(
 
 
 def volumes_of_moved_replicas(
-    listing: FleetVolumes, nodes: Iterable[NodeRow], replicas: Iterable[ReplicaRow], ledger: Ledger
+    listing: FleetVolumes,
+    nodes: Iterable[NodeRow],
+    replicas: Iterable[ReplicaRow],
+    ledger: Ledger,
+    effective: Mapping[str, Deployment] | None = None,
 ) -> tuple[LeftBehindVolume, ...]:
     """Return the volumes whose replica has moved to another device.
 
@@ -128,7 +141,7 @@ def volumes_of_moved_replicas(
         replace(node, volumes=tuple(by_node.get(node.name, ()))) if node.volumes is None else node
         for node in nodes
     )
-    return device_rows.volumes_of_moved_replicas(complete, replicas, ledger)
+    return device_rows.volumes_of_moved_replicas(complete, replicas, ledger, effective)
 
 
 def merge_device_volume_lists(

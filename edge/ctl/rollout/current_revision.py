@@ -1,11 +1,16 @@
 """Finds out which revision of a deployment its devices run, or are going to run."""
 
+from collections.abc import Sequence
+from contextlib import suppress
+
 from msgspec import Struct
 
 from edge.api.deployments import RolloutRow
+from edge.api.nodes import ReplicaRow
 from edge.ctl.fleet.fleet import Fleet
 from edge.ctl.rollout import old_revisions, outcome
 from edge.documents import Deployment
+from edge.errors import RequestError, TrustError
 
 
 class CurrentRevision(Struct, frozen=True, kw_only=True):
@@ -37,3 +42,31 @@ def fetch_current(fleet: Fleet, newest: Deployment) -> CurrentRevision:
         rows = fleet.hub.revisions(newest.name)
         effective = old_revisions.fetch_revision(fleet, newest, newest.fallback, rows)
     return CurrentRevision(newest=newest, effective=effective, rollout=rollout)
+
+
+def fetch_running(
+    fleet: Fleet, newest: Deployment, replicas: Sequence[ReplicaRow]
+) -> tuple[Deployment, ...]:
+    """Return the effective revision, and then the old one if a rollout has yet to replace it."""
+    current = fetch_current(fleet, newest)
+    if current.is_rolled_back:
+        return (current.effective,)
+    assigned = (row for row in replicas if row.wanted)
+    return (newest, *old_revisions.fetch_running_fallback(fleet, newest, assigned))
+
+
+def fetch_all_running(
+    fleet: Fleet, replicas: Sequence[ReplicaRow]
+) -> tuple[dict[str, Deployment], dict[str, Deployment]]:
+    """Return the effective revisions, and the old ones of unfinished rollouts, by deployment.
+
+    This is for reports, so the newest revision stands in for one that cannot be loaded.
+    """
+    effective = dict(fleet.ledger.deployments)
+    previous = {}
+    for name, newest in tuple(effective.items()):
+        with suppress(RequestError, TrustError):
+            effective[name], *older = fetch_running(fleet, newest, replicas)
+            if older:
+                previous[name] = older[0]
+    return effective, previous

@@ -12,10 +12,41 @@ from edge.placement.volumes import named_volumes, workloads_owning_volume
 from edge.remote.bodies import VolumeRequest
 
 
+def find_revision(
+    revisions: Sequence[Deployment],
+    request: VolumeRequest,
+    nodes: Sequence[NodeRow],
+    replicas: Sequence[ReplicaRow],
+) -> Deployment:
+    """Return the running revision whose replica uses a volume, or else the first."""
+    reports = (data for node in nodes for data in node.data or () if data.role == "primary")
+    with_original = {slot for data in reports for slot in data.slots}
+
+    def preference(revision: Deployment) -> tuple[bool, bool, bool]:
+        owners = {each.name for each in _owners(revision, request, nodes)}
+        assigned = (
+            e for e in replicas if (e.deployment, e.wanted) == (revision.name, revision.version)
+        )
+        slots = {row.slot for row in assigned if row.workload in owners}
+        return bool(owners), bool(slots), bool(slots & with_original)
+
+    return max(revisions, key=preference)
+
+
 def find_owner(
     deployment: Deployment, request: VolumeRequest, nodes: Sequence[NodeRow]
 ) -> Workload:
     """Return the workload that mounts a volume."""
+    owners = _owners(deployment, request, nodes)
+    if not owners:
+        why = f"no workload of {deployment.name} uses it in revision {deployment.version}"
+        raise not_found(f"cannot replace {request.title}: {why}")
+    return max(owners, key=lambda each: each.replicate is not None)
+
+
+def _owners(
+    deployment: Deployment, request: VolumeRequest, nodes: Sequence[NodeRow]
+) -> Sequence[Workload]:
     volume = request.volume
     image_users = {
         workload_of(each.slot)
@@ -24,10 +55,7 @@ def find_owner(
         if (each.deployment, each.volume) == (deployment.name, volume) and each.from_image
     }
     owners = workloads_owning_volume(deployment.workloads, volume)
-    owners = owners or tuple(each for each in deployment.workloads if each.name in image_users)
-    if not owners:
-        raise not_found(f"cannot replace {request.title}: no workload of {deployment.name} uses it")
-    return max(owners, key=lambda each: each.replicate is not None)
+    return owners or tuple(each for each in deployment.workloads if each.name in image_users)
 
 
 def unit_workloads(deployment: Deployment, owner: Workload) -> tuple[Workload, ...]:
@@ -74,6 +102,16 @@ def find_user(
         advice = "back the version up, and use `edgectl volumes restore --replace` on their device"
         raise CommandExit(ExitCode.FAILURE, f"{problem}; {advice}")
     return max(rows, key=lambda row: row.term, default=None)
+
+
+def unit_replicas(
+    replicas: Sequence[ReplicaRow], unit: Sequence[Workload], user: ReplicaRow
+) -> tuple[ReplicaRow, ...]:
+    """Return a replica, followed by the other replicas of its unit."""
+    names = {each.name for each in unit}
+    beside = (e for e in replicas if (e.deployment, e.node) == (user.deployment, user.node))
+    wanted = (row for row in beside if row.wanted or not row.node)
+    return (user, *(row for row in wanted if row.workload in names and row != user))
 
 
 def stopped_slot(volume: VolumeRequest, workload: Workload, node: NodeRow) -> str:

@@ -2,8 +2,10 @@
 
 from collections.abc import Collection, Iterator
 
+from edge.api.nodes import NodeRow
 from edge.ctl.output.exits import CommandExit, ExitCode, not_found
 from edge.ctl.volumes.rows import FleetVolumes, PointRow, VersionRow, VolumeRow
+from edge.placement import data_moves
 from edge.remote.bodies import VolumeRequest, VolumeVersion
 from edge.text_utils import join_truncated
 from edge.units import format_duration
@@ -82,7 +84,9 @@ def compare_with_current(chosen: VersionRow, chosen_at: float, current_at: float
         return "it may be newer"
     gap = format_duration(abs(current_at - chosen_at))
     if current_at > chosen_at:
-        return f"it is newer: its last write was {gap} later"
+        return (
+            f"it is newer: its last write was {gap} later, but it may lack writes of this version"
+        )
     if standby_source(chosen):  # deletions and writes to mapped files may leave no time
         return "it is newer if anything has changed since that snapshot"
     return f"its last write was {gap} earlier, but it may have writes that this version lacks"
@@ -113,3 +117,21 @@ def _versions_of(listing: FleetVolumes, volume: VolumeRequest) -> list[VersionRo
 
 def _is_complete(row: VersionRow) -> bool:
     return not (row.dropped if isinstance(row, PointRow) else row.is_incomplete)
+
+
+def standby_warning(
+    node: NodeRow, deployment: str, unit: Collection[str], promoted: Collection[str] = ()
+) -> str:
+    """Return a warning if one more diverged version keeps a device from being a standby, or "".
+
+    ``promoted`` names the device's volumes that become current.
+    """
+    stored = {e.volume for e in node.volumes or () if e.deployment == deployment} - {*promoted}
+    count = 1 + max((len(data_moves.diverged_versions(e, stored)) for e in unit), default=0)
+    if count < data_moves.MAX_DIVERGED_VOLUMES:
+        return ""
+    return (
+        f"warning: this may leave {node.name} with {count} diverged versions, too many to be a"
+        f" standby; compare them with `edgectl volumes --on {node.name}`, and delete those that"
+        " you do not need with `edgectl volumes remove`"
+    )

@@ -182,9 +182,10 @@ def _list_pending(row: RolloutRow, replicas: Sequence[ReplicaSummary]) -> Iterat
 
 def _list_copies(snapshot: DashboardSnapshot, name: str) -> Iterator[VolumeCopy]:
     fleet = snapshot.rollouts.fleet
-    own, places = {name: fleet.ledger.deployments[name]}, fleet.placement.places
+    own = {name: fleet.targets.deployments[name]}
+    previous = {key: each for key, each in fleet.targets.previous.items() if key == name}
     for unit in replication.replicated_units(
-        own, fleet.statuses.values(), places, snapshot.taken_at
+        own, fleet.statuses.values(), fleet.placement.places, snapshot.taken_at, previous
     ):
         status: tuple[Badge, str] = ("warning", "behind") if unit.is_behind else ("ok", "in sync")
         if not unit.device.is_reporting:

@@ -66,7 +66,7 @@ class ReplicatingFleet(Fleet):
     def samples(self):
         view, page = self.state.view(LATER), MetricsPage()
         units = replication.replicated_units(
-            view.ledger.deployments, view.statuses.values(), view.placement.places, LATER
+            view.ledger.deployments, view.statuses.values(), view.placement.places, LATER, {}
         )
         metrics.add_replication_metrics(page, units)
         return {

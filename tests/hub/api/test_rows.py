@@ -10,6 +10,7 @@ from edge.placement import Placement
 from edge.trust import Ledger
 from hub.api import rows
 from hub.fleet import devices, neighbours
+from hub.placement.moves import DeploymentsToSchedule
 from hub.store.state import FleetView
 from tests.support import builders, call_count
 from tests.support.builders import NOW, Device, enrolled, ledger_of, signed
@@ -33,7 +34,9 @@ def view(*envelopes: bytes, **changes: object) -> FleetView:
         "sealed": devices.secret_names_by_device(ledger),
         "alarms": {},
     }
-    return FleetView(**{**fields, **changes})
+    fields |= changes
+    targets = DeploymentsToSchedule(deployments=fields["ledger"].deployments)
+    return FleetView(targets=targets, **fields)
 
 
 def reporting(*slots: str, **changes: object) -> dict[str, object]:
