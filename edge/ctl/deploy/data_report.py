@@ -75,11 +75,14 @@ def _describe_recovery(
         yield f"{cause}, so you may have gone back already; see `edgectl volumes`"
     if not units:
         yield "no online standby has a restore point yet; `edgectl volumes` lists all versions"
+    replicas = fleet.hub.replicas(deployment.name)
+    rolled_back = failed_update.rolled_back_services(replicas, deployment.version)
+    units = [failed_update.since_healthy_revision(each, rolled_back) for each in units]
     usable = [
         e.first for e in units if e.last.revision >= deployment.version and not e.first.dropped
     ]
     if usable and (undo := _undo_command(fleet, deployment, min(e.revision for e in usable))):
-        risk = f"revision {deployment.version} would run on the restored data, and migrate it again"
+        risk = "the deployed revision would run on the restored data, and migrate it again"
         yield f"{risk}; first run `{undo}`, even if that fails on the present data"
     for points in units:
         yield from failed_update.describe_points(points, deployment.version, fleet.now())

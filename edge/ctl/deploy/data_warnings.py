@@ -86,8 +86,10 @@ def missing_data_warnings(inputs: ImpactInput, changes: Collection[ReplicaChange
         elif name is not None and name != change.node:
             yield f"{replica_of(change.slot)} starts on {change.node} without its data from {name}"
         elif name in inputs.unavailable:
-            stays = workload.failover == "none" or workload.every or is_replicated
+            stays = workload.failover == "none" or workload.every
             effect = "waits for that device" if stays else "may start elsewhere WITHOUT that data"
+            if is_replicated and not stays:
+                effect = "may fail over to a copy, which lacks the latest writes"
             yield (
                 f"{replica_of(change.slot)} has its data on {name}, which is unavailable,"
                 f" so it {effect}"

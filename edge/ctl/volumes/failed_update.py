@@ -22,6 +22,8 @@ class UpdatePoints(Struct, frozen=True, kw_only=True):
     first: PointRow
     """The state before the first of the updates, which is the last one known to be good."""
     last: PointRow
+    earlier: PointRow | None = None
+    """The start of the series, if a healthy revision came between that and `first`."""
 
 
 def has_data(deployment: Deployment, nodes: Iterable[NodeRow]) -> bool:
@@ -80,6 +82,18 @@ def find_update_points(
     ]
 
 
+def since_healthy_revision(points: UpdatePoints, rolled_back: Sequence[ReplicaRow]) -> UpdatePoints:
+    """Prefer the last point if a revision from within the series works on the present data."""
+    first, last = points.first, points.last
+    is_working = bool(rolled_back) and all(
+        row.healthy and not row.restarts and first.revision <= row.revision == last.revision - 1
+        for row in rolled_back
+    )
+    if last.dropped or not is_working:
+        return points
+    return UpdatePoints(first=last, last=last, earlier=None if first.dropped else first)
+
+
 def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator[str]:
     """Yield the command that undoes the writes since ``revision`` or its failed predecessors."""
     first, last = points.first, points.last
@@ -94,7 +108,11 @@ def describe_points(points: UpdatePoints, revision: int, now: float) -> Iterator
         yield f"  {versions.promote_command(first)}"
     if last.revision != first.revision and not last.dropped:
         later = versions.describe_version(last, now)
-        yield f"{later} has later writes, but also what revision {first.revision} changed"
+        content = f"has later writes, but also what revision {first.revision} changed"
+        yield f"{later} {content}; to use it instead, pass `--from {last.id}`"
+    if older := points.earlier:
+        version = versions.describe_version(older, now)
+        yield f"if the damage is older, `--from {older.id}` goes back further, to {version}"
 
 
 def replaced_since(listing: FleetVolumes, deployment: Deployment) -> list[str]:

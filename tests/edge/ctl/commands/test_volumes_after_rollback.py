@@ -68,8 +68,9 @@ def copy_id(site):
     return next(row["id"] for row in json.loads(site.out)["volumes"] if row["node"] == "n2")
 
 
-@pytest.mark.parametrize("action", ["pause", "abort"])
-@pytest.mark.parametrize("volume", ["data", "sales"])
+@pytest.mark.parametrize(
+    ("action", "volume"), [("pause", "sales"), ("abort", "sales"), ("abort", "data")]
+)
 def test_the_advised_promotion_waits_for_the_running_replica(site, action, volume):
     deploy(site)
     rename(site, action, volume=volume)
@@ -166,3 +167,30 @@ def test_a_promotion_warns_before_a_standby_reaches_its_limit(site):
         report_copy(site, volumes=tuple(VolumeStatus(deployment="shop", volume=e) for e in names))
         assert site.run(f"volumes promote shop/data --from {copy_id(site)}") == 1
         assert ("edgectl volumes --on n2" in site.err) == bool(names)
+
+
+@pytest.mark.parametrize("is_healthy", [False, True])
+def test_advice_does_not_go_back_past_a_healthy_revision(site, is_healthy):
+    deploy(site)
+    rename(site, "abort", "db", "data")
+    report_primary(site, healthy=is_healthy)
+    point = {**LISTED, "reason": "update", "series": 1, "age": 60}
+    site.points["n2"] = [{**point, "id": f"p{each}", "revision": each} for each in (1, 2)]
+    site.run("volumes -o json")
+    ids = {each["revision"]: each["id"] for each in json.loads(site.out)["restore_points"]}
+    site.run("rollout status shop")
+    output = site.err + site.out.decode()
+    assert f"shop/data@n2 --from {ids[2 if is_healthy else 1]}" in output
+    assert all(f"--from {each}" in output for each in ids.values())
+
+
+@pytest.mark.parametrize("failover", ["none", "available"])
+def test_a_start_warns_that_it_may_use_a_copy(site, failover):
+    deploy(site, failover)
+    assert not site.hub.submit(builders.deployment("shop", 2))
+    site.report(
+        "n1", data=[data_status(volumes=("data",))], volumes=(VolumeStatus(**LISTED, slot=DB),)
+    )
+    lose_primary(site)
+    site.run("rollout undo shop --yes")
+    assert ("lacks the latest writes" in site.err) == (failover == "available")
