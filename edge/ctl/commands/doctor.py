@@ -137,12 +137,14 @@ def collect_fleet_state(fleet: Fleet) -> DoctorInput:
         ),
         lapsed_operators=countersigning.lapsed_operators(fleet),
         lapsed_rollbacks=dict(_lapsed_rollbacks(fleet, rollouts)),
-        lapsed_revisions={
-            name: problem
-            for name, each in fleet.ledger.deployments.items()
-            if (problem := release_rules.lapsed_authority(fleet.ledger, each, fleet.now()))
-        },
+        lapsed_revisions=dict(_lapsed_revisions(fleet)),
     )
+
+
+def _lapsed_revisions(fleet: Fleet) -> Iterator[tuple[str, str]]:
+    for name, revision in fleet.ledger.deployments.items():
+        if problem := release_rules.lapsed_authority(fleet.ledger, revision, fleet.now()):
+            yield name, problem
 
 
 def _rollouts(fleet: Fleet) -> Iterator[RolloutRow]:

@@ -71,14 +71,7 @@ def prepare_promotion(fleet: Fleet, request: PromoteVolumeRequest, node: str) ->
     listing = volumes.list_volumes(fleet, [node], has_sizes=False)
     deployment, rows = fetch_volume_revision(fleet, request, node)
     holders = data_holders.find_holders(fleet, request, node, deployment)
-    notes = [_describe_loss(listing, request, node, holders)]
-    copies = [row.id for row in volumes.rows_for_volume(listing.volumes, request) if row.is_copy]
-    if len(copies) > 1:
-        advice = "compare them with `edgectl volumes`, and choose one with --from"
-        notes.append(f"{node} has the copies {', '.join(copies)}, and may use the older; {advice}")
-    if newer := data_holders.newer_copy(holders, node):
-        advice = _promote_advice(request, newer)
-        notes.append(f"{newer.node} has a newer copy; to lose less data, {advice}")
+    notes = _describe_choice(listing, request, node, holders)
     _refuse_diverged(deployment, request, node, listing)
     workload = users.find_owner(deployment, request, rows.nodes)
     request = replace(request, slots=next((each.slots for each in holders), ()))
@@ -184,6 +177,21 @@ def _require_active(nodes: Sequence[NodeRow], request: PromoteVolumeRequest, nod
 
 def _promote_advice(request: PromoteVolumeRequest, copy: DataHolder) -> str:
     return f"run `edgectl volumes promote {request.deployment}/{request.volume}@{copy.node}`"
+
+
+def _describe_choice(
+    listing: FleetVolumes, request: PromoteVolumeRequest, node: str, holders: Sequence[DataHolder]
+) -> list[str]:
+    """Return what the promotion loses, and which other copies may lose less."""
+    notes = [_describe_loss(listing, request, node, holders)]
+    copies = [row.id for row in volumes.rows_for_volume(listing.volumes, request) if row.is_copy]
+    if len(copies) > 1:
+        advice = "compare them with `edgectl volumes`, and choose one with --from"
+        notes.append(f"{node} has the copies {', '.join(copies)}, and may use the older; {advice}")
+    if newer := data_holders.newer_copy(holders, node):
+        advice = _promote_advice(request, newer)
+        notes.append(f"{newer.node} has a newer copy; to lose less data, {advice}")
+    return notes
 
 
 def _describe_loss(

@@ -42,7 +42,7 @@ from edge.manifest.drafts import LocalFolder
 from edge.manifest.swarm import SwarmPlacement
 from edge.model import Workload
 from edge.names import NodeName
-from edge.placement import replica_counts
+from edge.placement import NodeView, Placement, replica_counts
 from edge.rollout import strategies
 from edge.services import egress
 from edge.trust import authority, grants, host_access, release_rules
@@ -108,8 +108,8 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     deployment: Deployment
     before: Deployment | None
     """The revision that is replaced. It may be unverified, so use it only for comparisons."""
-    running: Deployment | None = None
-    """Like `before`, but its rollback target if no replica is assigned that revision."""
+    rolled_back_to: Deployment | None = None
+    """The revision that the replicas run instead of `before`."""
     plan: DeployPlan
     secret_changes: SecretChanges
     impact_input: ImpactInput
@@ -122,6 +122,11 @@ class PreparedDeploy(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the revision is unchanged although it failed for some replicas."""
     uploader: "ImageUploader | None" = None
     """Provides the manifest's images that the hub must store."""
+
+    @property
+    def running(self) -> Deployment | None:
+        """Return the revision whose workloads and volumes the deploy replaces."""
+        return self.rolled_back_to or self.before
 
 
 def fetch_fleet_state(opened: Fleet, name: str, workloads: Iterable[Workload]) -> FleetStatus:
@@ -251,15 +256,10 @@ def _plan(
     """Build the deploy preview by running the hub's scheduler, as if all secrets were delivered."""
     ledger, before = opened.ledger, _newest_revision(opened, deployment.name)
     others = [each for each in ledger.deployments.values() if each.name != deployment.name]
-    known = device_rows.scheduler_views(rows.nodes, ledger)
-    labelled = device_rows.with_extra_labels(known, rows.labels)
-    views = distribution.devices_after_changes(labelled, sealed)
+    views = _device_views(opened, rows, sealed)
     older = old_revisions.fetch_running_fallback(opened, before, rows.replicas)
-    assigned = {row.wanted for row in rows.replicas if row.deployment == deployment.name}
-    running = older[0] if before and older and before.version not in assigned else before
-    deployed = [*others, running] if running else others
-    current = device_rows.current_replica_assignments(rows.replicas, deployed)
-    placed = placement.assign([_with_current_counts(deployment, rows)], views, current)
+    running = _running_revision(before, older, rows)
+    placed = _predict_placement(deployment, [*others, running] if running else others, views, rows)
     where = device_rows.devices_by_replica(rows.replicas, deployment.name)
     fleet = wave_resolution.rollout_devices(views, placed.places, where)
     deployment, has_failed = _revision_to_deploy(opened, request, deployment, rows, fleet)
@@ -297,7 +297,7 @@ def _plan(
     return PreparedDeploy(
         deployment=deployment,
         before=before,
-        running=running,
+        rolled_back_to=None if running is before else running,
         plan=_with_site_conflicts(opened, plan, inputs, is_new=is_new),
         secret_changes=sealed,
         impact_input=impact_input,
@@ -306,6 +306,32 @@ def _plan(
         has_failed=has_failed,
         uploader=request.uploader,
     )
+
+
+def _device_views(opened: Fleet, rows: FleetStatus, sealed: SecretChanges) -> tuple[NodeView, ...]:
+    known = device_rows.scheduler_views(rows.nodes, opened.ledger)
+    labelled = device_rows.with_extra_labels(known, rows.labels)
+    return distribution.devices_after_changes(labelled, sealed)
+
+
+def _running_revision(
+    newest: Deployment | None, older: Sequence[Deployment], rows: FleetStatus
+) -> Deployment | None:
+    """Return the newest revision, or its rollback target if no replica is assigned the newest."""
+    if newest is None or not older:
+        return newest
+    assigned = {row.wanted for row in rows.replicas if row.deployment == newest.name}
+    return newest if newest.version in assigned else older[0]
+
+
+def _predict_placement(
+    deployment: Deployment,
+    deployed: Sequence[Deployment],
+    views: Sequence[NodeView],
+    rows: FleetStatus,
+) -> Placement:
+    current = device_rows.current_replica_assignments(rows.replicas, deployed)
+    return placement.assign([_with_current_counts(deployment, rows)], views, current)
 
 
 def _with_current_counts(deployment: Deployment, rows: FleetStatus) -> Deployment:
