@@ -81,6 +81,8 @@ class Marks(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The last revision that could change the data."""
     is_updating: bool = False
     """Whether that revision has yet to become healthy, and finish its one-time jobs."""
+    is_retry: bool = False
+    """Whether the revision before it had failed."""
     spec: EpochId = 0
     """The hash of that revision's workloads."""
     update_series: EpochId = 0

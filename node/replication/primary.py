@@ -400,9 +400,8 @@ def _describe_new_hold(old: UnitRecord, new: UnitRecord, condition: UnitDecision
 
 
 def _describe_loser(inputs: UnitInput, record: UnitRecord, winner: str) -> str:
-    return f"the original on {inputs.name(inputs.me)} until {inputs.name(winner)} took over" + (
-        ", after files had vanished" if record.history.vanished else ""
-    )
+    reason = f"the original on {inputs.name(inputs.me)} until {inputs.name(winner)} took over"
+    return f"{reason}, after files had vanished" if record.history.vanished else reason
 
 
 def _demote(inputs: UnitInput, record: UnitRecord, reason: str) -> RecordChange:

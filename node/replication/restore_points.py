@@ -8,6 +8,7 @@ import hashlib
 from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from edge.model.replication import PointReason
 from edge.units import DAY
@@ -31,6 +32,8 @@ class RestorePoint(Struct, frozen=True, kw_only=True):
     """As in `Marks`. The first point of a series is the last state that is known to be good."""
     revision: int = 0
     """For an update: the revision that followed this state."""
+    is_retry: bool = False
+    """For an update: whether the revision before it had failed."""
     taken_at: float = 0.0
     """When the state was current, by this device's wall clock; 0 if that is unknown."""
 
@@ -41,7 +44,8 @@ def due_points(copy: Snapshot, new: Snapshot) -> tuple[RestorePoint, ...]:
     if new.marks.boot not in {0, copy.marks.boot}:
         due.append(_point(copy, "boot", new.marks.boot_series, 0))
     if 0 < copy.marks.revision < new.marks.revision:
-        due.append(_point(copy, "update", new.marks.update_series, new.marks.revision))
+        point = _point(copy, "update", new.marks.update_series, new.marks.revision)
+        due.append(replace(point, is_retry=new.marks.is_retry))
     return () if copy.is_damaged else tuple(due)
 
 
@@ -54,6 +58,8 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
         own = [each for each in reversed(points) if each.reason == reason]
         first_of_series = list({each.series: each for each in own}.values())
         last_good += first_of_series[:1]
+        # A series goes on after an undo, whose writes are in none of the earlier points.
+        newest += [each for each in own if not each.is_retry][:1]
         newest += own[:1]
         earlier += first_of_series[1:MAX_SERIES]
     return list(dict.fromkeys([*last_good, *newest, *earlier]))

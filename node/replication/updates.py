@@ -74,6 +74,7 @@ class UpdateGate(Struct):
             revision=wanted,
             spec=new.spec,
             update_series=series,
+            is_retry=not self._has_succeeded(marks),
             is_updating=True,
         )
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
+from edge.model import Run
 from edge.rollout.shapes import Rollout, Wave
 from edge.sim import fleet, network
 from tests.sim.data_helpers import SYNC_LAG, database, diverged, missing_rows, run_site, writer
@@ -15,7 +16,10 @@ pytestmark = pytest.mark.long
 DB = database()
 GROUP = replace(DB.with_service("app"), together=True)
 STRICT = database("strict")
+MIGRATE = structs.replace(DB.workloads[0], name="migrate", run=Run(), health=None, replicate=None)
+MIGRATED = replace(GROUP, workloads=(structs.replace(DB.workloads[0], needs=("migrate",)), MIGRATE))
 EDITS = {
+    "job-removed": (MIGRATED, DB),
     "rename": (DB, DB.with_renamed("db", "pg")),
     "strict-rename": (STRICT, STRICT.with_renamed("db", "pg")),
     "rename-in-group": (GROUP, GROUP.with_renamed("db", "pg")),
@@ -56,7 +60,7 @@ def assert_fails_over(simulation, manifest=None):
     assert simulation.oracle.violations == []
     if manifest:
         slots = sorted(each.slot for each in simulation.container_runs if each.is_running)
-        assert slots == sorted(f"db/{each.name}.1" for each in manifest.workloads)
+        assert slots == sorted(f"db/{each.name}.1" for each in manifest.workloads if not each.run)
 
 
 @pytest.mark.parametrize("edit", EDITS)

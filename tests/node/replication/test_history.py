@@ -12,6 +12,7 @@ from node.replication.lineage import EPOCH_LIMIT, MAX_ANCESTORS, Lineage, Positi
 from node.replication.models import Unit
 from node.replication.notices import Notice, NoticeDetails
 from node.replication.records import History, UnitRecord
+from node.replication.restore_points import RestorePoint, by_priority
 
 UNIT = Unit(id="shop/db.1", slots=("shop/db.1",), volumes=("data",))
 RECORD = UnitRecord(unit=UNIT, role="primary", sync=9, history=History(marker="m", newer_on="n2"))
@@ -82,3 +83,14 @@ def test_largest_announcement_fits_into_gossip():
     assert max(map(len, entries.values())) <= GOSSIP_BODY_MAX
     (decoded,) = notices.decode_gossip({"n1": entries})
     assert (decoded.notice, decoded.details) == (notice, details)
+
+
+def test_retries_keep_the_point_that_has_the_writes_since_a_healthy_undo():
+    retries = {2: False, 3: True, 4: False, 5: True, 6: True}
+    points = [
+        RestorePoint(
+            id=str(k), deployment="shop", volumes=(), reason="update", series=1, is_retry=v
+        )
+        for k, v in retries.items()
+    ]
+    assert [each.id for each in by_priority(points)] == ["2", "4", "6"]
