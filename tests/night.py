@@ -57,7 +57,7 @@ RANDOM_CUTS = "upgrade_random_cuts"
 STOCK_FILES = f"{STOCK_SYSTEM} {STOCK_NETWORK} shipping soak"
 
 PARTS = {
-    "unit": Part(10, "unit tests with new examples", ("unit-long", "untested")),
+    "unit": Part(15, "unit tests with new examples", ("unit-long", "untested")),
     "adversary": Part(10, "100,000 forged messages", ("adversary",)),
     "sim-general": Part(10, "simulated faults and packet loss", ("sim", "sim-quiet")),
     "sim-sites": Part(15, "simulated sites", ("sim-sites 1000",)),
@@ -66,7 +66,7 @@ PARTS = {
     "sim-strict-3": Part(20, "the same with other seeds", ("sim-strict 1000",)),
     "sim-jobs": Part(20, "simulated jobs", ("sim-jobs 1000",)),
     "sim-upgrades": Part(5, "simulated upgrades", ("sim-upgrades 3000",)),
-    "sim-data": Part(15, "simulated replication and drains", ("sim-data 1000",)),
+    "sim-data": Part(25, "simulated replication, edits and restores", ("sim-data 1000",)),
     "sim-rollouts": Part(5, "simulated rollouts", ("sim-rollouts 300",)),
     "rollouts": Part(
         10,

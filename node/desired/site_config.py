@@ -201,7 +201,7 @@ class SiteConfig(Struct, kw_only=True):
     def refresh(self) -> None:
         """Recompute the cached site configuration if any verified document has changed."""
         ledger = self.ledger
-        source = (ledger.revision, self.revisions())
+        source = (ledger.revision, frozenset(self.revisions()))
         if source == self._source:
             return
         plan, site = ledger.plan, ledger.site_of(ledger.me)
