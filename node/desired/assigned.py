@@ -54,7 +54,8 @@ def apply_replica_assignment(
         return ValidatedAssignment(places={})
     valid = _still_valid(current, rules)
     if assignment is None:
-        return ValidatedAssignment(places=valid)
+        places = {s: e for s, e in valid.items() if not _is_obsolete_takeover(e, rules)}
+        return ValidatedAssignment(places=places)
     offered = {place.slot: place for place in assignment.replicas}
     accepted = _accept_offered(valid, offered, rules)
     omitted = {slot: place for slot, place in valid.items() if slot not in offered}
@@ -109,7 +110,8 @@ def _taken_over(slot: str, term: int, rules: PlacementRules) -> ReplicaPlace:
     newest, status = rules.deployments.get(name), rules.device
     version = 0
     if newest is not None:
-        last_revision = status.ownership.versions.get(slot, 0)
+        planned = status.planned.get(slot)  # the only source for a replica without failover
+        last_revision = status.ownership.versions.get(slot, planned.version if planned else 0)
         version = revision_rules.revision_for_failover(
             newest, last_revision, rules.revisions, status.rollout_gates, status.name
         )
@@ -186,6 +188,20 @@ def _may_remove(place: ReplicaPlace, offered: AssignedReplicas, rules: Placement
     is_surplus = place.slot not in rules.device.planned and _is_autoscaled(place, rules)
     is_moved = is_drained or place.slot in rules.device.ownership.handed_over
     return is_old or is_moved or is_surplus or _rollback_removes(place, newest, rules)
+
+
+def _is_obsolete_takeover(place: ReplicaPlace, rules: PlacementRules) -> bool:
+    """Return whether a revision has removed a replica that came by failover.
+
+    If the hub never learned of the takeover, this device may get no assignment that omits it.
+    """
+    newest, signed = rules.deployments[place.deployment], rules.deployment_for_replica(place)
+    workload = limits.workload_of_replica(place, signed) if signed else None
+    if workload is None or workload.failover == "none" or place.term <= 1:
+        return False
+    planned = rules.device.planned
+    is_in_rollout = place.version == newest.fallback and (place.slot in planned or not planned)
+    return limits.workload_of_replica(place, newest) is None and not is_in_rollout
 
 
 def _has_lost_service(

@@ -7,6 +7,8 @@ from msgspec.structs import replace
 
 from edge.model import ReplicaPlace
 from edge.names import Slot
+from edge.placement.volumes import named_volumes
+from node.containers.replica import Replica
 from node.desired.decide import DataDecision
 from node.failover.models import FailoverInput
 from node.replication import reporting, takeover, updates
@@ -15,6 +17,7 @@ from node.replication.machine import UnitMachine
 from node.replication.primary import PrimaryRules
 
 MOVE_POLL_INTERVAL, POLL_INTERVAL = 0.1, 1.0
+SUPERSEDED = "its volumes belong to a replica of a later revision"
 
 
 class DecidedUnit(Struct, frozen=True):
@@ -25,7 +28,9 @@ class DecidedUnit(Struct, frozen=True):
 
 
 def limit_replicas(
-    decided: Collection[DecidedUnit], assigned: Mapping[str, ReplicaPlace]
+    decided: Collection[DecidedUnit],
+    assigned: Mapping[str, ReplicaPlace],
+    replicas: Collection[Replica],
 ) -> DataDecision:
     """Return which replicas must wait or stop."""
     in_use = [each for each in decided if not each.inputs.is_detached]
@@ -34,6 +39,7 @@ def limit_replicas(
     copies = (each for each in stored if each.exists and each.record and each.record.role == "copy")
     waits: dict[str, str] = {}
     for each in in_use:
+        waits |= dict.fromkeys(_superseded_replicas(each.inputs, replicas), SUPERSEDED)
         name, allowed = each.inputs.unit.deployment, each.machine.decision.allowed_revision
         if allowed is not None:
             later = (e for e in assigned.values() if e.deployment == name and e.version > allowed)
@@ -52,6 +58,20 @@ def limit_replicas(
         standby=frozenset(slot for each in copies for slot in each.unit.slots),
         stored=frozenset(slot for each in stored for slot in each.unit.slots),
     )
+
+
+def _superseded_replicas(inputs: UnitInput, replicas: Collection[Replica]) -> list[str]:
+    """Return the replicas of other revisions that would start on a unit's volumes unchecked."""
+    if not (inputs.settings and (inputs.owner or inputs.local.is_assigned)):
+        return []  # after a rollback, the unit's own replicas may never come
+    unit = inputs.unit
+    return [
+        each.slot
+        for each in replicas
+        if each.deployment == unit.deployment and each.version < inputs.newest.number
+        if each.slot not in unit.slots and "@" not in each.slot
+        if not named_volumes(each.workload).isdisjoint(unit.volumes)
+    ]
 
 
 def next_step_at(decided: Collection[DecidedUnit], now: float) -> float | None:

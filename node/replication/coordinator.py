@@ -21,6 +21,7 @@ from node.replication import (
     constraints,
     notices,
     offers,
+    outdated,
     promotion,
     record_files,
     reporting,
@@ -127,7 +128,9 @@ class DataCoordinator(Struct, kw_only=True):
                 self.inputs.pop(name, None)
         decided = [self._step_unit(site, spec) for _, spec in sorted(specs.items())]
         self._announce()
-        self.decision = constraints.limit_replicas(decided, loop.agent.assigned)
+        self.decision = constraints.limit_replicas(
+            decided, loop.agent.assigned, loop.agent.replicas()
+        )
         self.wake_at = constraints.next_step_at(decided, loop.clock())
         self._request_report(now)
         failover = replace(failover, offered=failover.offered | self._units.offered)
@@ -257,7 +260,12 @@ class DataCoordinator(Struct, kw_only=True):
     def annotate(self, statuses: tuple[ReplicaStatus, ...]) -> tuple[ReplicaStatus, ...]:
         """Add to each replica's status why its data is behind or has not moved."""
         notes = {slot: each.note for each in self.statuses() for slot in each.slots}
-        return tuple(replace(e, reason=e.reason or notes.get(e.slot, "")) for e in statuses)
+        unverified = (each for each in self.records.values() if each.history.marks.is_unverified)
+        suspect = {slot for each in unverified for slot in each.unit.slots}
+        return tuple(
+            reporting.annotate_replica(e, notes.get(e.slot, ""), is_unverified=e.slot in suspect)
+            for e in statuses
+        )
 
     def _units_with(self, deployment: str, volume: str) -> list[UnitInput]:
         matches = []
@@ -309,9 +317,10 @@ class DataCoordinator(Struct, kw_only=True):
         is_moving = any(each.history.regrouping for each in related)
         if busy or is_moving or any(each.is_in_transit for each in old) or not change.is_ready:
             return False
-        if not self._write(change.old, change.new):
-            return False
         source = self.machines.get(change.old[0])
+        holder = source.original.holder if source else ""
+        if not self._write(change.old, [outdated.with_former_owner(e, holder) for e in change.new]):
+            return False
         for unit in involved:
             self.machines.pop(unit.id, None)
             self.inputs.pop(unit.id, None)

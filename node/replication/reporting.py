@@ -2,6 +2,7 @@
 
 from msgspec.structs import replace
 
+from edge.model import ReplicaStatus
 from edge.model.replication import DataStatus
 from node.replication import notices
 from node.replication.inputs import UnitInput
@@ -127,6 +128,14 @@ def build_status(machine: UnitMachine, inputs: UnitInput) -> DataStatus | None:
         status = _with_copies(status, machine, inputs, record)
     problems = (failure.problem if failure else "", status.problem)
     return replace(status, problem="; ".join(filter(None, problems))[:MAX_PROBLEM_CHARS])
+
+
+def annotate_replica(status: ReplicaStatus, note: str, *, is_unverified: bool) -> ReplicaStatus:
+    """Add a note on its data to a replica's status, or a hint if it has failed since a boot."""
+    if is_unverified and status.state == "backing-off":
+        hint = "if the last boot damaged its files, look for a restore point in `edgectl volumes`"
+        return replace(status, reason=f"{status.reason[:MAX_PROBLEM_CHARS]}; {hint}")
+    return replace(status, reason=status.reason or note)
 
 
 def _with_hold(

@@ -8,12 +8,14 @@ from msgspec import structs
 from edge.model import Run
 from edge.remote.bodies import PromoteVolumeRequest, VolumeVersion
 from edge.sim.device import replication
-from edge.sim.scenario import generators
+from edge.sim.scenario import faults, generators
 from node.replication import role_changes
 from node.replication.models import VolumeSpec
 from node.replication.orders import CheckOrder, OrderResult
 from tests.sim.data_helpers import (
     MODES,
+    NODES,
+    SYNC_LAG,
     copy_on,
     database,
     deploy,
@@ -172,3 +174,18 @@ def test_migration_is_not_repeated_when_the_standby_boots_first():
     simulation = run_site(manifest, fault("kill", "n1@90s"), fault("kill", "n2@90s-95s"), until=150)
     assert running(simulation) == ["n2"]
     assert [each.node for each in simulation.container_runs if each.attempt] == ["n1"]
+
+
+@pytest.mark.parametrize("failover", ["available", "strict"])
+def test_rename_reaches_a_site_whose_takeover_the_hub_has_missed(failover):
+    manifest = database(failover)
+    simulation = run_site(
+        manifest,
+        *(faults.parse_link_cut(f"{each}-broker@29s-70s", NODES) for each in NODES),
+        fault("kill", "n1@30s"),
+        deploy(manifest.with_renamed("db", "pg"), 31),
+        devices=3,
+        until=140,
+    )
+    assert [each.slot for each in simulation.container_runs if each.is_running] == ["db/pg.1"]
+    assert all(30 - SYNC_LAG <= at <= 30 for at in missing_rows(simulation))

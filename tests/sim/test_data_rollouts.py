@@ -30,7 +30,7 @@ EDITS = {
 
 
 def roll_out(edit, *, healthy_for=3600.0):
-    before, after = EDITS[edit]
+    before, after = edit
     simulation = run_site(before, devices=3, until=30)
     document, _ = fleet.signed_deployment("db", after.workloads, 2, together=after.together)
     waves = (Wave(share=10_000),)
@@ -65,22 +65,37 @@ def assert_fails_over(simulation, manifest=None):
 
 @pytest.mark.parametrize("edit", EDITS)
 def test_rolled_back_revision_fails_over_with_its_data(edit):
-    assert_fails_over(abort(roll_out(edit)), EDITS[edit][0])
+    assert_fails_over(abort(roll_out(EDITS[edit])), EDITS[edit][0])
 
 
 @pytest.mark.parametrize("edit", EDITS)
 def test_workload_fails_over_with_its_data_during_the_rollout(edit):
-    assert_fails_over(roll_out(edit))
+    assert_fails_over(roll_out(EDITS[edit]))
 
 
 @pytest.mark.parametrize("edit", sorted(EDITS.keys() - {"other-volume"}))
 def test_only_the_new_revision_fails_over_after_the_rollout(edit):
-    assert_fails_over(roll_out(edit, healthy_for=5.0), EDITS[edit][1])
+    assert_fails_over(roll_out(EDITS[edit], healthy_for=5.0), EDITS[edit][1])
 
 
 def test_rolled_back_strict_replica_stops_without_its_lease():
-    simulation = abort(roll_out("strict-rename")).run(90)
+    simulation = abort(roll_out(EDITS["strict-rename"])).run(90)
     first = writer(simulation)
     others = [network.HUB, network.BROKER, *(each for each in simulation.nodes if each != first)]
     simulation.network.cut_links(network.links_between_groups([first], others))
     assert writer(simulation.run(140)) != first
+
+
+def test_rolled_back_replica_without_failover_is_drained_with_its_data():
+    pinned = database("none")
+    simulation = abort(roll_out((pinned, pinned.with_renamed("db", "pg")))).run(70)
+    simulation.operator.set_drained("n1", is_drained=True)
+    assert writer(simulation.run(100)) != "n1"
+    assert missing_rows(simulation) == []
+
+
+def test_unreplicated_workload_runs_again_after_a_rollback_of_its_rename_and_replication():
+    plain = replace(DB, workloads=(structs.replace(DB.workloads[0], replicate=None),))
+    simulation = abort(roll_out((plain, DB.with_renamed("db", "pg")))).run(120)
+    assert [each.slot for each in simulation.container_runs if each.is_running] == ["db/db.1"]
+    assert missing_rows(simulation) == []

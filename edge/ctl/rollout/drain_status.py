@@ -225,4 +225,6 @@ def _drain_behaviour(row: ReplicaRow, deployments: Mapping[str, Deployment]) -> 
     for workload in deployment.workloads if deployment else ():
         if workload.name == row.workload:
             return DRAIN_MESSAGES[workload.failover]
+    if deployment is not None:
+        return f"runs revision {row.revision}, and is drained by that revision's settings"
     return "leaves this device: its deployment was deleted, or cannot be verified here"
