@@ -276,12 +276,8 @@ def test_group_moves_with_its_replicated_member_if_a_drain_may_leave_data(
 
 
 @pytest.mark.parametrize("failover", MODES)
-@pytest.mark.parametrize(
-    "at",
-    [31.0, 32.0, 34.0]
-    + [pytest.param(at, marks=pytest.mark.long) for at in (30.5, 31.5, 32.5, 33, 35, 36, 37)],
-)
-@pytest.mark.slow
+@pytest.mark.parametrize("at", [30.5, 31.0, 31.5, 32.0, 32.5, 33, 34.0, 35, 36, 37])
+@pytest.mark.long
 def test_drain_survives_the_loss_of_the_hub_at_any_step(failover, at):
     cut = faults.parse_link_cut(f"hub@{at}s-110s", NODES)
     simulation = simulate(
@@ -304,7 +300,7 @@ def handover(failover):
     ("failover", "link", "end"),
     [("none", "hub", 80), ("available", "broker", 80), ("none", "{target}-broker", 230)],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_assignment_that_arrives_after_a_move_timed_out_starts_nothing_empty(failover, link, end):
     at, target = handover(failover)
     cut = faults.parse_link_cut(f"{link.format(target=target)}@{at + 0.03:.3f}s-{end}s", NODES)
@@ -324,7 +320,7 @@ def test_assignment_that_arrives_after_a_move_timed_out_starts_nothing_empty(fai
     ],
     ids=["target", "source", "target-and-hub", "source-with-full-disk"],
 )
-@pytest.mark.slow
+@pytest.mark.long
 def test_outage_during_a_handover_loses_no_writes(outages):
     at, target = handover("none")
     texts = (each.format(target=target, at=round(at + 0.03, 3)).split() for each in outages)
@@ -338,7 +334,7 @@ def test_outage_during_a_handover_loses_no_writes(outages):
 @pytest.mark.parametrize("replicate", [None, SETTINGS], ids=["plain", "replicated"])
 @pytest.mark.parametrize("failover", ["available", "strict"])
 @pytest.mark.parametrize("takeovers", [1, 2])
-@pytest.mark.slow
+@pytest.mark.long
 def test_drain_follows_takeovers_that_were_given_up(failover, replicate, takeovers):
     """Only the neighbours have counted them, so the hub's next term is no higher than theirs."""
     simulation = simulate(
@@ -393,7 +389,7 @@ def test_shutdown_without_a_handover_causes_no_early_takeover():
     assert (running(simulation), missing_rows(simulation)) == (["n1"], [])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 7, 14, 31])
 def test_random_faults_lose_no_data(seed):
     """The seeds have a corrupt volume, a restored disk, an outdated device and a rename."""

@@ -21,8 +21,6 @@ from tests.sim.data_helpers import (
     writer,
 )
 
-pytestmark = pytest.mark.long
-
 DB = database()
 NEW_NAMES = ("cache", "redis")
 """One sorts before ``db``, and one after it."""
@@ -64,6 +62,7 @@ def starts_after(simulation, at):
 
 
 @pytest.mark.parametrize(("failover", "copies"), [("available", 1), ("strict", 2)])
+@pytest.mark.long
 def test_restored_primary_yields_to_a_newer_copy(failover, copies):
     manifest = database(failover, copies=copies)
     simulation = run_site(manifest, *RESTORED_DISK, devices=copies + 1, until=160)
@@ -75,6 +74,7 @@ def test_primary_yields_if_its_disk_was_saved_while_it_ran():
     assert_only_last_sync_is_missing(simulation, 80)
 
 
+@pytest.mark.long
 def test_restored_primary_without_failover_waits_for_a_promotion():
     simulation = run_site(database("none"), *RESTORED_DISK, until=130)
     assert starts_after(simulation, 80) == []
@@ -84,6 +84,7 @@ def test_restored_primary_without_failover_waits_for_a_promotion():
 
 
 @pytest.mark.parametrize("failover", ["none", "available"])
+@pytest.mark.long
 def test_restored_primary_starts_alone_and_the_newer_copy_is_set_aside_later(failover):
     standby_off = fault("kill", "n2@79s-140s")
     simulation = run_site(database(failover), *RESTORED_DISK, standby_off, until=139)
@@ -94,6 +95,7 @@ def test_restored_primary_starts_alone_and_the_newer_copy_is_set_aside_later(fai
     assert simulation.oracle.violations == []
 
 
+@pytest.mark.long
 def test_many_reboots_while_the_standby_is_off_do_not_make_its_copy_diverge():
     reboots = [fault("kill", f"n1@{at}s-{at + 1}s") for at in range(40, 1390, 30)]
     simulation = run_site(DB, fault("kill", "n2@35s-1400s"), *reboots, until=1470)
@@ -118,6 +120,7 @@ def test_rename_drain_and_undo_lose_nothing(name):
     ],
     ids=["removed", "removed-longer-ago-than-max-lag", "added"],
 )
+@pytest.mark.long
 def test_failover_uses_the_newest_copy_after_a_service_is_added_or_removed(before, after):
     simulation = run_site(before, deploy(after, 30), fault("kill", "n1@90s"), until=150)
     assert_only_last_sync_is_missing(simulation, 90)
@@ -126,6 +129,7 @@ def test_failover_uses_the_newest_copy_after_a_service_is_added_or_removed(befor
 
 
 @pytest.mark.parametrize("name", NEW_NAMES)
+@pytest.mark.long
 def test_printed_command_promotes_the_newest_copy_after_a_rename(name):
     manifest = database("none")
     simulation = run_site(
@@ -141,6 +145,7 @@ def test_printed_command_promotes_the_newest_copy_after_a_rename(name):
 
 
 @pytest.mark.parametrize("name", NEW_NAMES)
+@pytest.mark.long
 def test_undo_of_a_rename_keeps_the_writes_since_a_failover(name):
     rename = deploy(DB.with_renamed("db", name), 30)
     simulation = run_site(DB, rename, fault("kill", "n1@70s"), deploy(DB, 130), until=190)
@@ -149,6 +154,7 @@ def test_undo_of_a_rename_keeps_the_writes_since_a_failover(name):
 
 
 @pytest.mark.parametrize("failover", ["none", "available"])
+@pytest.mark.long
 def test_renamed_workload_starts_from_the_copy_after_its_device_is_replaced(failover):
     manifest = database(failover, failover_after=300.0)
     rename = deploy(manifest.with_renamed("db", "redis"), 60)
@@ -165,6 +171,7 @@ def test_device_that_learns_of_a_takeover_waits_for_the_later_owner():
     assert_only_last_sync_is_missing(simulation.run(200), 40)
 
 
+@pytest.mark.long
 def test_outdated_device_starts_only_when_promoted_even_after_a_reboot():
     outages = (fault("kill", each) for each in ("n1@40s-101s", "n2@100s", "n1@140s-141s"))
     simulation = run_site(DB, *outages, until=260)
@@ -174,6 +181,7 @@ def test_outdated_device_starts_only_when_promoted_even_after_a_reboot():
     assert simulation.oracle.violations == []
 
 
+@pytest.mark.long
 def test_outdated_device_does_not_win_with_the_vote_of_a_witness():
     outages = (fault("kill", each) for each in ("n1@40s-101s", "n3@100s-101s", "n2@100s-135s"))
     simulation = run_site(database("strict"), *outages, devices=3, until=0)
@@ -185,6 +193,7 @@ def test_outdated_device_does_not_win_with_the_vote_of_a_witness():
 
 
 @pytest.mark.parametrize("reboots", [0, 3])
+@pytest.mark.long
 def test_volume_that_a_power_cut_corrupted_does_not_replace_the_good_copy(reboots):
     later = (fault("kill", f"n1@{at}s-{at + 1}s") for at in (80, 110, 140)[:reboots])
     manifest = database(failover_after=300.0)
@@ -212,6 +221,7 @@ def test_volume_whose_files_vanished_is_neither_started_nor_synced():
     [(False, True), (True, False), (True, False, True)],
     ids=["join", "split", "split-and-join"],
 )
+@pytest.mark.long
 def test_two_replicated_services_keep_their_data_when_joined_or_split(failover, steps):
     pair = database(failover).with_service("queue", "messages")
     first, *later = (replace(pair, together=each) for each in steps)
