@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator
 from msgspec import Struct
 from msgspec.structs import replace
 
-from edge.names import Slot
+from edge.names import Slot, deployment_of
 from edge.placement import volumes
 from edge.placement.takeover_order import rendezvous_hash
 from netmesh.view import MeshView, Peer
@@ -165,12 +165,13 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         )
         failing = (e for e in statuses.values() if e.state in FAILING_STATES)
         checks = (each.health for each in spec.workloads.values() if each.health)
+        is_busy = not observed.busy.isdisjoint(slots)
         local = LocalReplicas(
             is_assigned=any(each in places and each in slots for each in spec.anchors),
             is_fully_assigned=all(each in places for each in spec.anchors),
             term=max((places[each].term for each in slots if each in places), default=0),
             is_running=any(spec.uses_data(each.slot) for each in running),
-            is_stopped=not running and is_confirmed and observed.busy.isdisjoint(slots),
+            is_stopped=is_confirmed and not (running or is_busy or self._has_predecessor(spec)),
             is_healthy=all(observed.healthy_revision(each) for each in services),
             has_running_job=any(each.attempt is not None for each in running)
             or not observed.busy.isdisjoint(e for e, w in spec.workloads.items() if w.run),
@@ -181,6 +182,18 @@ class SiteObservation(Struct, frozen=True, kw_only=True):
         )
         local = self._with_revision(local, spec.unit.deployment)
         return local if self.stored is None else _with_volumes(local, spec.unit, self.stored)
+
+    def _has_predecessor(self, spec: UnitSpec) -> bool:
+        """Return whether a replica from before a rename may still write to a unit's volumes."""
+        unit, agent = spec.unit, self.agent
+        running = {each.slot for each in agent.observed.containers if each.is_running}
+        for slot in {*running, *agent.observed.busy}.difference(unit.slots):
+            if deployment_of(slot) != unit.deployment:
+                continue
+            replica = agent.replica(slot)  # None while its container is being removed
+            if replica is None or volumes.named_volumes(replica.workload) & {*unit.all_volumes}:
+                return True
+        return False
 
     def _with_revision(self, local: LocalReplicas, deployment: str) -> LocalReplicas:
         """Add how the deployment's replicas on this device are doing."""
