@@ -18,6 +18,8 @@ MAX_AGE = 7 * DAY
 """Seconds of the device's running time. The wall clock may jump, so it expires nothing."""
 MAX_SERIES = 3
 """How many series of each reason keep their first point."""
+MAX_UNPROVEN_BOOTS = 6
+"""How many points the last series of boots keeps: any of its power cuts may have done the harm."""
 NO_POINT = "cannot keep a restore point, so syncs wait until the workload is healthy"
 
 
@@ -62,7 +64,9 @@ def by_priority(points: Sequence[RestorePoint]) -> list[RestorePoint]:
         newest += [each for each in own if not each.is_retry][:1]
         newest += own[:1]
         earlier += first_of_series[1:MAX_SERIES]
-    return list(dict.fromkeys([*last_good, *newest, *earlier]))
+    boots = [each for each in points if each.reason == "boot"]
+    unproven = [each for each in boots if each.series == boots[-1].series][:MAX_UNPROVEN_BOOTS]
+    return list(dict.fromkeys([*last_good, *newest, *earlier, *unproven]))
 
 
 def guarding_point(points: Sequence[RestorePoint], new: Snapshot) -> RestorePoint | None:

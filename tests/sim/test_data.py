@@ -390,7 +390,7 @@ def test_shutdown_without_a_handover_causes_no_early_takeover():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [1, 7, 14, 31, 356, 906037459, 2008975380])
+@pytest.mark.parametrize("seed", [1, 7, 14, 31, 356, 906037459, 2008975380, 2111183370])
 def test_random_faults_lose_no_data(seed):
     """The seeds have a corrupt volume, a restored disk, an outdated device and a rename."""
     assert runner.run_scenario(generators.data_scenario(seed)).problems == ()
