@@ -129,6 +129,7 @@ class _Daemon:
             facts=facts.collect_facts(settings.state),
             detect_clock_jump=lambda: clock.detect_jump(device.clock(), seconds_since_boot()),
         )
+        self.agent.problems.on_change = self.report_due.set
         self.image_folder = settings.state
         """Podman's image folder; the state folder until Podman has reported it."""
         self.hotplug = devfs.HotplugWatcher(devfs.host_dev_folder())
@@ -685,6 +686,7 @@ class _Daemon:
         current |= {
             "trouble": own.trouble,
             "firewall": own.firewall,
+            "problems": to_builtins(self.agent.problems.current()),
             "bundle": self.bundles.status(),
             "upgrade": to_builtins(self.upgrades.status),
         }

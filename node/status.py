@@ -113,6 +113,8 @@ def format_status(status: dict[str, Any]) -> str:
     ]
     if status.get("trouble"):
         lines.append(f"podman  {status['trouble']}")
+    problems = status.get("problems", ())
+    lines += (f"problem {each['summary']}; {each.get('advice', '')}" for each in problems)
     if (upgrade := status.get("upgrade")) and upgrade.get("target"):
         reason = f": {upgrade['reason']}" if upgrade.get("reason") else ""
         revert = " (revert)" if upgrade.get("is_revert") else ""

@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 
 from edge.api import doc
 from edge.api.upgrades import UpgradeStatusRow
-from edge.model import Facts, Port, VolumeStatus
+from edge.model import DeviceProblem, Facts, Port, VolumeStatus
 from edge.model.replication import CopyStatus, DataStatus
 from edge.names import Counter
 
@@ -40,6 +40,10 @@ class FactsRow(Facts, frozen=True, forbid_unknown_fields=False):
     """A device's self-reported hardware and system facts."""
 
     ports: Annotated[tuple[PortRow, ...], Meta(max_length=1024)] = ()
+
+
+class DeviceProblemRow(DeviceProblem, frozen=True, forbid_unknown_fields=False):
+    """Something that a device cannot do, or does only through a fallback."""
 
 
 class VolumeStatusRow(VolumeStatus, frozen=True, forbid_unknown_fields=False):
@@ -107,6 +111,7 @@ class NodeRow(Struct, frozen=True, kw_only=True, gc=False):
     ] = None
     cdi_devices: Annotated[tuple[str, ...], doc("usable CDI names: `nvidia.com/gpu=all`")] = ()
     cdi_problems: Annotated[tuple[str, ...], doc("why some CDI spec files are unusable")] = ()
+    problems: Annotated[tuple[DeviceProblemRow, ...], doc("fallbacks and faults")] = ()
 
 
 class Nodes(Struct, frozen=True, kw_only=True):

@@ -256,6 +256,23 @@ def _not_ready(fleet: DoctorInput) -> Iterator[Finding]:
         yield problem_finding("devices", text, "fix the reported problem on the device")
 
 
+def _device_problems(fleet: DoctorInput) -> Iterator[Finding]:
+    """Report the fallbacks and faults that devices detect themselves, a few of each kind."""
+    counts: Counter[str] = Counter()
+    for row in fleet.nodes:
+        if row.state == "revoked":
+            continue
+        for problem in row.problems:
+            counts[problem.kind] += 1
+            if counts[problem.kind] <= MAX_LISTED:
+                finding = warning_finding if problem.is_limitation else problem_finding
+                yield finding("devices", f"{row.name}: {problem.summary}", problem.advice)
+    for kind, count in counts.items():
+        if count > MAX_LISTED:
+            text = f"{kind}: the same on {pluralise(count - MAX_LISTED, 'more device')}"
+            yield warning_finding("devices", text, "edgectl status -o json")
+
+
 def _firewalls(fleet: DoctorInput) -> Iterator[Finding]:
     """Report devices on which a host firewall drops container traffic."""
     for row in [each for each in fleet.nodes if each.firewall][:MAX_LISTED]:
@@ -291,6 +308,7 @@ DIRECTLY_CHECKED_ALERT_KINDS = frozenset(
         "data-left-behind",
         "replication-lag",
         "volume-vanished",
+        "device-degraded",
         "replica-unhealthy",
         "job-failed",
         "job-missed",
@@ -647,6 +665,7 @@ _CHECKS: tuple[Callable[[DoctorInput], Iterator[Finding]], ...] = (
     _documents,
     _nodes,
     _not_ready,
+    _device_problems,
     _firewalls,
     _cdi_specs,
     _site_dns,

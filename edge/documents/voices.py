@@ -17,6 +17,7 @@ FAILOVER_PLAN_DEVICES_MAX = 250
 SITE_GATEWAYS_MAX = 256
 REPORTED_VOLUMES_MAX = 512
 """The most volumes that a device lists in one status report."""
+REPORTED_PROBLEMS_MAX = 32
 
 DEVICE_NUMBER_MAX = 65_535
 """The highest device number; it must fit in two bytes of a container's IP address."""
@@ -83,6 +84,10 @@ class Report(Document, frozen=True, tag="report"):
     """The volumes that the device replicates, moves or has a copy of."""
     missing_rollbacks: Annotated[tuple[Name, ...], Meta(max_length=2048), Since(10)] = ()
     """The deployments in ``held`` whose rollback target the device does not have."""
+    problems: Annotated[
+        tuple[model.DeviceProblem, ...], Meta(max_length=REPORTED_PROBLEMS_MAX), Since(10)
+    ] = ()
+    """What the device cannot do at present, although it may run containers."""
 
     @property
     def stream(self) -> str:

@@ -603,6 +603,17 @@ class Facts(Value, frozen=True):
     """Why some CDI spec files are unusable, each with a remedy."""
 
 
+class DeviceProblem(Value, frozen=True):
+    """Something that a device cannot do, or does only through a fallback."""
+
+    kind: Short
+    """A stable identifier, such as ``nftables``."""
+    summary: Text
+    advice: Text = ""
+    is_limitation: bool = False
+    """Whether this is a harmless property of the host, which raises no alert."""
+
+
 class Held(Value, frozen=True):
     """The name and newest version of one signed document that a device has stored."""
 

@@ -28,6 +28,7 @@ REBOOT_ALERT_DELAY = 600.0
 """The delay for a device that announced a reboot; its neighbours wait as long."""
 UNSCHEDULABLE_ALERT_DELAY = 300.0
 """Seconds before an unschedulable replica raises an alert, so the operator can fix it first."""
+DEGRADED_ALERT_DELAY = 60.0
 DISK_ALERT_HYSTERESIS = 1.5
 """A low disk space alert ends when free space reaches this multiple of the threshold."""
 RECONNECTS_MAX, RESTARTS_MAX = 6, 5
@@ -112,6 +113,22 @@ def check_disk_space(snapshot: AlertInput) -> Iterator[DetectedProblem]:
             advice=low_disk_space_advice(name),
             only_sustains=facts.disk >= low or not device.is_reporting,
         )
+
+
+def check_degraded_devices(snapshot: AlertInput) -> Iterator[DetectedProblem]:
+    """Yield devices that report a fallback or a fault of their own."""
+    for device in snapshot.approved_devices:
+        faults = [each for each in device.problems if not each.is_limitation]
+        if faults:
+            yield DetectedProblem(
+                kind="device-degraded",
+                subject=device.name,
+                site=device.site,
+                text=f"{device.name}: {join_truncated([each.summary for each in faults])}",
+                advice=faults[0].advice,
+                delay=DEGRADED_ALERT_DELAY,
+                only_sustains=not device.is_reporting,
+            )
 
 
 def check_flapping(snapshot: AlertInput) -> Iterator[DetectedProblem]:

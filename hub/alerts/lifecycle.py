@@ -50,6 +50,7 @@ GROUP_SUMMARIES: Mapping[AlertKind, tuple[str, str]] = {
     "disk-filling": ("devices are low on disk space", "edgectl get nodes -o wide"),
     "flapping": ("devices or replicas are flapping", "edgectl events"),
     "certificate-ending": ("certificates or keys need renewal", "edgectl doctor"),
+    "device-degraded": ("devices report a fault or a fallback", "edgectl doctor"),
     "clock-wrong": ("devices have a wrong clock", "edgectl get nodes"),
     "rollout-stuck": ("rollouts are stuck", "edgectl status"),
     "secret-unsealed": ("secrets are not encrypted for any device", "edgectl secret sync"),

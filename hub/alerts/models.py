@@ -35,6 +35,7 @@ AlertKind = Literal[
     "upgrade-stuck",
     "replication-lag",
     "volume-vanished",
+    "device-degraded",
 ]
 """The kinds of alert. Never rename or remove one, because external programs match on them."""
 

@@ -60,6 +60,7 @@ RULES: tuple[Rule, ...] = (
     device_rules.check_disk_space,
     device_rules.check_flapping,
     device_rules.check_clock_skew,
+    device_rules.check_degraded_devices,
     fleet_rules.check_certificate_expiry,
     fleet_rules.check_operator_keys,
     signing_key_rules.check_restricted_keys,

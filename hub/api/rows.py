@@ -19,6 +19,7 @@ from edge.api import deployments
 from edge.api.deployments import DeploymentRow, Expected, FailureRow, Status, UnplacedRow
 from edge.api.nodes import (
     DataStatusRow,
+    DeviceProblemRow,
     FactsRow,
     JobRow,
     NeighbourRow,
@@ -126,6 +127,7 @@ def node_row(view: FleetView, device: DeviceStatus) -> NodeRow:
         features=schemas.reported_features(report.schemas) if report else (),
         upgrade=UpgradeStatusRow(**structs.asdict(upgrade)) if upgrade else None,
         data=_data_rows(device.data),
+        problems=tuple(DeviceProblemRow(**structs.asdict(each)) for each in device.problems),
     )
 
 

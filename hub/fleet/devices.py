@@ -17,7 +17,7 @@ import msgspec
 from msgspec import Struct, field
 
 from edge.documents import Member, Report, Scheduling, schemas
-from edge.model import Facts, Neighbour, VolumeStatus
+from edge.model import DeviceProblem, Facts, Neighbour, VolumeStatus
 from edge.model.replication import REPLICATION_FEATURE, DataStatus
 from edge.names import NodeName, SiteName, Slot
 from edge.placement import NodeView, facts_labels
@@ -124,6 +124,11 @@ class DeviceStatus(Struct, frozen=True, kw_only=True, gc=False):
         """Return why the device cannot run containers, or "" if it can."""
         facts = self.latest.facts if self.latest else None
         return facts.trouble if facts else ""
+
+    @property
+    def problems(self) -> tuple[DeviceProblem, ...]:
+        """Return the fallbacks and faults in the device's last report."""
+        return self.latest.report.problems if self.latest else ()
 
     @property
     def schema(self) -> int:

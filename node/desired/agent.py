@@ -29,6 +29,7 @@ from node.desired.receiver import DocumentReceiver
 from node.desired.verification import DocumentVerifier
 from node.device.device import Device
 from node.device.journal import Journal
+from node.device.problems import DeviceProblems
 from node.rollout.bake_time import BakeResults, HealthSample
 from node.rollout.limits import AssignedReplicas, DeviceStatus, PlacementRules
 from node.rollout.manager import RolloutManager
@@ -42,6 +43,7 @@ class Agent:
     device: Device
     journal: Journal
     facts: Facts
+    problems: DeviceProblems = field(default_factory=DeviceProblems)
     intake: DocumentVerifier = field(init=False)
     receiver: DocumentReceiver = field(init=False)
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)

@@ -57,4 +57,5 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         failures=agent.rollouts.failures(),
         upgrade=upgrade,
         missing_rollbacks=tuple(sorted(name for name, _ in missing)),
+        problems=agent.problems.current(),
     )

@@ -104,6 +104,7 @@ def _format_node(row: NodeRow, replicas: list[ReplicaRow], now: float) -> str:
         ("hardware", tables.format_hardware(row)),
         ("CDI devices", ", ".join(row.cdi_devices)),
         *(("CDI problem", each) for each in row.cdi_problems),
+        *(("problem", f"{each.summary}; {each.advice}") for each in row.problems),
         ("edge-node", row.version),
         ("system", row.upgrade.system if row.upgrade else ""),
         ("release", row.upgrade.release if row.upgrade else ""),

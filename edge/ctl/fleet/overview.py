@@ -158,7 +158,8 @@ def _problems(snapshot: FleetSnapshot) -> Iterator[Item]:
 
 
 def _device(row: NodeRow) -> Item:
-    fault = row.alarm or row.trouble or tables.disk_warning(row)
+    reported = next((each.summary for each in row.problems if not each.is_limitation), "")
+    fault = row.alarm or row.trouble or reported or tables.disk_warning(row)
     if row.firewall and not fault:
         fault = f"{row.firewall} blocks its containers"
     if row.state not in NORMAL_DEVICE_STATES:

@@ -82,6 +82,7 @@ DEPLOYMENT_FIELDS = _fields(
         window=_fields("opens lasts zone spread"),
     ),
 )
+PROBLEM_FIELDS = _fields("kind is_limitation", summary=FREE_TEXT, advice=FREE_TEXT)
 NODE_FIELDS = _fields(
     """name id site state address last_seen scheduling approved reporting sealed voucher
     member node_version joined_at schema version device_marks unlimited firewall
@@ -97,6 +98,7 @@ NODE_FIELDS = _fields(
     revisions=PLAIN_MAPPING,
     held=PLAIN_MAPPING,
     alarm=FREE_TEXT,
+    problems=PROBLEM_FIELDS,
     cdi_problems=FREE_TEXT,
     reason=FREE_TEXT,
     trouble=FREE_TEXT,
@@ -141,6 +143,7 @@ DEVICE_STATUS_FIELDS = _fields(
     labels=PLAIN_MAPPING,
     refusals=PLAIN_MAPPING,
     hub=FREE_TEXT,
+    problems=PROBLEM_FIELDS,
     trouble=FREE_TEXT,
     replicas=_fields(
         """slot deployment workload version state term healthy since restarts proved

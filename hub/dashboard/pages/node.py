@@ -169,6 +169,7 @@ def _facts(row: NodeRow, device: DeviceSummary, clock: TimeFormatter) -> Iterato
     if row.cdi_devices:
         yield "CDI devices", ", ".join(row.cdi_devices)
     yield from (("CDI problem", each) for each in row.cdi_problems)
+    yield from (("Problem", f"{each.summary}; {each.advice}") for each in row.problems)
     if row.address:
         yield "Address", row.address
     labels = [f"{k}={v}" for k, v in row.labels.items() if not k.startswith("fact.")]

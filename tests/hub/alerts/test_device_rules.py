@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from edge.model import MIB, Neighbour
+from edge.model import MIB, DeviceProblem, Neighbour
 from hub.alerts import device_rules
 from hub.alerts.inputs import AlertInput
 from hub.alerts.models import DetectedProblem
@@ -107,3 +107,11 @@ def test_finds_clock_skew_above_the_tolerance() -> None:
     assert "timedatectl" in finding.advice
     (far,) = findings(device_rules.check_clock_skew, hub(), clock_skews={"n1": -builders.NOW})
     assert far.text == "the clock of n1 is 20833 days behind"
+
+
+def test_reported_faults_raise_an_alert_but_limitations_do_not() -> None:
+    fault = DeviceProblem(kind="nftables", summary="nft fails", advice="install it")
+    limitation = DeviceProblem(kind="store", summary="unknown layout", is_limitation=True)
+    (alert,) = findings(device_rules.check_degraded_devices, hub(problems=(limitation, fault)))
+    assert (alert.subject, alert.advice) == ("n1", fault.advice)
+    assert not findings(device_rules.check_degraded_devices, hub(problems=(limitation,)))
