@@ -76,6 +76,11 @@ PARTS = {
     "rollout-failover": Part(
         5, "failovers during and after a rollout", integration("rollout_failover")
     ),
+    "deletions": Part(
+        10,
+        "thousands of deleted deployments, and a restored hub",
+        integration("deleted_deployments"),
+    ),
     "bundles": Part(
         5, "a site updated from an offline bundle", integration("offline_bundles ctl_bundles")
     ),

@@ -17,6 +17,7 @@ FAILOVER_PLAN_DEVICES_MAX = 250
 SITE_GATEWAYS_MAX = 256
 REPORTED_VOLUMES_MAX = 512
 """The most volumes that a device lists in one status report."""
+REPORTED_DOCUMENTS_MAX = 2048
 REPORTED_PROBLEMS_MAX = 32
 
 DEVICE_NUMBER_MAX = 65_535
@@ -60,7 +61,7 @@ class Report(Document, frozen=True, tag="report"):
     address: Short = ""
     facts: model.Facts | None = None
     replicas: Annotated[tuple[model.ReplicaStatus, ...], Meta(max_length=1024)] = ()
-    held: Annotated[tuple[model.Held, ...], Meta(max_length=2048)] = ()
+    held: Annotated[tuple[model.Held, ...], Meta(max_length=REPORTED_DOCUMENTS_MAX)] = ()
     schemas: Annotated[tuple[Short, ...], Meta(max_length=64)] = ()
     """The schema version, release and optional features that the device supports."""
     neighbours: Annotated[tuple[model.Neighbour, ...], Meta(max_length=100)] = ()
@@ -82,7 +83,9 @@ class Report(Document, frozen=True, tag="report"):
     """The running release and the progress of an upgrade; None if the device has no updater."""
     data: Annotated[tuple[DataStatus, ...], Meta(max_length=REPORTED_VOLUMES_MAX), Since(10)] = ()
     """The volumes that the device replicates, moves or has a copy of."""
-    missing_rollbacks: Annotated[tuple[Name, ...], Meta(max_length=2048), Since(10)] = ()
+    missing_rollbacks: Annotated[
+        tuple[Name, ...], Meta(max_length=REPORTED_DOCUMENTS_MAX), Since(10)
+    ] = ()
     """The deployments in ``held`` whose rollback target the device does not have."""
     problems: Annotated[
         tuple[model.DeviceProblem, ...], Meta(max_length=REPORTED_PROBLEMS_MAX), Since(10)

@@ -138,6 +138,8 @@ class Ledger:
     """The deploy keys and read-only operators by public key, including removed ones."""
     releases: dict[str, ReleaseHead] = field(default_factory=dict)
     """Deployment name → its newest release, which an operator's revision may have replaced."""
+    deleted_at: dict[str, float] = field(default_factory=dict)
+    """Deployment name → when its deletion was signed."""
 
     def releasing_key(self, revision: Deployment) -> RestrictedKey | None:
         """Return the deploy key that signed a deployment's newest revision, if one did."""
@@ -315,8 +317,10 @@ class Ledger:
         match document:
             case Deployment():
                 self.deployments[document.name] = document
+                self.deleted_at.pop(document.name, None)
             case Tombstone():
                 self.deployments.pop(document.name, None)
+                self.deleted_at[document.name] = document.issued_at
             case Secret():
                 recipients = self.secrets.setdefault(document.name, {})
                 recipients[document.recipient] = document.version

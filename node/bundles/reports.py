@@ -13,6 +13,7 @@ from edge.trust import Accepted, judge
 from edge.trust.evidence import BAD_MAX, PROOFS_MAX
 from node.bundles import messages, progress, staging
 from node.bundles.context import BundleContext
+from node.desired.report_size import fit_report
 
 MAX_TRACKED_DEVICES = FAILOVER_PLAN_DEVICES_MAX + 4 * (PROOFS_MAX + BAD_MAX)
 """A whole site, and the reports from other sites that a bundle carries."""
@@ -44,7 +45,7 @@ class SiteReports(Struct):
         members = agent.ledger.plan.members if agent.ledger.plan else ()
         planned = next((each.address for each in members if each.device == report.device), "")
         # The hub reads it much later, when the neighbours' liveness is out of date.
-        report = replace(report, neighbours=(), address=report.address or planned)
+        report = fit_report(replace(report, neighbours=(), address=report.address or planned))
         with suppress(EdgeError):  # too large to sign
             self._keep(report, documents.sign(report, agent.device.identity.sign))
             self._signed_state = state

@@ -23,6 +23,7 @@ from edge.upgrades import waves
 from node.containers.replica import Replica
 from node.desired import assigned, decide, desired_replicas, update_order
 from node.desired.decide import DesiredState, DesiredStateInput, FailoverDecision
+from node.desired.deletions import RecoveryPage
 from node.desired.image_ids import ImageIdCache
 from node.desired.observed import ObservedState
 from node.desired.receiver import DocumentReceiver
@@ -44,6 +45,7 @@ class Agent:
     journal: Journal
     facts: Facts
     problems: DeviceProblems = field(default_factory=DeviceProblems)
+    recovery_page: RecoveryPage = field(default_factory=RecoveryPage)
     intake: DocumentVerifier = field(init=False)
     receiver: DocumentReceiver = field(init=False)
     assigned: dict[str, ReplicaPlace] = field(default_factory=dict)

@@ -13,14 +13,18 @@ from edge.names import deployment_of
 from edge.trust import Ledger
 
 
-def stored_documents(ledger: Ledger, missing: AbstractSet[str]) -> tuple[Held, ...]:
+def stored_documents(
+    ledger: Ledger, missing: AbstractSet[str], unlisted: AbstractSet[str] = frozenset()
+) -> tuple[Held, ...]:
     """Return the name and newest version of every signed document stored on this device.
 
-    ``missing`` names the documents whose version is known but whose file is lost.
+    ``missing`` names the documents whose version is known but whose file is lost, and ``unlisted``
+    those of old deletions (`node.desired.deletions`).
     """
+    heads = (each for each in ledger.heads.items() if each[0] not in unlisted)
     return tuple(
         Held(stream=stream, version=head.counter[-1], digest=head.digest)
-        for stream, head in sorted(ledger.heads.items())
+        for stream, head in sorted(heads)
         if head.digest and stream not in missing and _is_reported(stream, ledger, missing)
     )
 

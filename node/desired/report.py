@@ -9,7 +9,7 @@ from edge.model import Neighbour, ReplicaStatus
 from edge.model.replication import REPLICATION_FEATURE, VERSIONS_FEATURE
 from edge.rollout.order import IMAGE_VOLUMES_FEATURE
 from edge.upgrades import releases
-from node.desired import inventory
+from node.desired import deletions, inventory
 from node.desired.agent import Agent
 from node.device import zstd_support
 from node.rollout.revision_rules import missing_rollback_targets
@@ -39,6 +39,9 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
     upgrades = (releases.FEATURE,) if upgrade else ()
     schema = min(schemas.newest_schema(), agent.intake.schema_limit or schemas.newest_schema())
     missing = missing_rollback_targets(device.ledger.deployments.values(), agent.revisions)
+    replicas = tuple(replicas)
+    page = agent.recovery_page.current(device.clock())
+    unlisted = deletions.unlisted_documents(device.ledger, (e.deployment for e in replicas), page)
     return Report(
         fleet=device.ledger.fleet,
         node=device.name,
@@ -48,8 +51,8 @@ def build_report(  # noqa: PLR0913 - each is a field of the report
         instance=instance,
         address=address,
         facts=agent.facts,
-        replicas=tuple(replicas),
-        held=inventory.stored_documents(device.ledger, device.store.missing),
+        replicas=replicas,
+        held=inventory.stored_documents(device.ledger, device.store.missing, unlisted),
         schemas=schemas.encode_capabilities(
             schema, __version__, (*features, *packs, *upgrades, *active_features)
         ),

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from edge import documents, tls, topics
 from edge.documents import HubSite, Report, schemas
-from edge.errors import ConfigError, EdgeError, StoreError
+from edge.errors import ConfigError, EdgeError, StoreError, WireError
 from edge.events import details
 from edge.mqtt import connection
 from edge.mqtt.client import MqttClient
@@ -28,6 +28,7 @@ from edge.names import FleetName, NodeName
 from edge.telemetry import messages
 from netmesh import addresses, netlink
 from node.desired.agent import Agent
+from node.desired.report_size import fit_report
 from node.desired.wakeup import Wakeup
 from node.device.journal import to_hub_event
 from node.settings import UplinkProfile
@@ -258,13 +259,17 @@ class HubConnection(Struct, kw_only=True):
 
         A duplicate of the report that was just sent is dropped, and counts as sent.
         """
-        report = replace(report, passed_on=self._proxy is not None)
+        report = fit_report(replace(report, passed_on=self._proxy is not None))
         compatible = schemas.downgrade_report(report, self._reads)
         content, now = replace(compatible, seq=1), asyncio.get_running_loop().time()
         last, sent_at = self._last_report or (None, 0.0)
         if content == last and now < sent_at + DUPLICATE_REPORT_WINDOW:
             return True
-        data = documents.sign(compatible, self.agent.device.identity.sign)
+        try:
+            data = documents.sign(compatible, self.agent.device.identity.sign)
+        except WireError as error:  # the workloads and failover must outlive a bad report
+            self.agent.emit_event("failed", "report", str(error))
+            return False
         self._last_report = (content, now)
         is_sent = await self._publish(topics.report(self._fleet, self._name), data, retain=True)
         if not is_sent:
@@ -365,6 +370,8 @@ class HubConnection(Struct, kw_only=True):
         elif message.topic == topics.wanted(fleet, name):
             self._last_report = None
             self._asked = recovery.requested_document_names(message.payload)
+            agent = self.agent
+            agent.recovery_page.record_request(self._asked, agent.ledger, agent.device.clock())
             boot = recovery.boot_number_known_to_hub(message.payload)
             self.hub_boot_number = max(self.hub_boot_number, boot)
             if recovery.request_has_schema_version(message.payload):

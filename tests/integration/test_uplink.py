@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from edge import envelope, names, topics
 from edge.documents import schemas
 from edge.documents.schemas import SCHEMA_VERSION_BY_FEATURE, SchemaFeature
-from edge.model import ReplicaStatus
+from edge.model import Held, ReplicaStatus
 from netmesh import addresses, netlink
 from node.device import journal
 from tests.support import builders
@@ -231,3 +231,24 @@ async def test_a_repeated_heartbeat_does_not_change_the_clock_offset(tmp_path):
         assert link.clock_offset == 3
         await publish(2, builders.NOW + 230)
         assert link.clock_offset == 2
+
+
+@pytest.mark.parametrize("count", [1900, 3000])
+async def test_oversized_report_is_shortened_to_what_the_hub_accepts(tmp_path, count):
+    names = [f"deployment/a-preview-of-branch-{number}" for number in range(count)]
+    needed = {"deployment/web", "trust"}
+    digest = builders.digest(builders.deployment())
+    held = tuple(Held(stream=each, version=1, digest=digest) for each in (*names, *needed))
+    report = builders.report(N1, held=held, replicas=(builders.status("web/web.1"),))
+    site = long_lived_site(tmp_path)
+    async with (
+        running(site.mosquitto()),
+        online(site.settings(site.hub()), REPORT) as hub,
+        linked(site) as link,
+    ):
+        assert await link.send_report(report)
+        ((_, payload),) = await messages(hub, 1)
+        received = builders.decode_unverified(payload)[0]
+        assert received.replicas == report.replicas
+        assert needed <= {each.stream for each in received.held}
+        assert not await link.send_report(builders.report(N1, 2, address="x" * 1000))

@@ -17,6 +17,7 @@ from edge.sim.device.context import DaemonContext
 from node.desired import volume_inventory
 from node.desired.agent import Agent
 from node.desired.report import build_report
+from node.desired.report_size import fit_report
 
 
 @dataclass(slots=True, kw_only=True)
@@ -67,7 +68,7 @@ class SimUplink:
             storage.listing(), storage.inventory, self.agent.ledger.deployments, self.agent.assigned
         )
         report = msgspec.structs.replace(report, data=data, volumes=storage.inventory)
-        signed = documents.sign(report, self.agent.device.identity.sign)
+        signed = documents.sign(fit_report(report), self.agent.device.identity.sign)
         topic = topics.report(FleetName(fleet.FLEET_NAME), NodeName(self.context.spec.name))
         return self.context.broker.publish(self.session, topic, signed, retain=True)
 

@@ -15,7 +15,7 @@ from edge.documents.kinds import TRUST_LISTS
 from edge.errors import WireError
 from edge.names import deployment_of
 from edge.trust import Ledger
-from node.desired import eligibility, inventory
+from node.desired import deletions, eligibility, inventory
 from node.uplink import recovery
 from node.uplink.neighbours import messages
 from node.uplink.neighbours.messages import ChunkReply, ChunkRequest, DocumentVersions
@@ -33,6 +33,7 @@ def documents_to_sync(ledger: Ledger, missing: AbstractSet[str]) -> DocumentVers
     site = ledger.site_of(ledger.me)
     streams = {*TRUST_LISTS, f"plan/{site}", f"voters/{site}", f"node/{ledger.me}"}
     streams |= {e for e in ledger.heads if e.partition("/")[0] in DEPLOYMENT_DOCUMENT_KINDS}
+    streams -= deletions.unlisted_documents(ledger)
     if (plan := ledger.plan) is not None:
         streams |= {f"deployment/{each}" for each in _planned(plan)}
         outdated = (e for e in plan.members if not inventory.has_enrolment_records(e, ledger))
