@@ -53,14 +53,23 @@ class DeviceGossipEntries(Struct):
         if entry.key != HEARTBEAT_KEY:
             self.digest ^= _entry_hash(entry)
 
-    def make_room_for_entry(self) -> bool:
-        """Return whether another key fits; if full, evict the oldest deleted entry."""
-        if len(self.entries) < ENTRIES_PER_DEVICE_MAX:
+    def make_room_for_entry(self, entry: GossipEntry) -> bool:
+        """Return whether an entry fits; if the feed is full, evict the oldest withdrawn one.
+
+        A withdrawal never evicts a newer one, so all devices end up with the same entries.
+        """
+        count = len(self.entries) - (HEARTBEAT_KEY in self.entries)
+        if (
+            count < ENTRIES_PER_DEVICE_MAX
+            or entry.key in self.entries
+            or entry.key == HEARTBEAT_KEY
+        ):
             return True
-        withdrawn = [each for each in self.entries.values() if not each.body]
-        if not withdrawn:
+        withdrawn = (each for each in (*self.entries.values(), entry) if not each.body)
+        oldest = min(withdrawn, key=lambda each: each.sequence, default=entry)
+        if oldest is entry:
             return False
-        self.drop(min(withdrawn, key=lambda each: each.sequence).key)
+        self.drop(oldest.key)
         return True
 
 
@@ -97,8 +106,7 @@ class GossipStore(Struct, kw_only=True):
         message = _message(about, key, self.sequence, body)
         entry = GossipEntry(about, key, self.sequence, body, self.cipher.sign(message))
         feed = self.device_entries(self.me)
-        if key not in feed.entries:
-            feed.make_room_for_entry()
+        feed.make_room_for_entry(entry)
         feed.put(entry)
         self.queue_for_piggybacking(entry)
         return entry
@@ -115,9 +123,9 @@ class GossipStore(Struct, kw_only=True):
         if not feed.bucket.take(now) or not self._is_signed(device, entry):
             return False
         if device == self.me:
-            self._supersede(entry, now)
+            self._receive_own_entry(entry, now)
             return False
-        if known is None and not feed.make_room_for_entry():
+        if not feed.make_room_for_entry(entry):
             return False
         feed.put(entry)
         self.queue_for_piggybacking(entry)
@@ -197,6 +205,16 @@ class GossipStore(Struct, kw_only=True):
         message = _message(entry.about, entry.key, entry.sequence, entry.body)
         return self.cipher.verify_signature(device, message, entry.signature)
 
+    def _receive_own_entry(self, entry: GossipEntry, now: float) -> None:
+        """Handle an entry of this device that it has evicted, or signed before its restart."""
+        feed = self.device_entries(self.me)
+        if entry.body or entry.key in feed.entries:
+            self._supersede(entry, now)
+            return
+        self.sequence = max(self.sequence, entry.sequence)
+        if feed.make_room_for_entry(entry):  # the withdrawal is still true
+            feed.put(entry)
+
     def _supersede(self, entry: GossipEntry, now: float) -> None:
         """Republish this device's gossip, to override an outdated entry from before its restart."""
         own = self.device_entries(self.me).entries
@@ -209,7 +227,8 @@ class GossipStore(Struct, kw_only=True):
             return
         self._next_supersede_at = now + REPUBLISH_INTERVAL_MIN
         self.sequence = max(self.sequence, entry.sequence)
-        for key in sorted({*own, entry.key}):
+        announced = (key for key, each in own.items() if each.body)
+        for key in sorted({*announced, entry.key}):
             self.announce(key, own[key].body if key in own else b"")
 
 

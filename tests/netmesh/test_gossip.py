@@ -132,3 +132,26 @@ def test_restarted_device_keeps_deferred_entries_until_it_has_announced_its_own(
         peer.receive(entry, 0.0)
     assert peer.values_of_device(N1.id) == {"=a/kept.1": b"y"}
     assert peer.digest == restarted.digest
+
+
+def test_full_feeds_agree_without_republishing():
+    n1, n2 = gossip_store(N1), gossip_store(N2)
+    n1.announce(HEARTBEAT_KEY, b"beat")
+    entries = [n1.announce("shop/web.1", b"x")]
+    entries += (n1.announce(f"p{n}/web.1", b"") for n in range(ENTRIES_PER_DEVICE_MAX + 20))
+    sequence = n1.sequence
+    for now, entry in enumerate((*entries, *reversed(entries))):
+        n1.receive(entry, float(now))
+        n2.receive(entry, float(now))
+    assert n1.sequence == sequence
+    assert n2.digest == n1.digest
+    assert n2.values_of_device(N1.id) == {"shop/web.1": b"x"}
+
+
+def test_restarted_device_keeps_its_withdrawals_and_can_announce_them_again():
+    withdrawn = gossip_store(N1, sequence=500).announce("a/b.1", b"")
+    restarted, n2 = gossip_store(N1), gossip_store(N2)
+    for store in (restarted, n2):
+        store.receive(withdrawn, 0.0)
+    assert restarted.digest == n2.digest
+    assert n2.receive(restarted.announce("a/b.1", b"x"), 0.0)

@@ -91,3 +91,15 @@ def test_reports_stay_small_and_no_deleted_revision_returns(few, many, record_pr
         assert set(agent.ledger.deployments) == {"shop"}
     previews.deploy(["preview-0"], version=3)
     assert previews.running() == {"shop", "preview-0"}
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_gossip_settles_after_more_replicas_than_a_feed_holds():
+    previews = Previews()
+    previews.come_and_go(600)
+    first, second = previews.simulation.nodes.values()
+    first.cut_power()
+    first.boot()
+    previews.run(120)
+    assert first.daemon.mesh.membership.gossip.digest == second.daemon.mesh.membership.gossip.digest
