@@ -87,6 +87,23 @@ def replace_unprintable(text: str) -> str:
     return "".join(each if each.isprintable() else REPLACEMENT_CHARACTER for each in text)
 
 
+def escape_unprintable(text: str, *, is_json: bool = False) -> str:
+    """Escape the unprintable characters in double-quoted strings of TOML, YAML or JSON.
+
+    A parser gets the same values, and a terminal no control characters. Newlines stay.
+    """
+
+    def escape(match: re.Match[str]) -> str:
+        if match[0].isprintable():
+            return match[0]
+        units = match[0].encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
+        if is_json or len(units) == 1:
+            return "".join(f"\\u{unit}" for unit in units)
+        return f"\\U{ord(match[0]):08x}"
+
+    return re.sub(r"[^\n -~]", escape, text)
+
+
 def sanitise_output(text: str) -> str:
     """Strip escape sequences and unprintable characters from a line of output.
 

@@ -58,7 +58,7 @@ class GlobalOptions(NamedTuple):
         """Format one item of streamed output as a line of JSON, or as a YAML list item."""
         from edge.ctl.output import tables
 
-        return f"{'- ' if self.output == YAML else ''}{tables.to_json_line(value)}"
+        return tables.to_yaml_item(value) if self.output == YAML else tables.to_json_line(value)
 
 
 class DurationParam(click.ParamType[float]):

@@ -17,7 +17,7 @@ from edge.documents import Scope
 from edge.documents.compatible import RUNS_COPY_REASON
 from edge.events.query import happened_at
 from edge.services import log_policy
-from edge.text_utils import pluralise, replace_unprintable
+from edge.text_utils import escape_unprintable, pluralise, replace_unprintable
 from node.device import disk_space
 
 PS_FIELDS = (
@@ -43,20 +43,30 @@ AGE_UNITS = ((86400, "d"), (3600, "h"), (60, "m"), (1, "s"))
 
 def to_json(value: object) -> str:
     """Return a value as indented JSON."""
-    return msgspec.json.format(msgspec.json.encode(value), indent=2).decode()
+    text = msgspec.json.format(msgspec.json.encode(value), indent=2).decode()
+    return escape_unprintable(text, is_json=True)
 
 
 def to_yaml(value: object) -> str:
     """Return a value as YAML, with the same fields as its JSON form."""
     import msgspec.yaml
+    import yaml
 
     plain_value = msgspec.json.decode(msgspec.json.encode(value))
-    return msgspec.yaml.encode(plain_value).decode().rstrip("\n")
+    text = msgspec.yaml.encode(plain_value).decode()
+    if not text.replace("\n", "").isprintable():
+        text = yaml.safe_dump(plain_value, allow_unicode=False, sort_keys=False)
+    return text.rstrip("\n")
+
+
+def to_yaml_item(value: object) -> str:
+    """Return a value as an item of a YAML list, on one line."""
+    return f"- {escape_unprintable(msgspec.json.encode(value).decode())}"
 
 
 def to_json_line(value: object) -> str:
     """Return a value as JSON on one line, for programs that read line by line."""
-    return msgspec.json.encode(value).decode()
+    return escape_unprintable(msgspec.json.encode(value).decode(), is_json=True)
 
 
 def format_table(titles: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

@@ -1,6 +1,7 @@
 """Prints data to stdout and messages to stderr.
 
-Control characters are removed first (`edge.text_utils`).
+Control characters are removed first (`edge.text_utils`). The formatters of JSON, YAML and TOML
+escape them beforehand, so that no value changes.
 """
 
 import click

@@ -4,6 +4,8 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 
+from edge.text_utils import escape_unprintable
+
 LINE_WIDTH = 88
 """An array or inline table longer than this many characters is written one item per line."""
 _BARE = re.compile(r"[A-Za-z0-9_-]+")
@@ -32,7 +34,7 @@ def format_value(value: object) -> str:
     if isinstance(value, list | tuple):
         return f"[{', '.join(map(format_value, value))}]"
     if isinstance(value, str):
-        return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+        return escape_unprintable(json.dumps(value, ensure_ascii=False))
     return str(value).lower() if isinstance(value, bool) else repr(value)
 
 
