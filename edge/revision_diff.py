@@ -13,7 +13,7 @@ import msgspec
 
 from edge import folders, units
 from edge.documents import Deployment
-from edge.model import Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
+from edge.model import NO_TIMEOUT, Image, Port, Serve, Tmpfs, Ulimit, Volume, Workload
 from edge.model.folders import Folder, FolderEntry, Mount, Permissions
 from edge.rollout.shapes import WHOLE, Limit, Rollout, Wave
 from edge.text_utils import join_truncated, pluralise
@@ -258,6 +258,7 @@ BYTE_SIZE_FIELD_PATHS = ("resources.memory", "resources.ephemeral_storage", "shm
 FORMATTERS_BY_PATH: Mapping[str, Callable[[Any], str]] = {
     **dict.fromkeys(BYTE_SIZE_FIELD_PATHS, _unless_zero(units.format_exact_size)),
     "resources.cpus": _unless_zero(units.format_number),
+    "run.timeout": lambda seconds: _exact("none" if seconds == NO_TIMEOUT else seconds),
     "scale.cpu": "{}%".format,
     **dict.fromkeys(
         ("lease", "stop_after", "window.lasts", "window.spread", "busy.timeout", "busy.at_most"),

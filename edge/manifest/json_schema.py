@@ -281,7 +281,10 @@ def _job() -> Schema:
         "password_secret": (NAME, "The entry of `secrets` that holds the broker's password."),
         "ca_file": (TEXT, "The entry of `files` that holds the CA of an mqtts:// broker."),
         "retries": (_integer(0, sections.RETRIES_MAX), "Retries after a failure. Default: 0."),
-        "timeout": (DURATION, 'The maximum duration of an attempt. Default: "1h".'),
+        "timeout": (
+            {**DURATION, "pattern": f"^none$|{DURATION['pattern']}"},
+            'The maximum duration of an attempt, or "none". Default: "1h".',
+        ),
     }
     return _table(keys)
 

@@ -6,6 +6,7 @@ from edge import virtual_machines
 from edge.manifest import converters, cron, kernel, rollout, scalars
 from edge.manifest.fields import TomlTable, convert_or_raise_at, expect_list, toml_keys_of_struct
 from edge.model import (
+    NO_TIMEOUT,
     Busy,
     Health,
     Hours,
@@ -58,6 +59,7 @@ IMAGE_HEALTH_KEYS = ("command", "every", "timeout", "start_period", "fail_after"
 MAX_JOB_START_DELAY = 31 * DAY
 RETRIES_MAX = 100
 JOB_TIMEOUT_RANGE = (1.0, 7 * DAY)
+NO_TIMEOUT_TEXT = "none"
 JOB_KEY_HINTS = {
     "attempts": "write `retries`, the number of restarts after a failure",
     "backoffLimit": "write `retries`",
@@ -227,7 +229,7 @@ def read_job_settings(table: TomlTable) -> Run | None:
         password_secret=inner.read("password_secret", scalars.parse_text, ""),
         ca_file=inner.read("ca_file", converters.parse_path, ""),
         retries=inner.read("retries", scalars.int_parser(0, RETRIES_MAX), 0),
-        timeout=inner.read_seconds("timeout", JOB_TIMEOUT_RANGE, default.timeout),
+        timeout=_read_job_timeout(inner),
     )
     _check_trigger_options(inner, job)
     if job.at:
@@ -240,6 +242,12 @@ def read_job_settings(table: TomlTable) -> Run | None:
         if key in table:
             raise table.error(key, f"cannot have `{key}` with `run`: {why}; remove it")
     return job
+
+
+def _read_job_timeout(run: TomlTable) -> float:
+    if run.content.get("timeout") == NO_TIMEOUT_TEXT:
+        return NO_TIMEOUT
+    return run.read_seconds("timeout", JOB_TIMEOUT_RANGE, Run().timeout)
 
 
 def _check_trigger_options(run: TomlTable, job: Run) -> None:

@@ -267,6 +267,14 @@ class Scale(Value, frozen=True):
     """Target CPU use, in percent of a replica's `Resources.cpus`."""
 
 
+NO_TIMEOUT = 604_799.999
+"""The `Run.timeout` that means no limit. Releases up to 0.3.0 read it as almost 7 days.
+
+With a new field instead, a device that returns to such a release would drop the whole deployment.
+"""
+NO_TIMEOUT_FEATURE = "no-job-timeout"
+
+
 class Run(Value, frozen=True):
     """A job's trigger, retries and timeout.
 
@@ -290,7 +298,7 @@ class Run(Value, frozen=True):
     retries: Annotated[int, Meta(ge=0, le=100)] = 0
     """How often a run is retried after a failure, a timeout or an interruption."""
     timeout: Annotated[float, Meta(ge=1, le=7 * 86_400)] = 3600.0
-    """Seconds after which a run is stopped and counts as failed."""
+    """Seconds after which a run is stopped and counts as failed, or `NO_TIMEOUT`."""
     http_private: Annotated[bool, Since(10)] = False
     """Whether the HTTP trigger port is reachable only as a service inside the fleet.
 
@@ -304,6 +312,11 @@ class Run(Value, frozen=True):
     """The name of the workload's secret that holds the password for the MQTT broker."""
     ca_file: Annotated[Text, Since(11)] = ""
     """The entry of `Workload.files` with the broker's CA; "" for the device's trust store."""
+
+    @property
+    def has_timeout(self) -> bool:
+        """Return whether a run is stopped after `timeout`."""
+        return self.timeout != NO_TIMEOUT
 
     @property
     def is_once(self) -> bool:

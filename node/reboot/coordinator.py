@@ -176,7 +176,15 @@ class Coordinator(Struct, kw_only=True):
         return [each for each in self.failover.agent.observed.containers if each.is_running]
 
     def _job_blocker(self) -> str:
-        return next((f"job {e.slot} is running" for e in self._running() if e.attempt), "")
+        """Wait for running jobs, except for one that may never end and that will be retried."""
+        runs = {each.slot: each.workload.run for each in self.failover.agent.replicas()}
+        for container in self._running():
+            if container.attempt is None:
+                continue
+            run = runs.get(container.slot)
+            if run is None or run.has_timeout or container.attempt.number > run.retries:
+                return f"job {container.slot} is running"
+        return ""
 
     def _stop_blocker(self) -> str:
         agent = self.failover.agent

@@ -130,7 +130,7 @@ def _state(
         progress = tries if run.attempts > 1 else ""
         if is_gone and not awaits_voters:
             wakes.append(now.since_boot + EXIT_POLL_INTERVAL)
-        elif not (is_gone or run.reason):  # otherwise it is already being stopped
+        elif job.run.has_timeout and not (is_gone or run.reason):  # not being stopped yet
             wakes.append(run.since + job.run.timeout)
         return JobState(
             attempt=attempt,

@@ -309,7 +309,7 @@ class _StateMachine(Struct, kw_only=True):
             is_late = self.now.since_boot >= run.since + self.job.run.timeout
             if self.now.output_bytes > MAX_JOB_OUTPUT_BYTES:
                 self.record = self.record.with_run(replace(run, reason=OUTPUT_TOO_LARGE_REASON))
-            elif is_late and not run.reason:
+            elif is_late and self.job.run.has_timeout and not run.reason:
                 why = f"not done within {self.job.run.timeout:g} s"
                 self.record = self.record.with_run(replace(run, reason=why))
         elif not container.is_running_without_process or self.now.gone_for >= EXIT_REPORT_TIMEOUT:

@@ -23,6 +23,7 @@ from edge.ctl.deploy import (
     downgrade,
     host_labels,
     images,
+    job_timeouts,
     kept_volumes,
     kubernetes,
     local_folders,
@@ -298,7 +299,8 @@ def prepare_from_request(
     stopped = [f"{progress.summary}; run {progress.advice}"] if is_stopped else []
     unable = hub_images.unsupported_device_warnings(request.workloads, rows.nodes, rows.labels)
     moved = handover.describe(opened, draft.deployment, rows.replicas)
-    warnings = (*moved, *fitted, *replaced, *stopped, *unable, *draft.plan.warnings)
+    limited = job_timeouts.outdated_device_warnings(request.workloads, draft.plan, rows.nodes)
+    warnings = (*moved, *fitted, *replaced, *stopped, *unable, *limited, *draft.plan.warnings)
     if rejected := opened.unverified_deployment(request.name):
         warnings = (*unverified.replacement_warnings(rejected, draft.deployment), *warnings)
     plan = replace(_with_undeliverable(draft, rows.nodes), warnings=(*undecided, *warnings))

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from edge.model import Busy
+from edge.model import NO_TIMEOUT, Busy, Run
 from netmesh.view import MeshView
 from node.failover.downtime import DowntimeTracker
 from node.failover.models import FailoverInput
@@ -15,14 +15,16 @@ from tests.support import builders
 BUSY = Busy(http="http://:80/busy", at_most=100.0)
 
 
-def find_blocker(run, now=0.0, *, answer="", attempt=None, busy=BUSY, reboots=True):
+def find_blocker(folder, now=0.0, *, answer="", attempt=None, reboots=True, **settings):
     """Ask a new coordinator, as a restarted daemon would; an ``answer`` of None never comes."""
 
     async def probe(*_):
         return await asyncio.Future() if answer is None else answer
 
     container = SimpleNamespace(slot="pos/till.1", is_running=True, attempt=attempt)
-    replica = SimpleNamespace(slot=container.slot, workload=builders.workload(busy=busy))
+    replica = SimpleNamespace(
+        slot=container.slot, workload=builders.workload(**{"busy": BUSY, **settings})
+    )
     inputs = FailoverInput(view=MeshView(at=now), movable={}, nodes={})
     site = SimpleNamespace(tracker=DowntimeTracker(me="me"), inputs=inputs)
     loop = SimpleNamespace(clock=lambda: now, load_downtime=lambda: site, step=lambda: None)
@@ -30,7 +32,9 @@ def find_blocker(run, now=0.0, *, answer="", attempt=None, busy=BUSY, reboots=Tr
     agent = SimpleNamespace(
         replicas=lambda: [replica], observed=SimpleNamespace(containers=[container])
     )
-    failover = SimpleNamespace(agent=agent, failover_loop=loop, settings=SimpleNamespace(run=run))
+    failover = SimpleNamespace(
+        agent=agent, failover_loop=loop, settings=SimpleNamespace(run=folder)
+    )
     coordinator = Coordinator(
         failover=failover, prober=SimpleNamespace(probe=probe), purpose="upgrade"
     )
@@ -55,3 +59,12 @@ def test_a_probe_that_times_out_is_busy(tmp_path):
 def test_work_delays_a_reboot_but_not_a_daemon_upgrade(tmp_path, cause):
     assert "pos/till.1" in find_blocker(tmp_path, **cause)
     assert not find_blocker(tmp_path, reboots=False, **cause)
+
+
+@pytest.mark.parametrize(
+    ("timeout", "number", "waits"), [(NO_TIMEOUT, 2, False), (NO_TIMEOUT, 3, True), (60.0, 1, True)]
+)
+def test_only_the_last_attempt_of_an_endless_job_delays_a_reboot(tmp_path, timeout, number, waits):
+    job = Run(timeout=timeout, retries=2)
+    blocker = find_blocker(tmp_path, attempt=SimpleNamespace(number=number), busy=None, run=job)
+    assert bool(blocker) == waits

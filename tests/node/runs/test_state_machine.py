@@ -12,6 +12,7 @@ from node.containers.replica import Container, JobAttempt
 from node.runs import state_machine
 from node.runs.record import JobRecord
 from node.runs.state_machine import JobConfig, JobObservation
+from tests.support import compose_files
 from tests.support.replicas import a_container, a_replica
 
 WALL = 1_800_000_000.0  # a Friday, 08:00 UTC
@@ -149,6 +150,24 @@ def test_timed_out_run_fails_even_with_exit_code_0():
     device.end(0)
     device.step()
     assert device.record.runs[-1].state == "failed"
+
+
+@pytest.mark.parametrize(
+    ("dependency", "is_stopped"),
+    [
+        ("depends_on: [job]", False),
+        ("depends_on: {job: {condition: service_completed_successfully}}", True),
+        ("x-edge: {needs: [job]}", True),
+    ],
+)
+def test_an_on_failure_service_times_out_only_if_another_waits_for_it(dependency, is_stopped):
+    text = f"services: {{job: {{image: a, restart: on-failure}}, web: {{image: a, {dependency}}}}}"
+    job, _ = compose_files.parse(compose_files.converted(text)).workloads
+    device = Device(replace(ONCE, run=job.template.run))
+    device.step()
+    device.wait(400 * 86_400)
+    device.step()
+    assert bool(device.record.runs[-1].reason) == is_stopped
 
 
 def test_scheduled_run_is_skipped_while_another_runs():

@@ -6,6 +6,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ComposeService, IgnoredKey, ManifestField, Notice, Translation
 from edge.ctl.compose.service import builds, network, syntax
 from edge.ctl.compose.stack_files import TEMPLATE
+from edge.manifest.sections import NO_TIMEOUT_TEXT
 
 DOCKER_HUB_REGISTRY = "docker.io"
 JOB_RESTART_POLICIES = ("no", "none", "false", "on-failure")
@@ -90,19 +91,30 @@ def _restart_policy(service: ComposeService) -> Iterator[Translation]:
         if count.isdecimal():
             retries = min(int(count), MAX_JOB_RETRIES)
         yield ManifestField(("run", "retries"), retries, place)
-        yield ManifestField(("run", "timeout"), JOB_TIMEOUT, place)
-        if policy == "on-failure" and not is_awaited:
-            notice = f"the service runs as a one-time job, with a timeout of {JOB_TIMEOUT}"
+        may_be_daemon = policy == "on-failure" and not is_awaited
+        is_unlimited = may_be_daemon and not _is_needed(service)
+        timeout = NO_TIMEOUT_TEXT if is_unlimited else JOB_TIMEOUT
+        yield ManifestField(("run", "timeout"), timeout, place)
+        if may_be_daemon:
+            notice = f"the service runs as a one-time job (retries: {retries}, timeout: {timeout})"
             yield Notice(f"{notice}; for a server write `restart: always`", place)
     elif at is not None and policy in JOB_RESTART_POLICIES and policy != "on-failure":
         notice = "the service is restarted anyway, because it looks like a server"
         yield Notice(f"{notice}; to run it once, remove its ports and health check", at)
 
 
+def _is_needed(service: ComposeService) -> bool:
+    """Return whether another service waits for this job to finish, without a condition."""
+    project = service.project
+    lists = filter(None, (at.get("x-edge", "needs") for at in project.services.values()))
+    needs = (each.text().removesuffix(":optional") for at in lists for each in at.as_list())
+    return service.workload in needs
+
+
 def _deploy_no_restart(service: ComposeService) -> YamlCursor | None:
     """Return the ``deploy.restart_policy`` condition if it is ``none``.
 
-    ``on-failure`` does not count there, because Swarm files use it forevery server.
+    ``on-failure`` does not count there, because Swarm files use it for every server.
     """
     at = service.get("deploy", "restart_policy", "condition")
     return at if at is not None and at.text() == "none" else None

@@ -14,7 +14,10 @@ FORMATS = {
     "json": (GlobalOptions(output="json").format_data, json.loads),
     "yaml": (GlobalOptions(output="yaml").format_data, yaml.safe_load),
     "json stream": (GlobalOptions(output="json").format_stream_item, json.loads),
-    "yaml stream": (GlobalOptions(output="yaml").format_stream_item, lambda e: yaml.safe_load(e)[0]),
+    "yaml stream": (
+        GlobalOptions(output="yaml").format_stream_item,
+        lambda e: yaml.safe_load(e)[0],
+    ),
     "toml": (toml.format_manifest, tomllib.loads),
 }
 

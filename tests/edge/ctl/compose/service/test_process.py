@@ -47,7 +47,8 @@ def test_init_is_off_by_default():
     ("word", "retries"), [("no", 0), ('"no"', 0), ("on-failure", 10), ("on-failure:3", 3)]
 )
 def test_service_that_may_exit_becomes_a_job(word, retries):
-    assert service(f"restart: {word}")["run"] == {"retries": retries, "timeout": "24h"}
+    timeout = "none" if "on-failure" in word else "24h"
+    assert service(f"restart: {word}")["run"] == {"retries": retries, "timeout": timeout}
 
 
 def test_service_with_ports_is_not_a_job():
