@@ -40,6 +40,8 @@ class LocalFolder:
     """Why the folder cannot be sent; "" if it can."""
     is_read_only: bool = False
     """Whether every service mounts the folder read-only, so that its volume has no newer data."""
+    is_required: bool = False
+    """Whether ``problem`` fails a deploy that would create the volume empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

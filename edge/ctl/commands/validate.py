@@ -70,6 +70,7 @@ def validate(opts: GlobalOptions, *, files: tuple[Path, ...], compose: ComposeOp
 def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     """Return a result for each manifest in a file or folder; raise if any is invalid."""
     from edge.ctl.apply import folder
+    from edge.ctl.compose import diagnostics
     from edge.ctl.deploy import manifests
 
     if path.is_dir():
@@ -84,6 +85,8 @@ def _validate(path: Path, compose: ComposeOptions) -> list[ValidationResult]:
     for each in loaded:
         manifests.check_size(each)
         _check_mounts(each)
+        for warning in diagnostics.unsent_folder_warnings(each.local_folders):
+            terminal.print_message(warning)
     return [
         ValidationResult(
             file=each.file,

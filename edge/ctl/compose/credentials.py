@@ -5,9 +5,13 @@ value is encrypted, and the program still gets the same value. In source code on
 because edits to a secret bypass rollouts and cannot be undone.
 """
 
+import json
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+
+from edge.model import FILE_MAX
 
 MIN_SECRET_CHARS = 6
 """Minimum length of a secret to search for in other text. Shorter ones match by chance."""
@@ -30,7 +34,7 @@ _WORD_BREAK = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|[^A-Za-z0-9]+")
 _SWITCH = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|0|1")
 _SMALL_NUMBER = re.compile(r"\d{1,3}")
 _PATH = re.compile(r"/(?:run|etc|var)/[\w./-]*|\.{0,2}/[\w./-]*\.[a-z]{2,8}")
-_PLACEHOLDER = re.compile(r"\$[{(]|\$[A-Z0-9_]+$|\{\{|%\(|!secret|!env|[{\[]$")
+_PLACEHOLDER = re.compile(r"\$[{(]|\$[A-Z0-9_]+$|\{\{|%\(|!secret|!env|[{\[:=]$")
 _PRIVATE_KEY_MARKERS = ("PRIVATE KEY", "OpenVPN Static key", "AGE-SECRET-KEY-")
 _LOGIN = re.compile(r"://[^/@:\s]*:(?!\$[{A-Z])[^/@\s]+@|://\w{16,}@|:[^\s:@]+@(?:tcp|unix)\(")
 _NAME = r"(?<![\w.-])(?P<name>[\w.-]{2,100})"
@@ -73,6 +77,18 @@ _INTERPOLATION = re.compile(r"\$[{(]|\$[A-Za-z_]\w*$|#?\{.*\}|\{\{|%[sv(]|<[?%]"
 _INTERPOLATED_LOGIN = re.compile(r""":(?=[$`{"']|#\{|%[sv(])""")
 _SHELL_EXPANSION = re.compile(r"\\?[$`]|[-=]?[$}]|[?+]|%s")  # also the rest of `${NAME:?…}`
 _SHELL_QUOTED = re.compile(rf"^[ \t]*(?:export )?{_NAME}='(?P<value>[^'\n]+)'", re.MULTILINE)
+KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
+_SQL_PASSWORD = re.compile(r"(?i)\b(?:PASSWORD|IDENTIFIED\s+(?:WITH\s+\w+\s+)?BY)\s+'[^']")
+_FILE_WITHOUT_SETTINGS = re.compile(
+    r"(?:\.(?:s?css|sass|less|css\.map|svg)|(?:package-lock\.json|pnpm-lock\.yaml|yarn\.lock))$"
+)
+"""Names such as ``.fa-key`` or ``path-key`` are selectors and packages in these files."""
+_WEB_SCRIPT = re.compile(r"\.(?:[cm]?[jt]s(?:\.map)?|[jt]sx|vue|svelte|html?)$")
+_DEFINITE_KEYWORD = re.compile(
+    r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
+)
+_GENERATED = re.compile(r"[A-Za-z][0-9]|[0-9][A-Za-z]|[0-9]{4}|(?:[a-z][A-Z]{2}.*){2}")
+_CODE_OR_LABEL = re.compile(r"\.[a-z.-]+$|\)[,;)]|undefined$|(?:[^\W\d]+ )*[Pp]assword(?: |:?$)")
 
 
 def is_credential(name: str, value: str) -> bool:
@@ -111,6 +127,27 @@ def is_credential_file(path: str) -> bool:
     return bool(_ENV_FILE.search(name) or any(map(_LAST_KEYWORD.search, names)))
 
 
+def is_secret_file(text: str, paths: Sequence[str], known: Collection[str]) -> bool:
+    """Return whether a file's names or content suggest a credential, or it has a known one."""
+    if any(is_credential_file(each) or each.endswith(KEY_STORE_SUFFIXES) for each in paths):
+        return True
+    is_asset = any(_WEB_SCRIPT.search(e) or _FILE_WITHOUT_SETTINGS.search(e) for e in paths)
+    if is_asset and len(text) > FILE_MAX:  # a library has words such as "example" by chance
+        known = [e for e in known if not e.isalpha() or len(e) >= MIN_DISTINCTIVE_SECRET_CHARS]
+    if contains_secret_value(text.strip(), known):
+        return True
+    if "\0" in text:  # the patterns would match binary data by chance
+        return "PRIVATE KEY" in text
+    return contains_credential(text, paths)
+
+
+def contains_sql_password(text: str) -> bool:
+    """Return whether a text has an SQL statement that sets a password."""
+    if "\0" in text or not any(map(text.casefold().__contains__, ("password", "identified"))):
+        return False
+    return _SQL_PASSWORD.search(text) is not None
+
+
 def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     """Return whether a text has a private key, a login, or a ``password=…`` in it.
 
@@ -122,15 +159,39 @@ def contains_credential(text: str, paths: Iterable[str] = ()) -> bool:
     names = [path.lower() for path in paths]
     is_shell = bool(_SHELL_SHEBANG.match(text)) or any(map(_SHELL_FILE.search, names))
     is_source = is_shell or text.startswith("#!/") or any(map(_SOURCE_FILE.search, names))
+    is_web_script = any(map(_WEB_SCRIPT.search, names))
+    if is_web_script and not is_source:
+        text = _mapped_sources(text)
+        is_source = True
     text = _COMMENT.sub("", text)
     if any(marker in text and each.search(text) for marker, each in _PATTERNS_BY_MARKER.items()):
         return True
     if "@" in text and _LOGIN.search(_INTERPOLATED_LOGIN.sub(": ", text) if is_source else text):
         return True
+    if any(map(_FILE_WITHOUT_SETTINGS.search, names)):
+        return False
     find = _shell_literals if is_shell else _source_literals if is_source else _settings
     parts = _SOURCE_BREAK.split(text) if find is _source_literals else text.split("\n")
     settings = find("\n".join(filter(_has_keyword, parts)))
+    if is_web_script:
+        settings = (each for each in settings if not _is_ordinary_script_literal(*each))
     return any(_has_keyword(name) and _is_credential_setting(name, e) for name, e in settings)
+
+
+def _mapped_sources(text: str) -> str:
+    """Return the source code that a source map contains, or the text if it is no such map."""
+    with suppress(ValueError, LookupError, TypeError, RecursionError):
+        return "\n".join(filter(None, json.loads(text)["sourcesContent"]))
+    return text
+
+
+def _is_ordinary_script_literal(name: str, value: str) -> bool:
+    """Return whether a literal in a web script is a label, a key's name or a parser's token."""
+    if _CODE_OR_LABEL.match(value):
+        return True
+    if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:
+        return False
+    return len(value) < MIN_SECRET_CHARS or not _GENERATED.search(value)
 
 
 def _has_keyword(text: str) -> bool:

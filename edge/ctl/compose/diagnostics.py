@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from edge import text_utils
 from edge.ctl.compose.models import IgnoredKey, Notice, Translation, VolumeMapping
 from edge.errors import ManifestError
+from edge.manifest.drafts import LocalFolder
 from edge.manifest.fields import combined_error
 
 NOT_COLOCATED_NOTICE = (
@@ -59,6 +60,19 @@ def _format_notice(file: str, line: int, text: str) -> str:
     if is_warning:
         return f"warning: {file}:{line}: {workload}: {rest}"
     return f"{file}:{line}: {text}"
+
+
+def unsent_folder_warnings(local: Mapping[str, LocalFolder]) -> Iterator[str]:
+    """Yield a warning for each volume whose folder cannot be sent, for commands without a fleet."""
+    for volume, folder in local.items():
+        if folder.is_required:
+            effect = f"`deploy` fails unless volume {volume} exists"
+            yield f"warning: {folder.path} cannot be sent, so {effect}: {folder.problem}"
+        elif folder.problem:
+            yield (
+                f"warning: {folder.path} is not sent, so volume {volume} starts empty: "
+                f"{folder.problem}; `edgectl plan` prints the command that fills it"
+            )
 
 
 def ignored_variable_notices(values: Mapping[str, str]) -> Iterator[str]:

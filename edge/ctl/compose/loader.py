@@ -10,7 +10,7 @@ from typing import cast
 import msgspec
 
 from edge import folders, manifest
-from edge.ctl.compose import mounted_files, project, seeding
+from edge.ctl.compose import diagnostics, mounted_files, project, seeding
 from edge.ctl.compose.loading import ConversionRequest
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
@@ -45,12 +45,7 @@ def convert_and_validate(
 ) -> ConversionResult:
     """Convert a Compose file; raise the same errors as `load_compose`."""
     result, parsed = _load_with_fallback(text, file, files, options)
-    unsent = (
-        f"warning: {folder.path} is not sent, so volume {volume} starts empty: {folder.problem}; "
-        "`edgectl plan` prints the command that fills it"
-        for volume, folder in parsed.local_folders.items()
-        if folder.problem
-    )
+    unsent = diagnostics.unsent_folder_warnings(parsed.local_folders)
     return msgspec.structs.replace(result, notices=(*result.notices, *unsent))
 
 

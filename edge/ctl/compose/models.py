@@ -11,6 +11,7 @@ from typing import Protocol, Self
 import msgspec
 
 from edge.ctl.compose.document.nodes import YamlCursor
+from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.sources import SourceFiles
 from edge.folders import FolderContents
 from edge.manifest.line_numbers import KeyPath
@@ -144,6 +145,8 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """The files that are merged into the main one, such as a second ``-f FILE``."""
     prefers_build: bool = False
     """Whether to build a service that has both ``build`` and ``image``."""
+    has_unselected_services: bool = False
+    """Whether profiles or ``--without`` leave out some of the file's services."""
     is_swarm: bool = False
     """Whether the file uses a Swarm-only key, and so behaves as under `docker stack deploy`."""
     extension: Mapping[str, object]
@@ -154,6 +157,7 @@ class ComposeProject(msgspec.Struct, frozen=True, kw_only=True):
     """The environment and ``.env`` variables that ``${NAME}`` can refer to."""
     files: ProjectFiles
     sources: SourceFiles
+    secret_rules: SecretRules = SecretRules()
 
     def is_awaited(self, name: str, condition: str) -> bool:
         """Return whether any service depends on the named one with this condition."""

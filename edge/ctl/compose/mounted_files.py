@@ -43,6 +43,8 @@ def fit_folders(outcomes: Outcomes, project: ComposeProject) -> dict[str, list[T
             room -= len(repr((field.path[1:], field.value)).encode())
             if isinstance(field, FolderMount):
                 size = size_by_source.get(str(field.value), 0)
+                if size > PAYLOAD_MAX:
+                    continue
                 size += PAYLOAD_MAX * folders.needs_archive(field.folder)
                 size_by_source[str(field.value)] = size + folders.encoded_size(field.folder)
             elif file := read_file(field, own, project):

@@ -11,8 +11,10 @@ from edge.ctl.compose import (
     loading,
     mistakes,
     mounted_files,
+    references,
     replication,
     sealing,
+    secret_rules,
     stack_files,
 )
 from edge.ctl.compose.document import yaml_parser
@@ -29,6 +31,7 @@ from edge.ctl.compose.models import (
     VolumeMapping,
     build_workload_table,
 )
+from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.selection import NODE_LABEL
 from edge.ctl.compose.service import (
     configs,
@@ -53,6 +56,8 @@ from edge.manifest.swarm import SwarmPlacement
 
 MAX_SCANNED_YAML_NODES = 10_000  # per key, when searching for references to other services
 TUTTI_EXTENSION_KEY = "x-edge"
+CONVERTER_KEYS = (secret_rules.PUBLIC_KEY, secret_rules.SECRET_KEY)
+"""The keys of the top-level ``x-edge`` that control the conversion, and are no manifest keys."""
 KEYS_WRITTEN_FIRST = ("image", "build", "replicas", "every", "failover", "require")
 """The workload keys that come first in the converted manifest."""
 TRANSLATORS: tuple[Callable[[ComposeService], Iterator[Translation]], ...] = (
@@ -85,6 +90,7 @@ class ConversionResult(msgspec.Struct, frozen=True, kw_only=True):
     """Workload name → its placement settings that come from Swarm's keys."""
     writable_folders: frozenset[str] = frozenset()
     """The local folders that some service may write to."""
+    secret_rules: SecretRules = SecretRules()
 
     def map_error_to_compose_line(self, error: ManifestError) -> ManifestError:
         """Return a manifest error with its position changed to the Compose file."""
@@ -99,9 +105,10 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
     """Convert a Compose file; raise one `ManifestError` that lists all errors."""
     loaded = loading.load_project(text, request, files)
     top, services = loaded.top, loaded.services
+    folder = posixpath.dirname(request.file)
     project = ComposeProject(
         name=loaded.name,
-        folder=posixpath.dirname(request.file),
+        folder=folder,
         workloads=_workload_names(services),
         services=services,
         volumes=_section(top, "volumes"),
@@ -114,19 +121,24 @@ def convert_project(text: str, request: ConversionRequest, files: ProjectFiles) 
         dependencies=start_order.read_dependencies(services),
         override_files=tuple(request.options.more_files),
         prefers_build=request.options.prefers_build,
+        has_unselected_services=len(services) < len(references.declared_services(top.node)),
         is_swarm=stack_files.is_stack_file(top, services),
         node=request.options.node,
         extension=_top_level_extension(top),
         variables=loaded.variables,
         files=files,
         sources=loaded.sources,
+        secret_rules=secret_rules.read_rules(top, folder, (loaded.name, *services)),
     )
     result = _convert_services(project, loaded)
     notices = (*loaded.sources.notices, *result.notices)
     if not request.options.is_discovered:
         notices += (*diagnostics.ignored_variable_notices(loaded.variables),)
     return msgspec.structs.replace(
-        result, notices=notices, writable_folders=project.writable_folders
+        result,
+        notices=notices,
+        writable_folders=project.writable_folders,
+        secret_rules=project.secret_rules,
     )
 
 
@@ -270,7 +282,8 @@ def _translate(
 def _top_level_extension(top: YamlCursor) -> dict[str, object]:
     """Return the manifest fields in the top-level ``x-edge``."""
     at = top.get(TUTTI_EXTENSION_KEY)
-    return {} if at is None else {k: e.to_python() for k, e in at.mapping_entries().items()}
+    entries = {} if at is None else at.mapping_entries()
+    return {key: each.to_python() for key, each in entries.items() if key not in CONVERTER_KEYS}
 
 
 def _colocation_key(table: Mapping[str, object]) -> str:
@@ -285,6 +298,8 @@ def _translate_extension(service: ComposeService) -> Iterator[Translation]:
         yield ManifestField(("require", NODE_LABEL), service.project.node, service.at)
     at = service.fields.get(TUTTI_EXTENSION_KEY)
     for key, value in at.mapping_entries().items() if at is not None else ():
+        if key in CONVERTER_KEYS:
+            raise value.error(f"cannot set `{key}` for one service: use the top-level `x-edge`")
         if value.is_map:
             if key == "replicate":  # even an empty mapping enables it
                 yield ManifestField((key,), {}, value)

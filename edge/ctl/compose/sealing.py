@@ -1,6 +1,6 @@
 """Turns Compose variables and mounted files that hold credentials into encrypted secrets.
 
-This runs after translation and never rejects a file. A value that cannot become a secret without
+This runs after translation; a guess rejects no file. A value that cannot become a secret without
 changing what the program sees stays in the manifest, with a warning. These secrets are optional:
 `edge.ctl.deploy.plaintext` reverts them to plain text for devices that cannot receive them.
 """
@@ -9,6 +9,7 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import count
+from pathlib import PurePosixPath
 
 import msgspec
 from msgspec.structs import replace
@@ -38,7 +39,6 @@ COMMAND_FIELDS = frozenset({"command", "entrypoint", "health"})
 SECRETS_MAX = 64  # `edge.model.Workload.secrets`
 MAX_SECRET_NAME_CHARS = 58
 """The maximum length of a secret's name, leaving room for a numeric suffix."""
-KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
 PLAINTEXT_RISK = "readable by every operator and in the hub's backups"
 NO_UNDO_RISK = "an edit is deployed as a secret rotation, which `rollout undo` does not revert"
 
@@ -51,10 +51,8 @@ class PlaintextEntry(msgspec.Struct, frozen=True, kw_only=True):
     text: str
     file: str = ""
     """The local file that ``text`` was read from, if any."""
-    is_binary: bool = False
-    is_executable: bool = False
-    size: int = 0
-    """The file's size in bytes."""
+    content: FolderEntry | None = None
+    """That file. Binary content is decoded only when it is searched, so ``text`` is then ""."""
     origin: YamlCursor
     """The position of ``text`` in the Compose file."""
     archive: FolderMount | None = None
@@ -80,21 +78,64 @@ def move_credentials_to_secrets(
     known = _secret_values(outcomes, entries, project)
     paths = (field.path for own in outcomes.values() for field in _fields(own))
     names = {str(path[1]) for path in paths if path[:-1] == ("secrets",)}
+    _check_listed_entries(outcomes, project)
+    verdicts: dict[tuple[str, str], bool] = {}  # several services may mount one large folder
     for entry in entries:
         own = result[entry.workload]
         if entry.archive and not any(each is entry.archive for each in own):
             continue  # it has become a volume
-        if _holds_credential(entry, known, project):
+        listed = _is_listed_as_secret(entry, project)
+        if listed is False or not (entry.text or (entry.content and entry.content.data)):
+            continue
+        key = entry.file, posixpath.basename(entry.target)
+        if not entry.file or key not in verdicts:
+            verdicts[key] = listed or _holds_credential(entry, known, project)
+        if verdicts[key]:
             name = _secret_name(entry, names)
             names.add(name)
             result[entry.workload] = _seal_or_warn(own, entry, name, project)
         elif not entry.is_file and credentials.may_be_credential(entry.target, entry.text):
-            advice = "if the value is secret, pass it as a file under `secrets`"
+            advice = "if the value is secret, list it under `secret` in the top-level `x-edge`"
             notice = f"{entry.target} stays {PLAINTEXT_RISK}; {advice}"
             own.append(Notice(notice, entry.field.at))
     for own in result.values():
         own += [*_command_warnings(own, known, project)]
     return result
+
+
+def _is_listed_as_secret(entry: PlaintextEntry, project: ComposeProject) -> bool | None:
+    rules = project.secret_rules
+    if entry.file:
+        return rules.is_secret_path(entry.file)
+    return rules.is_secret_name(str(entry.field.value) if entry.is_file else entry.target)
+
+
+def _check_listed_entries(
+    outcomes: Mapping[str, Sequence[Translation]], project: ComposeProject
+) -> None:
+    """Report the listed entries that match nothing: a typing error must not expose a secret."""
+    rules = project.secret_rules
+    fields = [each for own in outcomes.values() for each in _fields(own)]
+    names = {each.path[-1] for each in fields if each.path[0] == "env"}
+    names |= {str(e.value).removeprefix("$") for e in fields if e.path[0] in {"secrets", "files"}}
+    sources = [str(e.value) for e in fields if e.path[0] in {"files", "mounts", "seeds"}]
+    for name, at in {**rules.public, **rules.secret}.items():
+        if name in names or _is_mounted(name, sources, project):
+            continue
+        problem = f"{name} is no variable, mounted file or mounted folder of a deployed service"
+        error = at.error(f"{problem}: correct or remove this entry")
+        if name in rules.secret and not project.has_unselected_services:
+            raise error
+        project.sources.warn(error)
+
+
+def _is_mounted(path: str, sources: Sequence[str], project: ComposeProject) -> bool:
+    """Return whether a relative path exists, and contains or is inside one of ``sources``."""
+    own = PurePosixPath(path)
+    if any(own.is_relative_to(e) or PurePosixPath(e).is_relative_to(own) for e in sources):
+        with suppress(OSError):
+            return project.files.list_file_sizes(posixpath.join(project.folder, path)) is not None
+    return False
 
 
 def _fields(outcomes: Sequence[Translation]) -> list[ManifestField]:
@@ -135,10 +176,8 @@ def _with_content(
     return replace(
         entry,
         file=posixpath.normpath(posixpath.join(project.folder, str(entry.field.value))),
-        text=file.content.decode(errors="replace"),
-        is_binary=bool(file.data),
-        is_executable=file.is_executable,
-        size=len(file.content),
+        text=file.text,
+        content=file,
     )
 
 
@@ -158,7 +197,9 @@ def _secret_values(
 ) -> dict[str, str]:
     """Return value → name for all secrets, and for variables whose name suggests a secret."""
     variables = ((each.target, each.text) for each in entries if not each.is_file)
-    names = {text.strip(): key for key, text in variables if credentials.is_credential(key, text)}
+    names = {
+        text.strip(): key for key, text in variables if _is_secret_variable(key, text, project)
+    }
     for own in outcomes.values():
         for each in own:
             if isinstance(each, SecretSource):
@@ -171,18 +212,22 @@ def _secret_values(
 def _holds_credential(
     entry: PlaintextEntry, known: Mapping[str, str], project: ComposeProject
 ) -> bool:
-    if not entry.text:
-        return False
-    if entry.is_file:
-        is_named = any(map(credentials.is_credential_file, (entry.target, entry.file)))
-        is_named |= entry.file.endswith(KEY_STORE_SUFFIXES)
-        if "\0" in entry.text:  # the patterns would match binary data by chance
-            is_key = "PRIVATE KEY" in entry.text
-            return is_named or is_key or credentials.contains_secret_value(entry.text, known)
-    else:
+    if not entry.is_file:
         is_named = credentials.is_credential(entry.target, entry.text)
-    paths = (entry.target, entry.file) if entry.is_file else ()
-    return is_named or _contains_secret(entry.text, entry.origin, known, project, paths)
+        return is_named or _contains_secret(entry.text, entry.origin, known, project)
+    text = entry.content.content.decode(errors="replace") if entry.content else entry.text
+    is_small_script = len(text) <= FILE_MAX and entry.target.endswith((".sql", ".sh"))
+    values = project.secret_rules.searched_values(known)
+    return (
+        credentials.is_secret_file(text, (entry.target, entry.file), values)
+        or _has_interpolated_secret(text, entry.origin, known, project)
+        or (is_small_script and credentials.contains_sql_password(text))
+    )
+
+
+def _is_secret_variable(name: str, value: str, project: ComposeProject) -> bool:
+    listed = project.secret_rules.is_secret_name(name)
+    return credentials.is_credential(name, value) if listed is None else listed
 
 
 def _contains_secret(
@@ -190,17 +235,23 @@ def _contains_secret(
     origin: YamlCursor,
     known: Mapping[str, str],
     project: ComposeProject,
-    paths: Sequence[str] = (),
 ) -> bool:
     """Return whether a text looks like a credential or was interpolated from a secret."""
+    if _has_interpolated_secret(text, origin, known, project):
+        return True
+    return credentials.contains_secret_value(text, known) or credentials.contains_credential(text)
+
+
+def _has_interpolated_secret(
+    text: str, origin: YamlCursor, known: Mapping[str, str], project: ComposeProject
+) -> bool:
     nodes = origin.walk_descendants(MAX_COLLECTION_ENTRIES)  # a command line may be a list
     for name in (name for cursor in nodes for name in environment.interpolated_names(cursor)):
         value = project.variables.get(name, "")
-        is_secret = value in known or credentials.is_credential(name, value)
+        is_secret = value in known or _is_secret_variable(name, value, project)
         if is_secret and value in text:
             return True
-    is_copy = credentials.contains_secret_value(text, known)
-    return is_copy or credentials.contains_credential(text, paths)
+    return False
 
 
 def _secret_name(entry: PlaintextEntry, used: set[str]) -> str:
@@ -223,13 +274,21 @@ def _seal_or_warn(
     at, path = entry.field.at, entry.field.path
     target = entry.target if entry.is_file else f"${entry.target}"
     others = [e for e in outcomes if not (isinstance(e, ManifestField) and e.path == path)]
-    source = SecretSource(name=name, text=entry.text, at=at, is_optional=not entry.is_binary)
+    is_listed = _is_listed_as_secret(entry, project)
+    is_optional = not (is_listed or (entry.content and entry.content.data))
+    source = SecretSource(name=name, text=entry.text, at=at, is_optional=is_optional)
     if entry.file:
         source = replace(source, file=entry.file, text="")
     sealed = [*others, ManifestField(("secrets", name), target, at), source]
-    if entry.is_executable:  # first, so that a config's own mode replaces it
+    if (
+        entry.content and entry.content.is_executable
+    ):  # first, so that a config's own mode replaces it
         sealed.insert(0, ManifestField(("permissions", target), {"mode": "0755"}, at))
     obstacle = _obstacle(entry, outcomes) or _new_rejection(entry, outcomes, sealed, project)
+    if is_listed and obstacle:
+        raise at.error(f"cannot encrypt {entry.file or entry.target}: {obstacle}")
+    if is_listed:
+        return sealed
     if not obstacle:
         notice = f"{target} seems to hold a credential, so it becomes a secret"
         return [*sealed, Notice(f"{notice}: {NO_UNDO_RISK}", at)] if entry.is_file else sealed
@@ -258,7 +317,7 @@ def _obstacle(entry: PlaintextEntry, outcomes: Sequence[Translation]) -> str:
     as_file = "pass it as a file under `secrets`"
     if "x-edge" in entry.field.at.path:
         return "x-edge values are not encrypted; move the value to `environment` or `volumes`"
-    if entry.size > FILE_MAX:
+    if entry.content and len(entry.content.content) > FILE_MAX:
         return f"a secret has at most {FILE_MAX} bytes; separate the credential and {as_file}"
     if not entry.is_file and not passwords.is_shell_variable_name(entry.target):
         rule = "the name of a secret variable may contain only letters, digits and _"

@@ -2,14 +2,14 @@
 
 A seed is the initial content of a new volume.
 Seeds get the space that the rest of the deployment leaves, the smallest first; the others travel as
-images. A folder that cannot be sent is no error: its volume starts empty.
+images. For a folder that cannot be sent, `LocalFolder` says whether its volume may start empty.
 """
 
 import copy
 import hashlib
 import posixpath
-import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from errno import EFBIG
 from typing import Any, cast
 
 import msgspec
@@ -22,6 +22,7 @@ from edge.ctl.compose.document.nodes import YamlCursor
 from edge.ctl.compose.models import ProjectFiles, SecretSource
 from edge.ctl.compose.project import ConversionResult
 from edge.ctl.compose.sealing import SECRETS_MAX
+from edge.ctl.compose.secret_rules import SecretRules
 from edge.ctl.compose.service import syntax
 from edge.ctl.output import toml
 from edge.envelope import PAYLOAD_MAX
@@ -35,8 +36,9 @@ from edge.units import KIB
 
 RESERVED_BYTES, RESERVED_BYTES_PER_WORKLOAD = 8 * KIB, 3 * KIB
 """Room for what signing adds: the header and rollout waves, and each image's digests and ports."""
-KEY_STORE_SUFFIXES = (".der", ".gpg", ".jks", ".kdbx", ".keystore", ".keytab", ".p12", ".pfx")
-_SQL_PASSWORD = re.compile(r"(?i)\b(?:PASSWORD|IDENTIFIED\s+(?:WITH\s+\w+\s+)?BY)\s+'[^']")
+TOO_MANY_SECRETS = (
+    f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
+)
 Tables = dict[str, dict[str, Any]]
 
 
@@ -54,6 +56,10 @@ class _Candidate(Struct, frozen=True, kw_only=True):
     """Secret name → path in the folder."""
 
 
+class _UnencryptableError(OSError):
+    """A file looks secret, but cannot become a secret."""
+
+
 def without_seeds(result: ConversionResult) -> ConversionResult:
     """Return a conversion in which every volume starts empty."""
     tables = cast("Tables", result.content["workload"])
@@ -69,18 +75,20 @@ def choose_seeds(
     ``bare`` is the loaded manifest without any seed.
     """
     base = posixpath.dirname(bare.file)
-    known = {value.decode(errors="replace").strip() for value in bare.given.values()} - {""}
-    candidates, local, origins, is_read_only, notices = [], {}, {}, {}, []
+    rules = result.secret_rules
+    known = rules.searched_values({e.decode(errors="replace").strip() for e in bare.given.values()})
+    candidates, local, origins, notices = [], {}, {}, []
     for volume, (source, at) in _requested_seeds(result).items():
         path, origins[volume] = posixpath.normpath(posixpath.join(base, source)), at
-        is_read_only[volume] = path not in result.writable_folders
+        is_read_only = path not in result.writable_folders
         try:
             folder, skipped = files.read_folder(path)
-            candidates.append(_candidate(volume, source, folder, known))
+            candidates.append(_candidate(volume, source, folder, known, rules))
         except OSError as error:
-            local[volume] = LocalFolder(path, _explain(error))
+            is_required = not _may_start_empty(error, is_read_only=is_read_only)
+            local[volume] = LocalFolder(path, _explain(error), is_read_only, is_required)
             continue
-        local[volume] = LocalFolder(path)
+        local[volume] = LocalFolder(path, is_read_only=is_read_only)
         if skipped:
             why = "only files, folders and links within the project are sent"
             place = f"{at.node.file}:{at.node.line}"
@@ -90,18 +98,18 @@ def choose_seeds(
     empty = {each.volume for each in candidates if each.is_empty}
     content, secrets = without_seeds(result).content, list(result.secrets)
     room = signed_bytes_max(bare) - len(msgspec.json.encode([e.template for e in bare.workloads]))
-    for each in sorted(candidates, key=lambda each: (each.size, each.volume)):
-        path, extended = local[each.volume].path, _with_seed(content, each)
-        if problem := _obstacle(extended, room - each.size):
-            local[each.volume] = LocalFolder(path, problem)
+    candidates.sort(key=lambda each: (each.size, each.volume))
+    content, problems = _add_seeds(content, candidates, room)
+    for each in candidates:
+        own = local[each.volume]
+        if (problem := problems.get(each.volume)) is None:
+            secrets += _secret_sources(each, own.path, origins[each.volume])
             continue
-        content, room = extended, room - each.size
-        secrets += _secret_sources(each, path, origins[each.volume])
-    local = {
-        volume: LocalFolder(folder.path, folder.problem, is_read_only[volume])
-        for volume, folder in local.items()
-        if volume not in empty
-    }
+        is_required = own.is_read_only or problem != TOO_MANY_SECRETS
+        if each.secrets:
+            problem += f"; {rules.format_public_advice(own.path)}"
+        local[each.volume] = LocalFolder(own.path, problem, own.is_read_only, is_required)
+    local = {volume: folder for volume, folder in local.items() if volume not in empty}
     notices[:0] = result.notices
     return replace(result, content=content, secrets=(*secrets,), notices=(*notices,)), local
 
@@ -121,23 +129,41 @@ def _requested_seeds(result: ConversionResult) -> dict[str, tuple[str, YamlCurso
     return seeds
 
 
+def _may_start_empty(error: OSError, *, is_read_only: bool) -> bool:
+    """Return whether a folder is one of those that the user is expected to fill by hand."""
+    if isinstance(error, _UnencryptableError):
+        return not is_read_only
+    return error.errno == EFBIG or _is_outside(error)
+
+
+def _is_outside(error: OSError) -> bool:
+    return isinstance(error, PermissionError) and not error.filename
+
+
 def _explain(error: OSError) -> str:
-    if isinstance(error, PermissionError) and not error.filename:
+    if _is_outside(error):
         return "it is outside the folder of the Compose file"
     problem = str(error.strerror or error)
     return f"cannot read {error.filename}: {problem}" if error.filename else problem
 
 
-def _candidate(volume: str, source: str, folder: Folder, known: Collection[str]) -> _Candidate:
+def _candidate(
+    volume: str, source: str, folder: Folder, known: Collection[str], rules: SecretRules
+) -> _Candidate:
     """Choose the files to encrypt; raise `OSError` if one cannot be encrypted."""
     secrets, entries = {}, []
     for entry in folder.entries:
-        if not _holds_credential(entry, known):
+        path = posixpath.join(rules.folder, source, entry.path)
+        listed = rules.is_secret_path(path)
+        if listed is False or not entry.content or not (listed or _holds_credential(entry, known)):
             entries.append(entry)
             continue
         if len(entry.content) > FILE_MAX or not entry.path.isprintable():
             limit = f"at most {FILE_MAX // KIB}KiB, with a printable name"
-            raise OSError(f"{entry.path!r} looks secret, but cannot be encrypted ({limit})")
+            if listed:
+                raise OSError(f"{entry.path!r} cannot be encrypted ({limit})")
+            problem = f"{entry.path!r} looks secret, but cannot be encrypted ({limit})"
+            raise _UnencryptableError(f"{problem}; {rules.format_public_advice(path)}")
         name = _secret_name(volume, entry.path)
         secrets[name] = entry.path
         entries.append(FolderEntry(path=entry.path, mode=entry.mode, secret=name))
@@ -150,18 +176,9 @@ def _candidate(volume: str, source: str, folder: Folder, known: Collection[str])
 
 
 def _holds_credential(entry: FolderEntry, known: Collection[str]) -> bool:
-    if not entry.content:
-        return False
-    if credentials.is_credential_file(entry.path) or entry.path.endswith(KEY_STORE_SUFFIXES):
-        return True
-    if credentials.contains_secret_value(entry.content.decode(errors="replace").strip(), known):
-        return True
-    # The patterns would match binary data by chance.
-    text = entry.text or (entry.data.decode("latin-1") if b"\0" not in entry.data else "")
-    is_key = b"PRIVATE KEY" in entry.data
-    has_password = credentials.contains_credential(text, [entry.path])
-    may_be_sql = any(map(text.casefold().__contains__, ("password", "identified")))
-    return is_key or has_password or (may_be_sql and bool(_SQL_PASSWORD.search(text)))
+    text = entry.text or entry.data.decode(errors="replace")
+    is_secret = credentials.is_secret_file(text, [entry.path], known)
+    return is_secret or credentials.contains_sql_password(text)
 
 
 def _secret_name(volume: str, path: str) -> str:
@@ -170,11 +187,35 @@ def _secret_name(volume: str, path: str) -> str:
     return f"{stem}-{hashlib.sha256(f'{volume}:{path}'.encode()).hexdigest()[:8]}"
 
 
-def _with_seed(content: dict[str, object], seed: _Candidate) -> dict[str, object]:
-    """Return a manifest in which every workload that mounts the volume has its seed."""
+def _add_seeds(
+    content: dict[str, object], seeds: Sequence[_Candidate], room: int
+) -> tuple[dict[str, object], dict[str, str]]:
+    """Return a manifest with the seeds that it can have, and volume → problem for the others.
+
+    Each check parses the whole manifest, so the seeds are tried together, and halved on a failure.
+    """
+    problems = {}
+    batches = [seeds] if seeds else []
+    while batches:
+        batch = batches.pop()
+        extended = _with_seeds(content, batch)
+        size = sum(each.size for each in batch)
+        if not (problem := _obstacle(extended, room - size)):
+            content = extended
+            room -= size
+        elif half := len(batch) // 2:
+            batches += batch[half:], batch[:half]
+        else:
+            problems[batch[0].volume] = problem
+    return content, problems
+
+
+def _with_seeds(content: dict[str, object], seeds: Sequence[_Candidate]) -> dict[str, object]:
+    """Return a manifest in which every workload that mounts a volume has its seed."""
     content = copy.deepcopy(content)
     for table in cast("Tables", content["workload"]).values():
-        if any(str(each).startswith(f"{seed.volume}:") for each in table.get("volumes", ())):
+        mounted = {str(each).partition(":")[0] for each in table.get("volumes", ())}
+        for seed in (each for each in seeds if each.volume in mounted):
             table.setdefault("seeds", {})[seed.volume] = seed.source
             for name, path in seed.secrets.items():
                 table.setdefault("secrets", {})[name] = f"{seed.volume}:{path}"
@@ -182,11 +223,11 @@ def _with_seed(content: dict[str, object], seed: _Candidate) -> dict[str, object
 
 
 def _obstacle(content: dict[str, object], room: int) -> str:
-    """Return why a manifest cannot have its latest seed, or ""."""
+    """Return why a manifest cannot have its latest seeds, or ""."""
     tables = cast("Tables", content["workload"]).values()
     secrets = [table.get("secrets", {}) for table in tables]
     if any(len(each) > SECRETS_MAX for each in secrets):
-        return f"too many of its files look secret (a service has at most {SECRETS_MAX} secrets)"
+        return TOO_MANY_SECRETS
     room -= len(repr(secrets).encode())
     if room < 0 or len(toml.format_manifest(content).encode()) > MAX_MANIFEST_BYTES:
         return f"it does not fit in the deployment ({PAYLOAD_MAX // KIB}KiB in all)"

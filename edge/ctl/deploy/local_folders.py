@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator
 from contextlib import suppress
-from errno import EFBIG
+from errno import EFBIG, EINVAL
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
 
@@ -45,7 +45,7 @@ def read_folder(top: Path, project: Path) -> FolderContents:
     folder = Folder(entries=tuple(entries))
     reserved = next((e.path for e in entries if f"/{WHITEOUT_PREFIX}" in f"/{e.path}"), "")
     if reserved and folders.needs_archive(folder):
-        raise OSError(EFBIG, f"a large folder cannot contain {reserved!r}; rename that file")
+        raise OSError(EINVAL, f"a large folder cannot contain {reserved!r}; rename that file")
     return FolderContents(folder, tuple(skipped))
 
 

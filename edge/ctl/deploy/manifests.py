@@ -159,6 +159,8 @@ class ProjectFolder:
         """Resolve paths relative to ``start``, by default the folder of ``file``."""
         self._folder = Path(file).parent
         self._start, self._on_read = start or self._folder, on_read
+        self._contents: dict[Path, FolderContents | OSError] = {}
+        """Each folder is read once, however many services mount it."""
 
     def read(self, name: str) -> bytes:
         """Return a whole file; raise `OSError`, with `EFBIG` if it is too large."""
@@ -204,7 +206,15 @@ class ProjectFolder:
 
     def read_folder(self, name: str) -> FolderContents:
         """Return a folder's contents; raise `OSError`, with `EFBIG` if it is too large."""
-        return local_folders.read_folder(self._resolve(name), self._folder.resolve())
+        path = self._resolve(name)
+        if path not in self._contents:
+            try:
+                self._contents[path] = local_folders.read_folder(path, self._folder.resolve())
+            except OSError as error:
+                self._contents[path] = error.with_traceback(None)  # its frames hold the files
+        if isinstance(contents := self._contents[path], OSError):
+            raise contents
+        return contents
 
     def _resolve(self, name: str) -> Path:
         try:

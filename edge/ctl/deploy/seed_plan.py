@@ -65,7 +65,10 @@ def add_seed_notes(
 def check_outgrown_mounts(
     plan: DeployPlan, inputs: ImpactInput, local: Mapping[str, LocalFolder]
 ) -> None:
-    """Raise if an empty or old volume would replace a folder that is mounted now."""
+    """Raise if an empty or old volume would replace a folder that is mounted now.
+
+    Also raise if a required folder would start empty.
+    """
     refusals = (_outgrown_mount_refusal(plan, inputs, *each) for each in sorted(local.items()))
     if message := "\n".join(filter(None, refusals)):
         raise ConfigError(message)
@@ -76,7 +79,7 @@ def _outgrown_mount_refusal(
 ) -> str:
     """Return the error for an empty or outdated volume in place of a signed folder, or ""."""
     if not _replaces_sent_folder(inputs, volume, source):
-        return ""
+        return _unsent_folder_refusal(plan, inputs, volume, source)
     digests = _seed_digests_by_device(plan, inputs, volume)
     if (seed := volumes.seeds_by_volume(inputs.after.workloads).get(volume)) is not None:
         current = {None, folders.digest(seed)}
@@ -99,6 +102,16 @@ def _outgrown_mount_refusal(
         f"its place and fill it before you deploy, with `{command}`{_other_devices_hint(nodes)}. "
         "The files keep their local owners and modes, so the container's user needs access to them"
     )
+
+
+def _unsent_folder_refusal(
+    plan: DeployPlan, inputs: ImpactInput, volume: str, source: LocalFolder
+) -> str:
+    """Return the error for a required folder, or "". An existing volume was filled by hand."""
+    if not source.is_required or None not in _seed_digests_by_device(plan, inputs, volume).values():
+        return ""
+    problem = f"cannot deploy {plan.name}: {source.path} cannot be sent: {source.problem}"
+    return f"{problem}. To start empty instead, mount a named volume in its place"
 
 
 def _replaces_sent_folder(inputs: ImpactInput, volume: str, source: LocalFolder) -> bool:

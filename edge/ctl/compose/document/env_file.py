@@ -133,13 +133,8 @@ class EnvFileParser:
         """Interpolate a value and store it."""
         try:
             value, unset = interpolation.interpolate_text(template, self.scope)
-        except TooLargeError as error:  # harmless as long as nothing uses the variable
-            if name not in self._outer:
-                if not self.scope.too_large.maps[0]:
-                    self._warn(f"{name} is not set: {error}")
-                self.variables.pop(name, None)
-                self.assigned.add(name)
-                self.scope.too_large[name] = None
+        except TooLargeError as error:
+            self._skip_large_value(name, error)
             return
         except InterpolationError as error:
             if not is_lenient:
@@ -159,6 +154,17 @@ class EnvFileParser:
             if not variable.is_indirect:
                 self._warn(f"{problem}, so it is empty in {name}; {advice}")
         self._store(name, value, unset)
+
+    def _skip_large_value(self, name: str, error: TooLargeError) -> None:
+        """Leave a variable unset, which is harmless if unused; raise at the project's limit."""
+        if self.scope.budget.is_used_up:
+            raise ManifestError(str(error), file=self._file, line=self._line) from error
+        if name not in self._outer:
+            if not self.scope.too_large.maps[0]:
+                self._warn(f"{name} is not set: {error}")
+            self.variables.pop(name, None)
+            self.assigned.add(name)
+            self.scope.too_large[name] = None
 
     def _lacks_only_bare_names(self, template: str) -> bool:
         """Return whether all variables of a value are set if the bare names count as empty."""

@@ -43,10 +43,15 @@ class Budget:
     def __init__(self) -> None:
         self._left = MAX_PROJECT_LENGTH
 
+    @property
+    def is_used_up(self) -> bool:
+        """Return whether every further substitution in the project fails."""
+        return self._left < 0
+
     def spend(self, length: int) -> None:
         """Count ``length`` characters; raise `TooLargeError` if the budget is used up."""
         self._left -= length
-        if self._left < 0:
+        if self.is_used_up:
             problem = f"the project's variables add up to more than {MAX_PROJECT_LENGTH} characters"
             raise TooLargeError(f"{problem}; mount large settings as files instead")
 

@@ -32,7 +32,8 @@ def translate_environment(service: ComposeService) -> Iterator[Translation]:
         first = next(iter(unset.values()))
         yield Notice(f"{text_utils.join_truncated(unset)} {verb} not set", first)
     for name, (text, at) in env.items():
-        if passwords.is_secret_env_variable(name, text):
+        is_public = name in service.project.secret_rules.public
+        if passwords.is_secret_env_variable(name, text) and not is_public:
             secret = syntax.to_manifest_name(name)
             yield ManifestField(("secrets", secret), f"${name}", at)
             yield SecretSource(name=secret, text=text, at=at)

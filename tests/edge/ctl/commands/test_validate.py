@@ -142,3 +142,12 @@ def test_a_mount_of_a_protected_folder_is_invalid(edgectl, argument, source, cod
     Path("web.toml").write_text(f'name = "web"\n[workload.web]\n{workload}\n')
     error = edgectl("validate", argument, code=code).err
     assert ("web.toml: workload.web.volumes" in error) == bool(code)
+
+
+def test_validate_warns_of_a_folder_with_too_many_files(edgectl, monkeypatch):
+    monkeypatch.setattr("edge.folders.ARCHIVE_MAX_ENTRIES", 2)
+    Path("tiles").mkdir()
+    for name in "abc":
+        Path("tiles", name).write_text("1")
+    Path("compose.yaml").write_text(COMPOSE + "    volumes: ['./tiles:/d:ro']\n")
+    assert "warning: tiles " in edgectl("validate").err

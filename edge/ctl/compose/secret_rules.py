@@ -1,0 +1,76 @@
+"""Decides which files and variables are secret: by the user's lists, or else by a guess.
+
+The lists are ``public`` and ``secret`` under the top-level ``x-edge``.
+"""
+
+import posixpath
+from collections.abc import Collection, Iterable, Iterator, Mapping
+
+import msgspec
+
+from edge.ctl.compose.document.nodes import YamlCursor
+
+PUBLIC_KEY, SECRET_KEY = "public", "secret"
+
+
+class SecretRules(msgspec.Struct, frozen=True, kw_only=True):
+    """The variables, files and folders for which the user overrules the guess."""
+
+    folder: str = ""
+    """The folder of the main Compose file, to which the listed paths are relative."""
+    public: Mapping[str, YamlCursor] = {}
+    secret: Mapping[str, YamlCursor] = {}
+    public_words: frozenset[str] = frozenset()
+    """The names of the project and its services, which the whole fleet can read."""
+
+    def is_secret_name(self, name: str) -> bool | None:
+        """Return whether a variable or inline config is listed as secret; None if unlisted."""
+        return name in self.secret if name in self.secret or name in self.public else None
+
+    def is_secret_path(self, path: str) -> bool | None:
+        """Return the same for a local file. The most specific entry decides."""
+        if not (self.public or self.secret):
+            return None
+        verdicts = map(self.is_secret_name, _with_parents(self._relative(path)))
+        return next((each for each in verdicts if each is not None), None)
+
+    def searched_values(self, values: Iterable[str]) -> list[str]:
+        """Return the secret values whose occurrence makes a file secret."""
+        return [each for each in values if each and each not in self.public_words]
+
+    def format_public_advice(self, path: str) -> str:
+        """Return how to declare a local file or folder public."""
+        entry = msgspec.json.encode(f"./{self._relative(path)}").decode()
+        line = f"x-edge: {{ {PUBLIC_KEY}: [{entry}] }}"
+        return f"if it holds no credentials, write `{line}` at the top of the Compose file"
+
+    def _relative(self, path: str) -> str:
+        return posixpath.relpath(path, self.folder or ".")
+
+
+def read_rules(top: YamlCursor, folder: str, names: Collection[str]) -> SecretRules:
+    """Read the lists; ``names`` are those of the project and its services."""
+    public = _read_list(top, PUBLIC_KEY)
+    secret = _read_list(top, SECRET_KEY)
+    for name in sorted(public.keys() & secret.keys()):
+        raise secret[name].error(f"{name} is also listed as public: remove one of the entries")
+    return SecretRules(folder=folder, public=public, secret=secret, public_words=frozenset(names))
+
+
+def _read_list(top: YamlCursor, key: str) -> dict[str, YamlCursor]:
+    at = top.get("x-edge", key)
+    entries = {}
+    for entry in at.as_list() if at is not None else ():
+        text = entry.text().strip()
+        name = posixpath.normpath(text)
+        if not text or name.partition("/")[0] in {"", "..", "~"}:
+            raise entry.invalid_value_error("write a variable, or a path in the project: ./site")
+        entries[name] = entry
+    return entries
+
+
+def _with_parents(path: str) -> Iterator[str]:
+    while path:
+        yield path
+        path = posixpath.dirname(path)
+    yield "."

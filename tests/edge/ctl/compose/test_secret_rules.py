@@ -1,0 +1,82 @@
+"""Which local files become secrets, and how the user overrules that guess."""
+
+import json
+
+import pytest
+
+from edge.ctl.deploy import manifests
+from edge.errors import ManifestError
+
+PADDING = "\n" + " " * 300_000
+MODES = pytest.mark.parametrize("mode", [":ro", ":rw"])
+
+
+@pytest.fixture
+def load(tmp_path):
+    def run(files, mode=":ro", environment=None, **lists):
+        (tmp_path / "site").mkdir(exist_ok=True)
+        for name, text in files.items():
+            (tmp_path / "site" / name).write_text(text)
+        web = {"image": "a", "volumes": [f"./site:/www{mode}"], "environment": environment}
+        content = {"name": "bakery", "services": {"web": web}, "x-edge": lists}
+        (tmp_path / "compose.yaml").write_text(json.dumps(content))
+        return manifests.load_manifest(tmp_path / "compose.yaml")
+
+    return run
+
+
+@MODES
+def test_a_web_site_arrives(load, mode):
+    script = 'UP_KEY = "Up"; a = {token: "word", password: "Your password", b: "example"}'
+    files = {
+        "icons.css": '.icon-key:before{content:"k"}' + PADDING,
+        "app.js": script + PADDING,
+        "app.js.map": json.dumps({"sourcesContent": ["rowKey = row.name", None]}),
+        "de.json": '{"Password:": "Passwort:"}',
+        "package-lock.json": '{"sort-key": "^1.0.0"}',
+    }
+    parsed = load(files, mode, {"DB_PASSWORD": "example"})
+    assert parsed.folder_layers
+    assert [*parsed.given.values()] == [b"example"]
+
+
+@MODES
+def test_credentials_among_web_files_are_found(load, mode):
+    files = {
+        "a.js": 'token = "k3Jd9sLq0"',
+        "b.js": 'apiKey = "swordfish"',
+        "c.js.map": json.dumps({"sourcesContent": ['password = "swordfish"']}),
+        "d.css": "@import url(https://me:swordfish@example.org/a.css);",
+        "e.sql": "CREATE ROLE app PASSWORD 'swordfish';",
+    }
+    assert {each.decode() for each in load(files, mode).given.values()} == {*files.values()}
+
+
+@MODES
+def test_a_password_that_is_the_projects_name_marks_only_files_that_set_it(load, mode):
+    files = {"a.toml": "# see bakery.example", "b.toml": "url = 'pg://me:bakery@db'"}
+    parsed = load(files, mode, {"DB_PASSWORD": "bakery"})
+    assert {*parsed.given.values()} == {b"bakery", files["b.toml"].encode()}
+
+
+@MODES
+def test_the_most_specific_entry_overrules_the_guess(load, mode):
+    files = {"sample.conf": "password=abc" + PADDING, "licence": "4711"}
+    parsed = load(files, mode, public=["./site/"], secret=["site/licence"])
+    assert parsed.folder_layers
+    assert [*parsed.given.values()] == [b"4711"]
+
+
+def test_listed_variables_overrule_the_guess_and_never_fall_back_to_plain_text(load):
+    variables = {"SORT_KEY": "name", "PIN": "4711"}
+    parsed = load({}, environment=variables, public="SORT_KEY", secret="PIN")
+    assert parsed.workloads[0].template.env == {"SORT_KEY": "name"}
+    assert ([*parsed.given.values()], parsed.optional_secrets) == ([b"4711"], frozenset())
+
+
+@pytest.mark.parametrize(
+    "entry", ["site/large", "site/missing", "site/*", "PNI", "compose.yaml", "/www/a", "", "site/a"]
+)
+def test_a_secret_entry_that_cannot_be_honoured_is_an_error(load, entry):
+    with pytest.raises(ManifestError):
+        load({"large": "a" * 70_000, "a": "1"}, secret=[entry], public=["site/a"])
