@@ -88,7 +88,9 @@ _DEFINITE_KEYWORD = re.compile(
     r"PASS|PW|SECRET|CREDENTIAL|PSK|SALT|PEPPER|AUTH|API|ACCESS|PRIVATE|CRYPT|SIGN|MASTER|JWT|ADMIN"
 )
 _GENERATED = re.compile(r"[A-Za-z][0-9]|[0-9][A-Za-z]|[0-9]{4}|(?:[a-z][A-Z]{2}.*){2}")
-_CODE_OR_LABEL = re.compile(r"\.[a-z.-]+$|\)[,;)]|undefined$|(?:[^\W\d]+ )*[Pp]assword(?: |:?$)")
+_CODE_OR_LABEL = re.compile(
+    r"\.[a-z.-]+$|\)[,;)]|undefined$|(?:[gs]et|(?:[^\W\d]+ )*)[Pp]assword(?: |:?$)"
+)
 
 
 def is_credential(name: str, value: str) -> bool:
@@ -187,7 +189,7 @@ def _mapped_sources(text: str) -> str:
 
 def _is_ordinary_script_literal(name: str, value: str) -> bool:
     """Return whether a literal in a web script is a label, a key's name or a parser's token."""
-    if _CODE_OR_LABEL.match(value):
+    if _CODE_OR_LABEL.match(value) or value.upper() == name:
         return True
     if _DEFINITE_KEYWORD.search(_normalized(name)) or "TOKEN" in name:
         return False
